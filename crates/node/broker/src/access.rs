@@ -1,7 +1,7 @@
-//! Who may do what at this node: the rules of the metadata's ACLs, and who asks.
+//! The authorizer: compiles the ACLs in the metadata and evaluates them for a request's principal.
 //!
-//! Without `authorizer.class.name` there is no [`Authorizer`], and requests carry no [`Access`]: then
-//! everybody may do everything, and nothing is looked up.
+//! Without `authorizer.class.name` there is no [`Authorizer`] and requests carry no [`Access`].
+//! Every operation is then allowed without a lookup.
 
 use crate::audit::{AuditLog, Caller};
 use crate::facts::Facts;
@@ -17,10 +17,10 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The right that an API needs: on which resource, and to do what.
+/// The ACL operation that an API requires, and the resource type it applies to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Right {
-    /// None.
+    /// No permission is required.
     Nothing,
     /// On each topic of the request.
     Topic(AclOperation),
@@ -34,15 +34,15 @@ pub(crate) enum Right {
     Resource(AclOperation),
 }
 
-/// Keeps the rules as the metadata says.
+/// Keeps the compiled ACLs in sync with the metadata.
 #[derive(Debug)]
 pub(crate) struct Authorizer {
     facts: Arc<Facts>,
     config: RulesConfig,
-    /// Whether the metadata has been read up to where the cluster is.
+    /// Whether the node has caught up with the metadata log.
     is_loaded: AtomicBool,
     current: ArcSwap<Current>,
-    /// Held while rules are compiled, so that the newest stay.
+    /// Serializes compilation, so that older ACLs never overwrite newer ones.
     compiling: Mutex<()>,
     refused: Arc<Repeats>,
     audit: Option<Arc<AuditLog>>,
@@ -53,11 +53,12 @@ struct Current {
     rules: Rules,
     facts: Arc<Facts>,
     audit: Option<Arc<AuditLog>>,
-    /// What was logged of refusals: clients ask again at once.
+    /// Rate limit for logging denials, because clients retry immediately.
     refused: Arc<Repeats>,
 }
 
-/// Who sent a request, the right that its API needs, and the rules when it came.
+/// Authorization state of one request: its principal, the permission its API requires, and the ACLs
+/// in force when it arrived.
 #[derive(Clone, Debug)]
 pub(crate) struct Access {
     current: Arc<Current>,
@@ -66,7 +67,7 @@ pub(crate) struct Access {
 }
 
 impl Authorizer {
-    /// The authorizer of a node that has one.
+    /// Returns `None` if authorization is not configured.
     pub(crate) fn new(facts: &Arc<Facts>, audit: Option<Arc<AuditLog>>) -> Option<Arc<Self>> {
         let config = facts.config();
         let AuthorizationConfig { super_users, allow_everyone_if_no_acl_found } =
@@ -93,7 +94,7 @@ impl Authorizer {
         }))
     }
 
-    /// Takes the ACLs of a new image that requests see already, if they changed.
+    /// Recompiles the ACLs if the newly published metadata image changed them.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         let is_same = Arc::ptr_eq(&loaded.before.acls, &loaded.after.acls);
         if !is_same && self.is_loaded.load(Ordering::Acquire) {
@@ -101,7 +102,7 @@ impl Authorizer {
         }
     }
 
-    /// The metadata is as new as the cluster's: from here on the ACLs decide.
+    /// Marks the metadata as caught up. From now on the ACLs decide.
     pub(crate) fn is_complete(&self) {
         if !self.is_loaded.swap(true, Ordering::AcqRel) {
             self.compile();
@@ -127,7 +128,7 @@ impl Authorizer {
         }));
     }
 
-    /// What a request is held against.
+    /// Captures the current ACLs for one request.
     pub(crate) fn access(&self, principal: &Principal, host: IpAddr, right: Right) -> Access {
         let current = self.current.load_full();
         let asker = current.rules.asker(principal, host);
@@ -136,38 +137,36 @@ impl Authorizer {
 }
 
 impl Access {
-    /// The same rules for somebody else, for whom a request was forwarded.
+    /// Applies the same ACLs to the principal of a forwarded request.
     pub(crate) fn of(&self, principal: &Principal, host: IpAddr, right: Right) -> Self {
         let asker = self.current.rules.asker(principal, host);
         Self { current: Arc::clone(&self.current), asker, right }
     }
 
-    /// The right that the API needs.
     pub(crate) const fn right(&self) -> Right {
         self.right
     }
 
-    /// The cluster as requests see it.
+    /// The published metadata image.
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         self.current.facts.image()
     }
 
-    /// Whether the sender is a super user.
     pub(crate) fn is_super_user(&self) -> bool {
         self.asker.is_super_user()
     }
 
-    /// Whether topics are created when clients name them.
+    /// The value of `auto.create.topics.enable`.
     pub(crate) fn creates_topics(&self) -> bool {
         self.current.facts.config().topics.auto_create_topics_enable
     }
 
-    /// Whether its sender may do this, from there.
+    /// Whether the principal may perform `action` from `host`.
     pub(crate) fn allows(&self, host: IpAddr, action: Action<'_>) -> bool {
         self.current.rules.allow(&self.asker, host, action)
     }
 
-    /// Whether its sender may do this to some resource of a type.
+    /// Whether the principal may perform `operation` on at least one resource of the type.
     pub(crate) fn allows_any(
         &self,
         host: IpAddr,
@@ -177,22 +176,22 @@ impl Access {
         self.current.rules.allow_any(&self.asker, host, operation, resource_type)
     }
 
-    /// What its sender may do to a resource, as answers have it.
+    /// The principal's authorized operations on a resource, as the bit field used in responses.
     pub(crate) fn operations(&self, host: IpAddr, resource_type: ResourceType, name: &str) -> i32 {
         self.current.rules.operations(&self.asker, host, resource_type, name)
     }
 
-    /// Whether what is allowed is told, too.
+    /// Whether allowed operations are audited too.
     pub(crate) fn tells_uses(&self) -> bool {
         self.current.audit.as_ref().is_some_and(|audit| audit.tells_uses())
     }
 
-    /// Tells the audit log that somebody may do something, and does it.
+    /// Records an allowed operation in the audit log.
     pub(crate) fn tell_use(&self, who: &Caller<'_>, action: Action<'_>) {
         self.current.audit.iter().for_each(|audit| audit.used(who, action));
     }
 
-    /// Logs that somebody was refused, once in a while.
+    /// Logs and audits a denial, rate-limited.
     pub(crate) fn tell_refusal(&self, who: &Caller<'_>, action: Action<'_>) {
         let Action { operation, resource_type, name } = action;
         let Caller { principal, host, api } = *who;
@@ -210,7 +209,7 @@ impl Access {
     }
 }
 
-/// Something that is done to the cluster.
+/// An action on the cluster resource.
 pub(crate) const fn on_cluster(operation: AclOperation) -> Action<'static> {
     Action { operation, resource_type: ResourceType::Cluster, name: CLUSTER_NAME }
 }

@@ -1,7 +1,7 @@
-//! What requests took: how long those of each API, and how the slowest of the last hour spent their time.
+//! Request metrics: latency per API, and a breakdown of the slowest requests of the last hour.
 //!
-//! For a request that is not slow this costs a look at the clock, two additions and two comparisons. All
-//! else is worked out of what those know who wait anyway ([`Waited`]), once somebody wants to know.
+//! A request that is not slow costs one clock read, two additions and two comparisons. The
+//! breakdown is derived on demand from timestamps that waiting handlers already have ([`Waited`]).
 
 mod latency;
 mod traces;
@@ -23,10 +23,10 @@ use std::time::Duration;
 pub(crate) use traces::{FirstRange, Place, Traces};
 pub(crate) use waited::Waited;
 
-/// Lines of the log a second: more would only make requests slower.
+/// Maximum slow-request log lines per second. More logging would slow requests further.
 const LINES_MAX: u32 = 20;
 
-/// Of so many requests of each API the parts of their time are told at each scrape that asks for them.
+/// Requests per API whose latency breakdown is sampled after each scrape that asks for it.
 const SAMPLE: u64 = 1_000;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
@@ -34,48 +34,48 @@ pub(crate) struct ApiLabel {
     pub(crate) api: &'static str,
 }
 
-/// How long requests took.
+/// Latency histograms for all APIs.
 #[derive(Debug)]
 pub(crate) struct Times {
-    /// The same, for those who tell of all metrics.
+    /// The total latencies as a metric family, for the registry.
     pub(crate) seconds: Family<ApiLabel, Latency>,
     /// By API key.
     apis: Vec<Option<PerApi>>,
 }
 
-/// Times of the requests of an API.
+/// Latency histograms of one API.
 #[derive(Debug)]
 pub(crate) struct PerApi {
     key: ApiKey,
-    /// From their last byte to their answer.
+    /// From the last byte of the request until its response is ready.
     pub(crate) total: Latency,
-    /// What of it this node's processor took, and what others did; of a sample.
+    /// Local processing time and remote wait time, sampled.
     pub(crate) local: Latency,
     pub(crate) remote: Latency,
-    /// What of it an answer stood behind earlier ones of its connection; of the same sample.
+    /// Time queued behind earlier responses on the connection, from the same sample.
     pub(crate) queued: Latency,
-    /// From so many nanoseconds on somebody wants to know more of a request.
+    /// Latency above which a request takes the slow path for sampling, logging or tracing.
     look_from_ns: AtomicU64,
-    /// From so many on it is one of the slowest of the last hour.
+    /// Latency above which a request is among the slowest of the last hour.
     slow_from_ns: AtomicU64,
-    /// How many more are to be in the sample.
+    /// Requests still to be sampled.
     wanted: AtomicU64,
 }
 
-/// See the module.
+/// Records request latencies, slow requests and trace samples.
 #[derive(Debug)]
 pub(crate) struct Answered {
     facts: Arc<Facts>,
     times: Arc<Times>,
     slowest: Mutex<Slowest>,
-    /// Requests that are told of as spans.
+    /// Requests to be exported as spans.
     pub(crate) traces: Traces,
-    /// From so many nanoseconds on a request is logged.
+    /// Latency above which a request is logged.
     log_from_ns: AtomicU64,
     logged: Mutex<Logged>,
 }
 
-/// Lines of the present second, and those that were kept back since the last one.
+/// Log lines written in the current second, and lines suppressed since the last one.
 #[derive(Debug, Default)]
 struct Logged {
     second: u64,
@@ -83,11 +83,11 @@ struct Logged {
     kept_back: u64,
 }
 
-/// A request that is being answered.
+/// Timer for an in-flight request.
 #[derive(Clone, Copy)]
 pub(crate) struct Answering<'a> {
     pub(crate) answered: &'a Arc<Answered>,
-    /// When its last byte was there.
+    /// When the last byte of the request arrived.
     pub(crate) began: Monotonic,
 }
 
@@ -100,7 +100,7 @@ fn ns(time: Duration) -> u64 {
 }
 
 impl Answering<'_> {
-    /// Its answer is made; none is sent for some.
+    /// Records the completed request. `response` is `None` if no typed response is available.
     #[inline]
     pub(crate) fn note(
         self,
@@ -185,7 +185,6 @@ impl Times {
         self.apis.get(usize::try_from(key.code()).ok()?)?.as_ref()
     }
 
-    /// Those of each API.
     pub(crate) fn apis(&self) -> impl Iterator<Item = &PerApi> {
         self.apis.iter().flatten()
     }
@@ -209,7 +208,7 @@ impl PerApi {
         self.key.name()
     }
 
-    /// Takes a place in the sample, if one is left.
+    /// Claims a slot in the sample, if one is left.
     fn is_wanted(&self) -> bool {
         let less = |wanted: u64| wanted.checked_sub(1);
         self.wanted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
@@ -230,14 +229,14 @@ impl Answered {
         Arc::new(answered)
     }
 
-    /// Takes what the options say now.
+    /// Applies the current configuration.
     pub(crate) fn configure(&self) {
         let from = self.facts.config().log_slow_requests;
         self.log_from_ns.store(from.map_or(u64::MAX, ns), Ordering::Relaxed);
         self.times.apis().for_each(|api| self.settle(api));
     }
 
-    /// Has the parts of the times of the next requests noted.
+    /// Starts sampling the latency breakdown of the next requests.
     pub(crate) fn sample(&self) {
         for api in self.times.apis() {
             api.wanted.store(SAMPLE, Ordering::Relaxed);
@@ -245,13 +244,13 @@ impl Answered {
         }
     }
 
-    /// Has this part of all requests kept as spans, and slow ones, until somebody takes them.
+    /// Starts buffering spans for this fraction of all requests, and for all slow requests.
     pub(crate) fn trace(&self, ratio: f64) {
         self.traces.begin(ratio);
         self.times.apis().for_each(|api| self.settle(api));
     }
 
-    /// Says where requests look whether more is to be known of them.
+    /// Recomputes the API's slow-path threshold.
     fn settle(&self, api: &PerApi) {
         let slow = api.slow_from_ns.load(Ordering::Relaxed);
         let from = match api.wanted.load(Ordering::Relaxed) {
@@ -261,7 +260,7 @@ impl Answered {
         api.look_from_ns.store(from, Ordering::Relaxed);
     }
 
-    /// The time on the wall when something was.
+    /// Converts a monotonic instant to wall-clock time.
     pub(crate) fn wall_ms(&self, then: Monotonic) -> i64 {
         let clock = &self.facts.env.clock;
         let ago = clock.monotonic().saturating_sub(then);
@@ -273,7 +272,7 @@ impl Answered {
         api.slow_from_ns.store(ns(from), Ordering::Relaxed);
     }
 
-    /// A client is told to wait for its quotas after a request.
+    /// Records a request whose client was throttled by a quota.
     pub(crate) fn paused(&self, key: ApiKey, mut request: Request) {
         request.shorten();
         if let Some(api) = self.times.of(key) {
@@ -282,13 +281,13 @@ impl Answered {
         }
     }
 
-    /// A client took an answer only after so long.
+    /// Records that sending a response to the client took `took`.
     pub(crate) fn sent(&self, connection_id: u64, took: Duration) {
         let since = self.facts.env.clock.monotonic().saturating_sub(took);
         locked(&self.slowest).sent(connection_id, since, took);
     }
 
-    /// Forgets what is older than an hour.
+    /// Drops slow requests older than one hour.
     pub(crate) fn sweep(&self) {
         let kept = locked(&self.slowest).sweep(self.facts.env.clock.wall_ms());
         for (name, from) in kept {
@@ -305,7 +304,7 @@ impl Answered {
         locked(&self.slowest).all().map(told).collect()
     }
 
-    /// Topics that an answer is about, as far as it names them.
+    /// The topics named in a response.
     fn topics(&self, response: &Response) -> Vec<String> {
         let image = self.facts.image_now();
         let name = |name: &str, id: Uuid| match id {
@@ -361,7 +360,7 @@ impl Answered {
     }
 }
 
-/// Milliseconds with their thousandths.
+/// Milliseconds, rounded to three decimals.
 fn ms(time: Duration) -> f64 {
     (time.as_secs_f64() * 1e6).round() / 1e3
 }

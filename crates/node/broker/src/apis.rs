@@ -1,6 +1,6 @@
-//! The APIs this release serves, one line and one file each.
+//! The table of supported APIs. Each has one row here and a handler module.
 //!
-//! An API stands here only when it is finished: this table is what ApiVersions advertises.
+//! ApiVersions advertises this table, so add an API only when it is complete.
 
 pub(crate) mod admin;
 pub(crate) mod cluster;
@@ -58,7 +58,7 @@ use transactions::{
     init_producer_id, list_transactions, txn_offset_commit, write_txn_markers,
 };
 
-/// What the handlers answer from, one part a family.
+/// Handler state, one field per API family.
 #[derive(Debug)]
 pub(crate) struct Apis {
     pub(crate) records: Arc<RecordsApi>,
@@ -73,14 +73,14 @@ pub(crate) struct Apis {
 
 type Serve = fn(&Apis, &RequestContext, &mut Decoder) -> Result<Reply, DecodeError>;
 
-/// One API: key, the right it needs, how it is served.
+/// One API: its key, the permission it requires and its handler.
 pub(crate) struct Api {
     pub(crate) key: ApiKey,
     pub(crate) right: Right,
     pub(crate) serve: Serve,
 }
 
-/// Every finished API, in the order of the keys.
+/// All supported APIs.
 #[rustfmt::skip]
 pub(crate) static APIS: &[Api] = &[
     Api { key: ApiKey::Produce, right: Right::Topic(Operation::Write), serve: |a, c, i| serve(&a.records, c, i, produce::handle) },
@@ -176,7 +176,7 @@ pub(crate) static APIS: &[Api] = &[
     Api { key: ApiKey::UnregisterController, right: Right::Cluster(Operation::Alter), serve: |a, c, i| serve(&a.admin, c, i, unregister_controller::handle) },
 ];
 
-/// The API's row, if this kind of listener serves it.
+/// Looks up an API, if this kind of listener serves it.
 pub(crate) fn find(key: ApiKey, is_controller_listener: bool) -> Option<&'static Api> {
     let served = if is_controller_listener {
         key.is_served_by_controller()
@@ -186,7 +186,7 @@ pub(crate) fn find(key: ApiKey, is_controller_listener: bool) -> Option<&'static
     if served { APIS.iter().find(|api| api.key == key) } else { None }
 }
 
-/// Decodes a body and hands it to its handler, with what that answers from.
+/// Decodes a request body and passes it to its handler.
 fn serve<A, R: Guard>(
     api: &Arc<A>,
     context: &RequestContext,
@@ -197,7 +197,7 @@ fn serve<A, R: Guard>(
     Ok(answer(api, context, request, handler))
 }
 
-/// Hands a request to its handler, as far as its sender may do what it asks for.
+/// Authorizes a request and passes the allowed parts to its handler.
 pub(crate) fn answer<A, R: Guard>(
     api: &Arc<A>,
     context: &RequestContext,
@@ -223,8 +223,8 @@ fn serve_envelope(
     }))
 }
 
-/// Serves a request that came within another, for the client of `outer`. An error is the code of
-/// the outer answer.
+/// Serves the request inside an Envelope on behalf of the client in `outer`. An error becomes the
+/// error code of the Envelope response.
 fn serve_enclosed(apis: &Apis, outer: RequestContext, request: Bytes) -> Result<Answer, ErrorCode> {
     let mut input = Decoder::new(request);
     let preamble =

@@ -1,8 +1,8 @@
-//! The audit log: who did what, to what, from where, and whether he might.
+//! The audit log: records the principal, operation, resource, host and outcome.
 //!
-//! Whoever has something to tell goes on at once: events wait in memory, up to a bound, for those who
-//! write them down ([`AuditLog::next`]). What finds no room there is counted, and the log itself says
-//! how much it lacks. Where nobody wants the log there is no [`AuditLog`], and nothing is looked at.
+//! Recording an event never blocks. Events wait in a bounded in-memory queue for a writer
+//! ([`AuditLog::next`]). Overflow is counted, and the count is written to the log. If auditing is
+//! disabled there is no [`AuditLog`] and no cost.
 
 mod changes;
 mod event;

@@ -1,4 +1,4 @@
-//! The other brokers, as the parts of this one ask them, each part by connections of its own.
+//! A client for requests to other brokers. Each component has its own, with its own connections.
 
 use crate::facts::Facts;
 use keld_env::Address;
@@ -10,17 +10,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// An answer may take so much longer than what it is about: it then says that time was up.
+/// Added to the request timeout, so that the peer can report the timeout itself.
 const ANSWER_GRACE: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// Connections to the other brokers.
 #[derive(Debug)]
 pub(crate) struct Brokers {
     facts: Arc<Facts>,
-    /// Who asks, as the other side shows it.
+    /// Identifies the calling component in the client id.
     purpose: &'static str,
-    /// To each broker. One that answers a request only when something is committed answers the next of
-    /// that connection after it.
+    /// Connections per broker. A request that waits for a commit delays later responses on its
+    /// connection.
     connections: usize,
     next: AtomicUsize,
     peers: Mutex<BTreeMap<(BrokerId, usize), Peer>>,
@@ -37,8 +37,8 @@ impl Brokers {
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
     }
 
-    /// Asks a broker, for as long as it is not fenced. NETWORK_EXCEPTION when there is no answer; the
-    /// request may have been carried out then.
+    /// Sends a request and gives up if the broker is fenced. Returns `NETWORK_EXCEPTION` if there
+    /// is no response, in which case the request may still have been applied.
     pub(crate) async fn call<R: Rpc>(
         &self,
         id: BrokerId,
@@ -59,7 +59,7 @@ impl Brokers {
         }
     }
 
-    /// Where the metadata says that a broker is now.
+    /// A connection to the broker's current address.
     fn peer(&self, id: BrokerId) -> Option<Peer> {
         let config = self.facts.config();
         let image = self.facts.image();

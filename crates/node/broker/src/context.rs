@@ -1,4 +1,4 @@
-//! What a handler knows of a request besides its body.
+//! The context that a handler receives with each request body.
 
 use crate::access::{Access, on_cluster};
 use crate::audit::Caller;
@@ -9,38 +9,31 @@ use keld_wire::{ApiKey, Str};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// A request's header and the connection it came in by.
+/// A request's header and connection properties.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestContext {
-    /// The API.
     pub(crate) api_key: ApiKey,
-    /// The version of the body and, mostly, of the answer.
+    /// The API version of the request and, except for ApiVersions errors, of the response.
     pub(crate) version: i16,
-    /// The answer carries it back.
     pub(crate) correlation_id: i32,
-    /// What the client calls itself.
     pub(crate) client_id: Option<Str>,
-    /// Who it is.
     pub(crate) principal: Principal,
-    /// How it has shown that.
+    /// How the client authenticated.
     pub(crate) proof: Proof,
-    /// What it is held against; without an authorizer it may do everything.
+    /// `None` if there is no authorizer, which allows everything.
     pub(crate) access: Option<Access>,
-    /// The listener it came in by.
+    /// The name of the listener that accepted the connection.
     pub(crate) listener: Arc<str>,
-    /// Whether that is a listener of the controller role.
     pub(crate) is_controller_listener: bool,
-    /// Its address.
     pub(crate) peer: SocketAddr,
-    /// The connection it came in by.
     pub(crate) connection_id: u64,
-    /// Its library, once it said so.
+    /// The client library, once reported through ApiVersions.
     pub(crate) software: Option<ClientSoftware>,
 }
 
 impl RequestContext {
-    /// The version the answer is encoded at: 0 for an ApiVersions request of a version that is not
-    /// known here, so that any client can read it (KIP-511).
+    /// The version of the response. It is 0 for an unsupported ApiVersions version, so that any
+    /// client can read it (KIP-511).
     pub(crate) fn response_version(&self) -> i16 {
         if self.api_key == ApiKey::ApiVersions && !self.api_key.versions().contains(self.version) {
             0
@@ -54,7 +47,7 @@ impl RequestContext {
         self.client_id.as_ref().map_or("", Str::as_str)
     }
 
-    /// Where the client is.
+    /// The client's IP address.
     pub(crate) fn host(&self) -> IpAddr {
         self.peer.ip().to_canonical()
     }
@@ -64,12 +57,11 @@ impl RequestContext {
         self.peer.port() == 0
     }
 
-    /// Who asks, and how.
     pub(crate) fn caller(&self) -> Caller<'_> {
         Caller { principal: &self.principal, host: self.host(), api: self.api_key }
     }
 
-    /// Whether its sender may do something to a resource. A refusal is logged.
+    /// Authorizes an operation on a resource and logs a denial.
     pub(crate) fn may(
         &self,
         operation: AclOperation,
@@ -88,7 +80,8 @@ impl RequestContext {
         is_allowed
     }
 
-    /// The same, where nobody asked for this resource, or another right does as well.
+    /// Authorizes without logging. Use it for resources that the client did not name, or when
+    /// another permission would also suffice.
     pub(crate) fn might(
         &self,
         operation: AclOperation,
@@ -99,7 +92,7 @@ impl RequestContext {
         self.access.as_ref().is_none_or(|access| access.allows(self.host(), action))
     }
 
-    /// Whether its sender may do something to the cluster. A refusal is logged.
+    /// Authorizes an operation on the cluster and logs a denial.
     pub(crate) fn may_to_cluster(&self, operation: AclOperation) -> bool {
         let Action { operation, resource_type, name } = on_cluster(operation);
         self.may(operation, resource_type, name)

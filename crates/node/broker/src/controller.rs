@@ -1,4 +1,4 @@
-//! What this node asks of the active controller, wherever it is.
+//! Requests from this node to the active controller, whether local or remote.
 
 mod client;
 mod forwarding;

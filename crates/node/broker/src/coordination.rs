@@ -1,11 +1,11 @@
-//! The group coordinator in this node: what it is asked, and its options.
+//! The group coordinator of this node and the runtime shared by all coordinators.
 //!
-//! The driver below it serves any [`Machine`](keld_coordinator::Machine): one shard for each partition
-//! of the coordinator's topic that this node leads. A request is decided on the thread that brought
-//! it, under its shard's mutex; the records are appended there too, and the replies are released once
-//! the partition says they are committed. One task wakes at the earliest deadline of all shards.
+//! The runtime drives any [`Machine`](keld_coordinator::Machine), with one shard per locally led
+//! partition of the coordinator's topic. A request runs on the calling thread under the shard's
+//! mutex, including the append of its records. Replies are released once those records are
+//! committed. One timer task serves all shards.
 //!
-//! Lock order: shard, then partition. Nothing waits for I/O under a shard's mutex but the append.
+//! Lock order: shard, then partition. The append is the only I/O under a shard's mutex.
 
 mod append;
 mod cluster;
@@ -66,18 +66,18 @@ impl Groups {
         Self { facts, partitions, shards, topics_version }
     }
 
-    /// Follows the metadata: which partitions are led here, which topics are gone.
+    /// Applies leadership changes and topic deletions from a metadata update.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         self.topics_version.follow(loaded);
         self.shards.follow(loaded, &self.partitions);
     }
 
-    /// Does what is due of all groups until the node stops; then nobody is left waiting.
+    /// Runs the group timers until the node stops, then fails all waiting requests.
     pub(crate) async fn run_timer(self: Arc<Self>) {
         timer::run(Arc::clone(&self.shards), self.facts.stop_token()).await;
     }
 
-    /// The partition that keeps a group.
+    /// The offsets partition that stores a group.
     pub(crate) fn partition_of(&self, group: &str) -> PartitionIndex {
         let partitions_to_be = self.facts.config().offsets.topic.num_partitions;
         self.shards.partition_of(group, &self.facts.image(), partitions_to_be)
@@ -105,25 +105,24 @@ impl Groups {
         })
     }
 
-    /// Whether consumer groups of the newer protocol are served: the cluster has to have the feature,
-    /// and this broker to offer the protocol.
+    /// Whether the consumer group protocol (KIP-848) is enabled in the cluster and on this broker.
     pub(crate) fn serve_consumer_groups(&self) -> bool {
         self.facts.image_now().features.level(Feature::GROUP_VERSION) >= 1
             && self.facts.config().groups.consumer.is_offered
     }
 
-    /// Whether share groups are served: the cluster has to have the feature.
+    /// Whether share groups are enabled in the cluster.
     pub(crate) fn serve_share_groups(&self) -> bool {
         self.facts.image_now().features.level(Feature::SHARE_VERSION) >= 1
     }
 
-    /// The same for streams groups.
+    /// Whether streams groups are enabled in the cluster and on this broker.
     pub(crate) fn serve_streams_groups(&self) -> bool {
         self.facts.image_now().features.level(Feature::STREAMS_VERSION) >= 1
             && self.facts.config().groups.streams.is_offered
     }
 
-    /// A heartbeat is answered at once, and changes nothing but a deadline.
+    /// Handles a classic heartbeat, which only extends a deadline and never waits.
     pub(crate) fn heartbeat(
         &self,
         group: &str,
@@ -133,13 +132,13 @@ impl Groups {
             return ErrorCode::NOT_COORDINATOR;
         };
         match shard.touch(&self.shards.common, beat) {
-            // The group is still to come: nobody must lose his place over that.
+            // Members must not lose their membership because the group is still loading.
             Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => ErrorCode::NONE,
             Ok(code) | Err(code) => code,
         }
     }
 
-    /// Looks at the shard of a group.
+    /// Reads the shard of a group.
     pub(crate) fn look_at<T>(
         &self,
         group: &str,
@@ -148,7 +147,7 @@ impl Groups {
         self.shards.look_at(self.partition_of(group), look)
     }
 
-    /// Looks at every shard; one that is loading spoils the whole.
+    /// Reads all shards. Fails if any is still loading.
     pub(crate) fn look_at_all<T>(
         &self,
         look: impl FnMut(&GroupShard) -> T,
@@ -157,7 +156,7 @@ impl Groups {
     }
 }
 
-/// What the coordinator has to know of a request.
+/// The request properties that the coordinator needs.
 pub(crate) fn context_of(
     facts: &Facts,
     context: &crate::context::RequestContext,

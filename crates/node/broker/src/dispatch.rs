@@ -1,8 +1,8 @@
-//! From a frame to a handler: header, API, version, body; then one line an API.
+//! Request dispatch: parses the header, checks the API and version, and calls the handler.
 //!
-//! What cannot be answered ends the connection, as in Kafka: an unknown API, a version outside of
-//! the advertised range (but for ApiVersions, which is answered at version 0), a body that does not
-//! parse. The log says which, whose, and what would help.
+//! As in Kafka, the connection is closed on an unknown API, a malformed body or an unsupported
+//! version (except for ApiVersions, which gets a version 0 response). The log names the client, the
+//! cause and a fix.
 
 mod account;
 mod advice;
@@ -32,31 +32,31 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Answers the requests of all connections of a node.
+/// Handles the requests of all of a node's connections.
 #[derive(Debug)]
 pub(crate) struct Dispatch {
     pub(crate) facts: Arc<Facts>,
     pub(crate) apis: Arc<Apis>,
     pub(crate) controller: Arc<ControllerClient>,
     pub(crate) liveness: Arc<Liveness>,
-    /// None where everybody may do everything.
+    /// `None` if authorization is disabled.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
-    /// None where nobody wants one.
+    /// `None` if auditing is disabled.
     pub(crate) audit: Option<Arc<AuditLog>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) answered: Arc<Answered>,
-    /// What was logged of requests that cannot be answered: clients try again at once.
+    /// Rate limit for logging invalid requests, because clients retry immediately.
     pub(crate) unanswered: Repeats,
 }
 
-/// A request that cannot be answered, and whose it is.
+/// An invalid request and its client id.
 #[derive(Debug)]
 struct Unanswerable {
     client_id: Option<Str>,
     reason: Reason,
 }
 
-/// Why it cannot be answered, in Kafka's words.
+/// The reason a request is invalid, with Kafka's message.
 #[derive(Debug, thiserror::Error)]
 enum Reason {
     #[error(transparent)]
@@ -69,7 +69,7 @@ enum Reason {
     Body { name: &'static str, version: i16, error: DecodeError },
 }
 
-/// A request's header, and how its body is served.
+/// A request with a parsed header and an undecoded body.
 struct Opened {
     context: RequestContext,
     api: &'static Api,
@@ -189,7 +189,7 @@ impl Dispatch {
         Ok(Opened { context, api, input })
     }
 
-    /// Decodes the body and asks the handler.
+    /// Decodes the body and calls the handler.
     fn serve(
         &self,
         session: &mut Session,
@@ -208,7 +208,7 @@ impl Dispatch {
         Ok((context, reply))
     }
 
-    /// The same for what the controller is asked, or changes something: the audit log hears of it.
+    /// Serves a request that may need forwarding or auditing.
     #[cold]
     fn serve_change(&self, opened: Opened) -> Result<(RequestContext, Reply), Unanswerable> {
         let Opened { context, api, mut input } = opened;
@@ -222,7 +222,7 @@ impl Dispatch {
         if is_forwarded(context.api_key)
             && !context.is_controller_listener
             && self.controller.is_elsewhere()
-            // The controller does not see how the client has shown who it is.
+            // The controller cannot see how the client authenticated.
             && !delegation_tokens::is_refused(&context)
             && !links::is_refused(&context, &mut input)
         {
@@ -237,7 +237,7 @@ impl Dispatch {
         Ok((context, reply))
     }
 
-    /// Has the active controller answer. When none does, this node does, which says so.
+    /// Forwards the request. If no controller responds, the local handler reports the error.
     fn forward(
         &self,
         context: RequestContext,
@@ -254,7 +254,7 @@ impl Dispatch {
         (context, reply)
     }
 
-    /// The reply as `net` sends it, counted when it is there.
+    /// Converts the reply for `keld-net` and records its latency on completion.
     fn answer(&self, context: RequestContext, reply: Reply, began: Monotonic) -> Answer {
         reply.into_answer(context, Some(Answering { answered: &self.answered, began }))
     }

@@ -1,9 +1,8 @@
-//! What every part of a node may read: where it runs, who it is, how it is configured, what it knows
-//! of the cluster, and whether it stops.
+//! State that every component of a node may read: environment, identity, configuration, metadata
+//! image and shutdown signal.
 //!
-//! Nobody can act through [`Facts`]. What changes is written through [`FactsWriter`], which only those
-//! have who find it out: the publisher (image and configuration), the lifecycle (registration), and
-//! the node itself (stop).
+//! [`Facts`] is read-only. Updates go through [`FactsWriter`], which only the publisher (image and
+//! configuration), the lifecycle (registration) and the node (shutdown) hold.
 
 use crate::traffic::Traffic;
 use arc_swap::{ArcSwap, Guard};
@@ -19,31 +18,31 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// The epoch of a process that no controller has registered.
+/// The broker epoch before registration.
 const UNREGISTERED: i64 = -1;
 
-/// See the module.
+/// The node's shared read-only state.
 #[derive(Debug)]
 pub(crate) struct Facts {
     pub(crate) env: Env,
-    /// The same, with connections as brokers want them.
+    /// The environment with the security settings for connections to brokers.
     pub(crate) to_brokers: Env,
-    /// The same, with connections as controllers want them.
+    /// The environment with the security settings for connections to controllers.
     pub(crate) to_controllers: Env,
     pub(crate) cluster_id: ClusterId,
-    /// Drawn by this start of the process.
+    /// Random, and new on each start of the process.
     pub(crate) incarnation_id: Uuid,
     /// When the node was opened.
     pub(crate) opened_at: Monotonic,
-    /// What answers told, for metrics only: nothing is decided by it.
+    /// Response counters. Used only for metrics.
     pub(crate) traffic: Traffic,
     config: ArcSwap<NodeConfig>,
     layers: ArcSwap<BrokerLayers>,
     /// The image that requests see.
     image: ArcSwap<ClusterImage>,
-    /// Its offset, once all of the node is as it says.
+    /// The offset of the last image that all components have applied.
     published: watch::Sender<Offset>,
-    /// What the controller gave this process.
+    /// Assigned by the controller at registration.
     broker_epoch: AtomicI64,
     stopping: CancellationToken,
 }
@@ -54,7 +53,7 @@ impl Facts {
         self.config.load_full()
     }
 
-    /// Where the options come from.
+    /// The configuration by source.
     pub(crate) fn layers(&self) -> Arc<BrokerLayers> {
         self.layers.load_full()
     }
@@ -64,40 +63,40 @@ impl Facts {
         self.image.load_full()
     }
 
-    /// The same for a short look, at less cost: not to be kept.
+    /// A cheaper handle to the image. Do not hold it for long.
     pub(crate) fn image_now(&self) -> Guard<Arc<ClusterImage>> {
         self.image.load()
     }
 
-    /// Tells of each image, once all of the node is as it says.
+    /// Reports the offset of each image once all components have applied it.
     pub(crate) fn watch_published(&self) -> watch::Receiver<Offset> {
         self.published.subscribe()
     }
 
-    /// The epoch that the controller gave this process, if it has registered. What the metadata says
-    /// of another process in its place is not this broker.
+    /// The epoch of this process, if it has registered. The metadata may show another process with
+    /// the same broker id, so it cannot be used for this.
     pub(crate) fn registered_epoch(&self) -> Option<BrokerEpoch> {
         let epoch = self.broker_epoch.load(Ordering::Acquire);
         (epoch != UNREGISTERED).then(|| BrokerEpoch::new(epoch))
     }
 
-    /// The same, −1 before the registration: a process that was replaced must not fetch as if it were
-    /// of no epoch (KIP-903).
+    /// The epoch of this process, or -1 before registration. A replaced process keeps its stale
+    /// epoch and must not fetch without one (KIP-903).
     pub(crate) fn broker_epoch(&self) -> BrokerEpoch {
         BrokerEpoch::new(self.broker_epoch.load(Ordering::Acquire))
     }
 
-    /// Whether background tasks are to end.
+    /// Whether shutdown has begun.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.is_cancelled()
     }
 
-    /// Completes when background tasks are to end.
+    /// Completes when shutdown begins.
     pub(crate) async fn stopped(&self) {
         self.stopping.cancelled().await;
     }
 
-    /// A token that is cancelled with the stop, and may be cancelled before.
+    /// A child token that is cancelled on shutdown and can also be cancelled earlier.
     pub(crate) fn stop_token(&self) -> CancellationToken {
         self.stopping.child_token()
     }
@@ -119,7 +118,7 @@ impl Facts {
     }
 }
 
-/// How other nodes are reached.
+/// The environments for connections to other nodes.
 #[derive(Debug)]
 pub(crate) struct Others {
     to_brokers: Env,
@@ -138,7 +137,7 @@ impl Others {
             to_brokers: if config.roles.broker {
                 to("brokers", &protection.to_brokers)?
             } else {
-                // A node that is only a controller asks brokers for nothing.
+                // A controller-only node sends no requests to brokers.
                 env.clone()
             },
             to_controllers: to("controllers", &config.protection.to_controllers)?,
@@ -146,12 +145,12 @@ impl Others {
     }
 }
 
-/// Writes what changes of the facts.
+/// Write access to [`Facts`].
 #[derive(Clone, Debug)]
 pub(crate) struct FactsWriter(Arc<Facts>);
 
 impl FactsWriter {
-    /// The facts of a node that opens its data now.
+    /// Creates the state of a starting node.
     pub(crate) fn new(
         env: Env,
         others: Others,
@@ -176,7 +175,7 @@ impl FactsWriter {
         }))
     }
 
-    /// For those who read.
+    /// The read-only handle.
     pub(crate) fn facts(&self) -> Arc<Facts> {
         Arc::clone(&self.0)
     }
@@ -186,24 +185,24 @@ impl FactsWriter {
         self.0.image.store(Arc::new(image.clone()));
     }
 
-    /// All of the node is as the image says.
+    /// Announces that all components have applied the current image.
     pub(crate) fn published(&self) {
         let offset = self.0.image.load().provenance.offset;
         self.0.published.send_replace(offset);
     }
 
-    /// Other options hold from now on.
+    /// Replaces the configuration.
     pub(crate) fn set_config(&self, layers: BrokerLayers, config: NodeConfig) {
         self.0.layers.store(Arc::new(layers));
         self.0.config.store(Arc::new(config));
     }
 
-    /// The controller registered this process.
+    /// Stores the epoch that the controller assigned.
     pub(crate) fn registered(&self, epoch: BrokerEpoch) {
         self.0.broker_epoch.store(epoch.get(), Ordering::Release);
     }
 
-    /// Background tasks are to end.
+    /// Signals background tasks to stop.
     pub(crate) fn stop(&self) {
         self.0.stopping.cancel();
     }

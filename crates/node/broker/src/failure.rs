@@ -1,15 +1,15 @@
-//! Why a node cannot go on. Whoever finds out says so here, and the process ends by it.
+//! Fatal errors. Any component can report one, which shuts the process down.
 
 use tokio::sync::watch;
 
-/// See the module.
+/// The node's first fatal error, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Failure {
     reason: watch::Sender<Option<String>>,
 }
 
 impl Failure {
-    /// The node cannot go on. Of several reasons the first counts.
+    /// Reports a fatal error. Only the first reason is kept.
     pub(crate) fn fail(&self, reason: String) {
         tracing::error!(reason, "the node cannot go on");
         self.reason.send_if_modified(|held| {
@@ -19,7 +19,7 @@ impl Failure {
         });
     }
 
-    /// Tells of it.
+    /// Subscribes to the fatal error.
     pub(crate) fn watch(&self) -> watch::Receiver<Option<String>> {
         self.reason.subscribe()
     }

@@ -1,8 +1,8 @@
-//! What this node tells of itself beside Kafka's protocol (`docs/design/diagnostics.md`): sizes of topics, a
-//! day of figures, what clients wait for, and the slowest requests.
+//! Diagnostics beyond Kafka's protocol (`docs/design/diagnostics.md`): topic sizes, 24 hours of
+//! metric history, wait profiles and the slowest requests.
 //!
-//! No request pays for any of it. What is kept anyway is looked at once a minute (`minutes`), or for as
-//! long as somebody wants to know (`watch`).
+//! They add no cost to requests. Existing state is sampled once a minute (`minutes`) or on demand
+//! (`watch`).
 
 mod minutes;
 mod watch;
@@ -23,13 +23,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 
-/// Topics, groups and clients of which a day is kept: 3 MB at most.
+/// Maximum topics, groups and clients with a history. Uses at most 3 MB.
 const DAYS_MAX: usize = 2_000;
 
-/// Looks at the same time that take seconds each.
+/// Maximum concurrent profiles. Each takes seconds.
 const WATCHES_MAX: usize = 4;
 
-/// What the figures are taken from.
+/// The components that diagnostics read from.
 #[derive(Debug)]
 pub(crate) struct FigureParts {
     pub(crate) facts: Arc<Facts>,
@@ -41,22 +41,22 @@ pub(crate) struct FigureParts {
     pub(crate) answered: Arc<Answered>,
 }
 
-/// See the module.
+/// Serves diagnostics queries.
 #[derive(Debug)]
 pub(crate) struct Figures {
     parts: FigureParts,
     brokers: Brokers,
     days: Mutex<Days>,
-    /// What the last look of a minute saw.
+    /// The counters at the last sample.
     seen: Mutex<Seen>,
     watches: Semaphore,
 }
 
-/// What counts on from one look to the next.
+/// Cumulative counters from the previous sample.
 #[derive(Debug, Default)]
 struct Seen {
     at: Option<Monotonic>,
-    /// Records written since this node leads, by topic.
+    /// Records written per topic since this node became leader.
     written: BTreeMap<TopicId, i64>,
     received: u64,
     sent: u64,
@@ -77,7 +77,7 @@ impl Figures {
         }
     }
 
-    /// Answers with JSON objects, one a line.
+    /// Returns one JSON object per line.
     pub(crate) async fn answer(self: Arc<Self>, question: Question) -> Vec<String> {
         match question {
             Question::Sizes => {
@@ -103,7 +103,8 @@ impl Figures {
         self.parts.facts.env.clock.wall_ms() / MINUTE_MS
     }
 
-    /// How many topics have replicas here, and each of them: offsets of what is led here, bytes of all.
+    /// The number of topics with local replicas, then one line per topic. Offsets cover the
+    /// partitions led here, and bytes cover all local replicas.
     fn sizes(&self) -> Vec<String> {
         let topics = self.parts.partitions.topics();
         let line = |topic: &Arc<TopicEntry>| {
@@ -135,7 +136,7 @@ fn told(day: &Day) -> String {
     json!({ "figure": figure, "first": first, "values": values }).to_string()
 }
 
-/// An end that is known.
+/// The offset, unless it is unknown.
 fn known(offset: Offset) -> Option<i64> {
     (offset.get() >= 0).then(|| offset.get())
 }

@@ -1,7 +1,7 @@
-//! What connections of protected listeners go through before they are served: TLS, then a login.
+//! Connection authentication on secured listeners: the TLS handshake, then SASL.
 //!
-//! A [`Gate`] is made of a listener's options when the node starts, and anew when they change; the
-//! connections that are open stay as they are.
+//! Each listener's [`Gate`] is built from its options at startup and rebuilt when they change. Open
+//! connections are not affected.
 
 mod accounts;
 mod dialogue;
@@ -29,10 +29,10 @@ use std::sync::Arc;
 use std::task::ready;
 use std::time::Duration;
 
-/// What was said lately of clients that did not get in.
+/// Rate limit for logging failed authentications.
 type Turned = Arc<Repeats>;
 
-/// The way in of one listener.
+/// Authenticates the connections of one listener.
 #[derive(Debug)]
 struct ListenerGate {
     facts: Arc<Facts>,
@@ -43,10 +43,10 @@ struct ListenerGate {
     audit: Option<Arc<AuditLog>>,
 }
 
-/// The gates by the names of their listeners.
+/// The authenticators, by listener name.
 pub(crate) type Gates = Vec<(String, Arc<dyn Gate>)>;
 
-/// Makes the gates of all listeners that have one; blocks.
+/// Builds the authenticators of all secured listeners. Blocks.
 pub(crate) fn gates(
     facts: &Arc<Facts>,
     config: &NodeConfig,
@@ -99,7 +99,7 @@ impl ListenerGate {
         }
     }
 
-    /// Whom the certificate names that a client showed.
+    /// The principal from the client certificate, if there is one.
     fn principal(&self, stream: &TlsStream) -> Result<Option<Principal>, Turn> {
         let Some(der) = stream.peer_certificate() else { return Ok(None) };
         let certificate = Certificate::parse(der);
@@ -112,7 +112,7 @@ impl ListenerGate {
         Ok(Some(Principal::new("User", user)))
     }
 
-    /// Talks with a client until it has proven who it is.
+    /// Runs the SASL exchange.
     async fn log_in(
         &self,
         arrival: Arrival,
@@ -129,7 +129,7 @@ impl ListenerGate {
                         Answer::Now(outcome) => outcome,
                         Answer::Later(future) => future.await,
                     };
-                    // Who is kept waiting is nobody's business yet.
+                    // Throttling does not apply before authentication.
                     let outcome = match outcome {
                         Outcome::Paused(outcome, _) => *outcome,
                         outcome => outcome,
@@ -208,12 +208,12 @@ impl Gate for ListenerGate {
     }
 }
 
-/// Why a connection is not served.
+/// The reason a connection was not authenticated.
 #[derive(Debug)]
 enum Turn {
-    /// It is not accepted, for this reason.
+    /// The client was rejected for this reason.
     Away(String),
-    /// It ended.
+    /// The connection failed or was closed.
     Failed(io::Error),
 }
 
@@ -223,7 +223,7 @@ impl From<io::Error> for Turn {
     }
 }
 
-/// The next whole frame of a client that is not served yet.
+/// Reads the next frame from an unauthenticated client.
 async fn next_frame(
     stream: &mut dyn Stream,
     receive: &mut Receive,

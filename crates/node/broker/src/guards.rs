@@ -1,12 +1,13 @@
-//! Requests held against the rights of who sent them, before their handlers see them.
+//! Authorizes requests before their handlers run.
 //!
-//! A guard takes out of a request what its sender may not do, and says what the answer gets for it:
-//! handlers know of no rights. What is refused because nobody knows it, and what because nobody may
-//! know, look the same. Only Fetch asks by itself, since the partitions of a session are in no request.
+//! Authorization removes the denied items from a request and adds their errors to the response, so
+//! handlers need not know about ACLs. A principal cannot tell a missing resource from one it may
+//! not describe. Fetch and ShareFetch also check in their handlers, because requests do not list a
+//! session's partitions.
 //!
-//! Every request has a [`Guard`], or its API cannot be in the dispatch table. The right that the table
-//! names is [`May::has`]; rights beside it stand in the guards. Codes and shapes are those of Apache
-//! Kafka.
+//! An API can be in the dispatch table only if its request implements [`Guard`]. [`May::has`]
+//! checks the permission in that table, and the implementations check any others. Error codes and
+//! response shapes match Apache Kafka.
 
 mod admin;
 mod cluster;
@@ -33,7 +34,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Kafka's words for a code of a refusal.
+/// Kafka's message for an authorization error code.
 fn words(refusal: ErrorCode) -> Option<Str> {
     let words = match refusal {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic authorization failed.",
@@ -46,21 +47,21 @@ fn words(refusal: ErrorCode) -> Option<Str> {
     Some(Str::from_static(words))
 }
 
-/// A request that can be held against rights.
+/// A request that can be authorized.
 pub(crate) trait Guard: Rpc {
-    /// Takes out what its sender may not do.
+    /// Removes the items that the principal is not allowed to access.
     fn guard(&mut self, may: &May<'_>) -> Verdict;
 }
 
-/// What may be done of a request.
+/// The result of authorizing a request.
 pub(crate) enum Verdict {
-    /// All of it.
+    /// The whole request is allowed.
     Whole,
-    /// What is left of it; the answer is to be changed.
+    /// The rest of the request is allowed, and the response must be amended.
     Partly(Amend),
-    /// What is left of it; there is no answer, and the connection ends.
+    /// The rest of the request is allowed. The connection is then closed without a response.
     PartlyUnanswered,
-    /// Nothing: this is the answer.
+    /// The request is denied with this response.
     Refused(Box<Response>),
 }
 
@@ -70,7 +71,7 @@ impl Verdict {
     }
 }
 
-/// Answers a request as far as its sender has the right to.
+/// Authorizes a request and passes the allowed part to `handle`.
 #[cold]
 #[inline(never)]
 pub(crate) fn guarded<R: Guard>(
@@ -93,14 +94,14 @@ pub(crate) fn guarded<R: Guard>(
     }
 }
 
-/// What the sender of a request may do.
+/// The permissions of a request's principal.
 #[derive(Clone, Copy)]
 pub(crate) struct May<'a> {
     context: &'a RequestContext,
     access: &'a Access,
 }
 
-/// The same, for when the answer is there. It logs nothing.
+/// An owned copy of the permissions for filtering the response. Logs nothing.
 #[derive(Clone)]
 struct Might {
     access: Access,
@@ -112,7 +113,7 @@ impl May<'_> {
         self.context.version
     }
 
-    /// Whether its sender has the right that the dispatch table names, on this.
+    /// Whether the principal has the dispatch table's permission on the resource `name`.
     fn has(&self, name: &str) -> bool {
         match self.access.right() {
             Right::Nothing => true,
@@ -120,7 +121,7 @@ impl May<'_> {
             Right::Group(operation) => self.group(operation, name),
             Right::TransactionalId(operation) => self.transactional_id(operation, name),
             Right::Cluster(operation) => self.cluster(operation),
-            // By type: whoever asks names both.
+            // Depends on the resource type, so the caller must check it explicitly.
             Right::Resource(_) => false,
         }
     }
@@ -141,18 +142,17 @@ impl May<'_> {
         self.context.may_to_cluster(operation)
     }
 
-    /// The same, where another right does as well. It logs nothing.
+    /// Checks a cluster permission without logging, for when another permission would also suffice.
     fn might_to_cluster(&self, operation: AclOperation) -> bool {
         self.context.might(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// Whether there is a topic that it may write to.
+    /// Whether the principal may write to at least one topic.
     fn writes_anywhere(&self) -> bool {
         let host = self.context.host();
         self.access.allows_any(host, AclOperation::Write, ResourceType::Topic)
     }
 
-    /// The cluster as requests see it.
     fn image(&self) -> Arc<ClusterImage> {
         self.access.image()
     }
@@ -161,7 +161,7 @@ impl May<'_> {
         Might { access: self.access.clone(), host: self.context.host() }
     }
 
-    /// A request that is refused as a whole without the right that the table names.
+    /// Denies the whole request unless the principal has the dispatch table's permission.
     fn whole<T: Into<Response>>(
         &self,
         name: &str,
@@ -173,7 +173,7 @@ impl May<'_> {
         Verdict::refused(refused(self.code()))
     }
 
-    /// Kafka's code where that right is missing.
+    /// Kafka's error code for lacking the dispatch table's permission.
     fn code(&self) -> ErrorCode {
         match self.access.right() {
             Right::Topic(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -199,12 +199,12 @@ impl Might {
         self.allows(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// What may be done to a resource, as answers have it.
+    /// The authorized operations on a resource, as the bit field used in responses.
     fn operations(&self, resource_type: ResourceType, name: &str) -> i32 {
         self.access.operations(self.host, resource_type, name)
     }
 
-    /// What may be done to the cluster: nothing that whoever may not describe it learns.
+    /// The authorized operations on the cluster. Empty without DESCRIBE on it.
     fn cluster_operations(&self) -> i32 {
         if self.cluster(AclOperation::Describe) {
             self.operations(ResourceType::Cluster, CLUSTER_NAME)
@@ -214,12 +214,12 @@ impl Might {
     }
 }
 
-/// Takes out of a list what is not to stay, in its order. Nothing is allocated when all stays.
+/// Removes and returns the items for which `stays` is false. Allocates only if there are any.
 fn take_out<T>(items: &mut Vec<T>, mut stays: impl FnMut(&T) -> bool) -> Vec<T> {
     items.extract_if(.., |item| !stays(item)).collect()
 }
 
-/// What is there more than once.
+/// The values that occur more than once.
 pub(crate) fn repeated<T: Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let (mut seen, mut repeated) = (BTreeSet::new(), BTreeSet::new());
     for item in items {
@@ -230,8 +230,7 @@ pub(crate) fn repeated<T: Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     repeated
 }
 
-/// The name of a topic that a request names by name or by id; `None` where it has neither, or an
-/// id that nobody has.
+/// Resolves a topic given by name or id. Returns `None` if it has neither or the id is unknown.
 fn topic_name(image: &ClusterImage, name: &Str, id: Uuid) -> Option<Str> {
     if id == Uuid::ZERO {
         return (!name.is_empty()).then(|| name.clone());
@@ -239,7 +238,7 @@ fn topic_name(image: &ClusterImage, name: &Str, id: Uuid) -> Option<Str> {
     image.topic_by_id(TopicId::new(id)).map(|topic| topic.name.as_str().into())
 }
 
-/// The verdict where something was taken out: a change of the answer of an API.
+/// Builds a [`Verdict::Partly`] that amends the response of `$api`.
 macro_rules! amend {
     ($api:ident, |$answer:ident| $change:expr) => {
         $crate::guards::Verdict::Partly(Box::new(move |response: &mut keld_wire::Response| {
@@ -251,8 +250,8 @@ macro_rules! amend {
 }
 use amend;
 
-/// The verdict where each thing that was taken out has its place in a list of the answer; if that may
-/// be refused as a whole, `$code` is where it says so.
+/// Builds a verdict that appends one entry per denied item to a list in the response, unless the
+/// top-level error `$code` is set.
 macro_rules! tell {
     ($api:ident.$list:ident $(unless $code:ident)?, $refused:expr, $told:expr) => {{
         let refused = $refused;
@@ -270,7 +269,7 @@ macro_rules! tell {
 }
 use tell;
 
-/// Requests that are refused as a whole, by a code.
+/// Implements [`Guard`] for requests that are denied as a whole with an error code.
 macro_rules! whole {
     ($($request:ident => $response:ident),* $(,)?) => {$(
         impl $crate::guards::Guard for keld_wire::messages::$request {
@@ -285,7 +284,7 @@ macro_rules! whole {
 }
 use whole;
 
-/// The same with a code and a message.
+/// Like `whole!`, with an error message too.
 macro_rules! whole_in_words {
     ($($request:ident => $response:ident),* $(,)?) => {$(
         impl $crate::guards::Guard for keld_wire::messages::$request {
@@ -301,7 +300,7 @@ macro_rules! whole_in_words {
 }
 use whole_in_words;
 
-/// Requests that need no right, or whose handler asks for what they need.
+/// Implements [`Guard`] for requests that need no permission or check it in their handler.
 macro_rules! open {
     ($($request:ident),* $(,)?) => {$(
         impl $crate::guards::Guard for keld_wire::messages::$request {

@@ -1,8 +1,9 @@
-//! The node: it joins the cores (log, replication, quorum, coordinator) to the world.
+//! A Keld node: connects the cores (log, replication, quorum, coordinator) to the network and
+//! disks.
 //!
-//! A request travels: `net` reads a frame → [`dispatch`](dispatch) checks API and version and
-//! decodes → one file in `apis/` answers. Nothing on that way blocks or hops threads; what must
-//! wait is a future that the connection polls.
+//! `keld-net` reads a frame, [`dispatch`](dispatch) checks the API and version and decodes it, and
+//! a handler in `apis/` responds. Nothing on this path blocks or changes threads. A request that
+//! must wait returns a future that the connection polls.
 
 mod access;
 mod answered;

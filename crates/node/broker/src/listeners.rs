@@ -1,5 +1,5 @@
-//! The listeners of a node: bound first, so that their ports are known; opened for the nodes of the
-//! quorum, and later for clients.
+//! A node's listeners. They are bound first so that their ports are known, then opened to quorum
+//! peers, and later to clients.
 
 use crate::audit::AuditLog;
 use crate::facts::Facts;
@@ -12,23 +12,23 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// See the module.
+/// The node's network server and its settings.
 #[derive(Debug)]
 pub(crate) struct Listeners {
     facts: Arc<Facts>,
-    /// From the binding to the stop.
+    /// Set from binding until shutdown.
     server: Mutex<Option<Arc<Server>>>,
-    /// What the gates were made of.
+    /// The security settings that the current authenticators were built from.
     protection: Mutex<ProtectionConfig>,
-    /// What requests may hold, from the binding on.
+    /// The request memory budget in bytes, fixed at binding.
     memory: OnceLock<usize>,
-    /// Who gets in, and who does not, is told here.
+    /// Records successful and failed authentications.
     audit: Option<Arc<AuditLog>>,
 }
 
-/// The part of all memory that requests may hold where nothing else is said, a quarter.
+/// By default, requests may use a quarter of the system's memory.
 const REQUEST_MEMORY_PART: u64 = 4;
-/// Where the system does not say how much memory there is.
+/// The request memory budget if the system's memory size is unknown.
 const REQUEST_MEMORY_DEFAULT: u64 = 256 << 20;
 
 impl Listeners {
@@ -41,7 +41,7 @@ impl Listeners {
         self.server.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Binds all of them; nothing is accepted yet.
+    /// Binds all listeners without accepting connections yet.
     pub(crate) async fn bind(&self, handler: Arc<dyn RequestHandler>) -> io::Result<()> {
         let config = self.facts.config();
         let specs = specs(&config);
@@ -60,7 +60,7 @@ impl Listeners {
         Ok(())
     }
 
-    /// The limits of a configuration. No request may be longer than all memory that there is for them.
+    /// The server limits. The maximum request size is capped at the request memory budget.
     fn limits(&self, config: &NodeConfig) -> Limits {
         let limits = limits(config);
         let memory_bytes_max = self.memory.get().copied().unwrap_or(limits.memory_bytes_max);
@@ -68,21 +68,21 @@ impl Listeners {
         Limits { memory_bytes_max, request_bytes_max, ..limits }
     }
 
-    /// Begins to answer the other nodes of the quorum.
+    /// Starts accepting connections on the controller listeners.
     pub(crate) fn accept_nodes(&self) {
         if let Some(server) = self.server() {
             server.start(|listener| self.facts.is_controller_listener(listener));
         }
     }
 
-    /// Begins to answer clients.
+    /// Starts accepting connections on all listeners.
     pub(crate) fn accept_clients(&self) {
         if let Some(server) = self.server() {
             server.start(|_| true);
         }
     }
 
-    /// Takes the limits of a changed configuration, and certificates and logins for new connections.
+    /// Applies changed limits, and changed certificates and credentials for new connections.
     pub(crate) fn configure(&self) {
         let Some(server) = self.server() else { return };
         let config = self.facts.config();
@@ -127,7 +127,7 @@ impl Listeners {
         self.server().map(|server| server.stats())
     }
 
-    /// Accepts nothing more, and lets what is in flight be answered within the grace time.
+    /// Stops accepting connections and waits up to `grace` for in-flight requests.
     pub(crate) async fn stop(&self, grace: Duration) {
         let server = self.server.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(server) = server {
@@ -136,7 +136,7 @@ impl Listeners {
     }
 }
 
-/// How much memory the requests of all connections may hold together.
+/// The memory budget for the requests of all connections.
 fn request_memory(facts: &Facts, config: &NodeConfig) -> usize {
     let bytes = u64::try_from(config.socket.queued_max_request_bytes).ok().filter(|max| *max > 0);
     let bytes = bytes.unwrap_or_else(|| {

@@ -1,4 +1,4 @@
-//! Who is in the cluster: this broker's own life in it, and what this node knows of the others'.
+//! Cluster membership: this broker's lifecycle and lease, and the liveness of other brokers.
 
 pub(crate) mod departures;
 pub(crate) mod lease;

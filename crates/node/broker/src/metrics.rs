@@ -1,7 +1,7 @@
-//! What the node counts, for Prometheus. Every metric of the broker is declared here.
+//! The node's Prometheus metrics.
 //!
-//! Counters that are hit per request are handles taken once at start; figures that somebody else
-//! already keeps (connections, partitions, disks) are read when somebody asks.
+//! Per-request counters are handles created at startup. Values that other components already track
+//! (connections, partitions, disks) are read at scrape time.
 
 mod kafka;
 mod mirrors;
@@ -53,7 +53,7 @@ struct PlaceLabel {
     place: &'static str,
 }
 
-/// Figures read when somebody asks.
+/// Values read at scrape time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
     pub(crate) uptime: Duration,
@@ -62,9 +62,9 @@ pub(crate) struct Snapshot {
     pub(crate) refused_connections: u64,
     pub(crate) refused_handshakes: u64,
     pub(crate) handshakes: usize,
-    /// What requests hold beyond what each connection may, and the most that they may.
+    /// Request memory in use beyond each connection's own allowance, and its limit.
     pub(crate) request_memory: (usize, usize),
-    /// Connections closed for being slow: where memory was short, and while a request arrived.
+    /// Slow connections closed under memory pressure, and those closed while receiving a request.
     pub(crate) slow_connections: (u64, u64),
     pub(crate) received_bytes: u64,
     pub(crate) sent_bytes: u64,
@@ -87,9 +87,9 @@ pub(crate) struct Snapshot {
     /// Mirrors whose partitions are led here.
     pub(crate) mirrors: Vec<MirrorStats>,
     pub(crate) failovers: Vec<FailoverStats>,
-    /// Of each place of the audit log: events told, and those that it lacks.
+    /// For each audit destination: the events recorded and dropped.
     pub(crate) audit: Vec<(&'static str, u64, u64)>,
-    /// Those who are nearest to their quotas.
+    /// The highest quota usages.
     pub(crate) quotas: Vec<QuotaFigure>,
 }
 
@@ -128,7 +128,7 @@ struct Gauges {
     quotas: QuotaGauges,
 }
 
-/// Counters whose truth is kept elsewhere: what has been added since is added when asked.
+/// Counters that mirror values kept elsewhere. They are updated at scrape time.
 #[derive(Debug, Default)]
 struct Counters {
     accepted: Counter,
@@ -148,7 +148,7 @@ struct Counters {
 }
 
 impl Metrics {
-    /// Declares everything.
+    /// Registers all metrics.
     pub(crate) fn new(times: Arc<Times>) -> Self {
         let mut registry = Registry::with_prefix("keld");
         let (gauges, counters) = (Gauges::default(), Counters::default());
@@ -168,7 +168,7 @@ impl Metrics {
         Self { registry, times, gauges, counters, mirrors, kafka, cleaner }
     }
 
-    /// Everything as text.
+    /// Renders all metrics.
     pub(crate) fn render(&self, snapshot: &Snapshot, format: MetricsFormat) -> String {
         self.gauges.set(snapshot);
         self.counters.set(snapshot);
@@ -186,7 +186,7 @@ impl Metrics {
         }
     }
 
-    /// The same node under Kafka's names, in the plain format.
+    /// Renders the Kafka-compatible metrics in the Prometheus text format.
     pub(crate) fn render_for_kafka(&self, figures: &KafkaFigures) -> String {
         let mut seen = self.kafka.lock().unwrap_or_else(PoisonError::into_inner);
         let apis: Vec<&PerApi> = self.times.apis().filter(|api| api.total.count() > 0).collect();
@@ -194,7 +194,7 @@ impl Metrics {
     }
 }
 
-/// In which of Prometheus' formats metrics are written.
+/// A Prometheus exposition format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MetricsFormat {
     /// OpenMetrics 1.0.
@@ -295,7 +295,7 @@ impl Gauges {
             self.directory_total.get_or_create(&label).set(bytes(*total));
             self.directory_usable.get_or_create(&label).set(bytes(*usable));
         }
-        // States that nobody is in any more are not told of.
+        // Drop the series of states that no longer have any groups.
         self.groups.clear();
         for ((r#type, state), groups) in &snapshot.groups {
             count(&self.groups.get_or_create(&GroupLabel { r#type, state }), *groups);
@@ -391,7 +391,7 @@ impl Counters {
     }
 }
 
-/// Brings a counter up to what is counted elsewhere.
+/// Raises a counter to `value`.
 fn raise(counter: &Counter, value: u64) {
     counter.inc_by(value.saturating_sub(counter.get()));
 }

@@ -1,4 +1,4 @@
-//! A running node: its parts put together, its start and its stop.
+//! A running node: wiring of its components, startup and shutdown.
 
 use crate::access::Authorizer;
 use crate::answered::{Answered, Times};
@@ -52,10 +52,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long connections may finish what is in flight when the node stops.
+/// How long shutdown waits for in-flight requests.
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
-/// How long a node that leads the quorum and stops waits for another to lead it.
+/// How long a stopping quorum leader waits for a successor.
 const HAND_OVER_MAX: Duration = Duration::from_millis(500);
 
 /// A node could not be started.
@@ -70,24 +70,23 @@ pub enum StartError {
     /// A listener could not be bound.
     #[error(transparent)]
     Listen(io::Error),
-    /// Connections cannot be protected as the options say.
+    /// The TLS or SASL configuration is invalid.
     #[error(transparent)]
     Protection(#[from] InvalidProtection),
     /// The metadata cannot be loaded.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
-    /// A part of the node panicked while it started.
+    /// A component panicked during startup.
     #[error("the node failed while it started: {0}")]
     Failed(&'static str),
 }
 
-/// A running node. Its parts know each other, not the node.
+/// A running node. Its components refer to each other, never to the node.
 pub struct Node {
     pub(crate) facts: Arc<Facts>,
     writer: FactsWriter,
     pub(crate) failure: Arc<Failure>,
     pub(crate) listeners: Arc<Listeners>,
-    /// This node's part of the quorum.
     pub(crate) quorum: QuorumHandle,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,
@@ -119,8 +118,8 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens the data, starts the roles, and listens. Clients are answered once this node has the
-    /// metadata; until then their connections wait.
+    /// Opens the log directories, starts the roles and binds the listeners. Client connections wait
+    /// until the node has caught up with the metadata.
     pub async fn start(properties: Properties, env: Env) -> Result<Arc<Self>, StartError> {
         let layers = BrokerLayers::new(properties);
         let config = Arc::new(layers.node_config()?);
@@ -137,7 +136,7 @@ impl Node {
             node.start_quorum().await.map_err(StartError::from)
         };
         if let Err(error) = begun.await {
-            // A start that comes to nothing leaves the marks of a clean stop as they were.
+            // A failed start must preserve the clean-shutdown markers.
             let this = Arc::clone(&node);
             node.facts.env.block("close logs", move || this.close_logs()).await;
             return Err(error);
@@ -149,7 +148,7 @@ impl Node {
         Ok(node)
     }
 
-    /// Gives each part what it works with.
+    /// Creates and wires the components.
     fn compose(writer: FactsWriter, logs: Arc<LogDirectories>) -> Self {
         let facts = writer.facts();
         let config = facts.config();
@@ -379,9 +378,8 @@ impl Node {
         }
     }
 
-    /// Loads the metadata, publishes it and starts the quorum. The only voter of a quorum is
-    /// registered and leads when this returns, and has its partitions; any other node finds its
-    /// quorum later.
+    /// Loads and publishes the metadata and starts the quorum. A sole voter is registered and leads
+    /// its partitions when this returns. Any other node joins its quorum later.
     async fn start_quorum(&self) -> Result<(), QuorumError> {
         let facts = &self.facts;
         let directory = self.logs.metadata_directory().ok_or(QuorumError::Stopped)?;
@@ -399,7 +397,7 @@ impl Node {
         Ok(())
     }
 
-    /// Begins to answer requests and to do what a node does by itself.
+    /// Starts accepting requests and spawns the background tasks.
     fn serve(&self) {
         self.listeners.accept_nodes();
         let (spawn, roles) = (&self.facts.env.spawn, self.config().roles);
@@ -429,18 +427,18 @@ impl Node {
         spawn.spawn("shares", Box::pin(Arc::clone(&self.shares).run()));
     }
 
-    /// Stops: no more requests, then everything on disk, then the marks of a clean shutdown.
+    /// Shuts down: stops serving requests, flushes the logs and writes the clean-shutdown markers.
     pub async fn stop(self: &Arc<Self>) {
         let image = self.image();
         let me = self.config().node_id;
         if image.brokers.values().any(|broker| broker.id != me && broker.is_active()) {
-            // Others can lead: clients go there before the connections end.
+            // Move leaderships first, so that clients switch before their connections close.
             self.lifecycle.leave(STOP_GRACE).await;
         }
         self.quorum.hand_over(&self.facts.env, HAND_OVER_MAX).await;
         self.writer.stop();
         for partition in self.partitions.partitions() {
-            // Long polls end, so that their connections can.
+            // End long polls, so that their connections can close.
             partition.wake();
         }
         self.listeners.stop(STOP_GRACE).await;
@@ -464,18 +462,18 @@ impl Node {
         self.logs.release();
     }
 
-    /// Gives the node somebody to ask for the topics that have `keld.schema.validation`. Until then
-    /// their producers are told to try again.
+    /// Sets the validator for topics with `keld.schema.validation`. Until then, their producers get
+    /// a retriable error.
     pub fn lend_schemas(&self, schemas: Arc<dyn Schemas>) {
         self.schemas.lend(schemas);
     }
 
-    /// The audit log, for those who write it down; `None` where nobody wants one.
+    /// The audit log, or `None` if auditing is disabled.
     pub fn audit(&self) -> Option<Arc<AuditLog>> {
         self.dispatch.audit.clone()
     }
 
-    /// Completes with the reason when the node cannot go on: its process should end.
+    /// Completes with the reason of a fatal error. The process should then exit.
     pub async fn failed(&self) -> String {
         let (mut own, mut quorum) = (self.failure.watch(), self.quorum.failure());
         let own =
@@ -505,7 +503,7 @@ impl Node {
         self.facts.config()
     }
 
-    /// The cluster.
+    /// The cluster id.
     pub fn cluster_id(&self) -> &ClusterId {
         &self.facts.cluster_id
     }

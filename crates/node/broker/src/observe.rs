@@ -1,4 +1,4 @@
-//! What can be seen of a node from outside of the protocol: metrics, readiness, and spans of requests.
+//! Observability of a node: metrics, readiness and request traces.
 
 use crate::answered::Place;
 use crate::metrics::{KafkaFigures, MetricsFormat, RaftFigures, ReplicaFigures, Snapshot};
@@ -12,25 +12,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Records of a batch that are asked for a trace, and traces that one request is linked to.
+/// Maximum records per batch searched for a trace context, and maximum parent spans per request.
 const RECORDS_MAX: usize = 500;
 const PARENTS_MAX: usize = 16;
 
-/// The header in which clients name their span.
+/// The W3C Trace Context header.
 const TRACE_PARENT: &[u8] = b"traceparent";
 
 impl Node {
-    /// Has this part of all requests kept as spans from now on, and those that are slow.
+    /// Starts buffering spans for this fraction of all requests, and for all slow requests.
     pub fn trace(&self, ratio: f64) {
         self.dispatch.answered.trace(ratio);
     }
 
-    /// Completes when so many spans wait that they should be taken.
+    /// Completes when the span buffer should be drained.
     pub async fn many_spans(&self) {
         self.dispatch.answered.traces.many().await;
     }
 
-    /// Takes the oldest spans, `most` of them. Looks at their records: may block.
+    /// Removes up to `most` of the oldest spans. Reads their records, so it may block.
     pub fn take_spans(&self, most: usize) -> Vec<Span> {
         let random = &self.facts.env.random;
         let taken = self.dispatch.answered.traces.take(most).into_iter();
@@ -43,12 +43,12 @@ impl Node {
         taken.map(span).collect()
     }
 
-    /// Spans that were not kept because nobody took the others in time.
+    /// The number of spans dropped because the buffer was full.
     pub fn dropped_spans(&self) -> u64 {
         self.dispatch.answered.traces.dropped()
     }
 
-    /// Spans of clients that the records of a batch name.
+    /// The client spans named in the record headers of a batch.
     fn parents(&self, (name, id, index, offset): &Place) -> Option<Vec<SpanId>> {
         let partition = match *id {
             Uuid::ZERO => self.partitions.partition(name, *index),
@@ -90,11 +90,11 @@ impl Node {
         self.metrics.render(&self.snapshot(), format)
     }
 
-    /// What Kafka's JMX exporter would tell of this node, in Prometheus' text format; of each
-    /// partition only if `has_partitions`. Counters start at the first call.
+    /// The metrics of Kafka's JMX exporter, in the Prometheus text format. Includes per-partition
+    /// metrics only if `has_partitions`. Counters start at the first call.
     pub fn kafka_metrics(&self, has_partitions: bool) -> String {
         let text = self.metrics.render_for_kafka(&self.kafka_figures(has_partitions));
-        // For the next call.
+        // Sample latency breakdowns for the next scrape.
         self.dispatch.answered.sample();
         text
     }
@@ -162,7 +162,7 @@ impl Node {
         }
     }
 
-    /// Why requests cannot be served now; `None` when they can.
+    /// The reason the node is not ready, or `None` if it is.
     pub fn not_ready(&self) -> Option<String> {
         if self.facts.is_stopping() {
             return Some("stopping".to_owned());
@@ -183,8 +183,7 @@ impl Node {
         }
     }
 
-    /// Replicas that cannot be served whole though their log directory is well, and why. Looks at
-    /// files.
+    /// Unhealthy replicas in healthy log directories, each with the reason. Accesses files.
     pub fn troubled_partitions(&self) -> Vec<(TopicPartition, String)> {
         self.partitions.troubled()
     }

@@ -1,8 +1,8 @@
-//! From a new image to what this node does: partitions opened, led, configured and deleted.
+//! Applies metadata updates to the node: opens, configures and deletes partitions and changes their
+//! roles.
 //!
-//! The quorum publishes one delta after the other. Work on the disk runs beside the workers; when
-//! [`Publisher::publish`] returns, the partitions are as the image says and the image is the one
-//! that requests see.
+//! The quorum publishes deltas one at a time. Disk work runs off the worker threads. When
+//! [`Publisher::publish`] returns, the partitions match the image and requests see it.
 
 use crate::access::Authorizer;
 use crate::answered::Answered;
@@ -39,29 +39,29 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// A partition that must be opened.
 struct ToOpen {
     topic: TopicName,
-    /// The topic's, resolved once for all its partitions.
+    /// The topic's settings, resolved once for all its partitions.
     settings: Settings,
     topic_id: TopicId,
     index: PartitionIndex,
     assigned: Option<DirectoryId>,
     standing: Standing,
-    /// It is there already, offline: its directory is missing.
+    /// The partition already exists but is offline, because its directory is missing.
     is_away: bool,
 }
 
-/// How far the metadata has come with this process.
+/// Whether the metadata contains this process's registration.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Progress {
-    /// It tells of the process before, or of a topic that has long been gone while another of its
-    /// name lies on the disk: nothing is opened, begun, renamed or removed.
+    /// Not yet. The image describes the previous process, or a deleted topic whose name another
+    /// topic now uses on disk. Nothing is opened, created, renamed or removed.
     Past,
-    /// With this change it has this process: whatever it tells is to be done now.
+    /// This delta adds the registration, so the whole image must be applied now.
     Arrives,
-    /// It follows what happens.
+    /// Already registered. Deltas are applied incrementally.
     Present,
 }
 
-/// What an image changes, in the order in which it does.
+/// The components that a metadata update affects, in the order of application.
 #[derive(Debug)]
 pub(crate) struct PublisherParts {
     pub(crate) writer: FactsWriter,
@@ -69,11 +69,11 @@ pub(crate) struct PublisherParts {
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,
-    /// Group commits of the partitions, one committer a log directory.
+    /// One group committer per log directory.
     pub(crate) committers: Arc<Committers>,
-    /// The ends of partitions in memory.
+    /// The in-memory tail caches of the partitions.
     pub(crate) tails: Arc<Tails>,
-    /// Partitions that something happened to.
+    /// Partitions with pending maintenance.
     pub(crate) touched: Arc<Touched>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) groups: Arc<Groups>,
@@ -85,14 +85,14 @@ pub(crate) struct PublisherParts {
     pub(crate) departures: Arc<Departures>,
     pub(crate) lease: Arc<LeaseKeeper>,
     pub(crate) schemas: Arc<SchemaRules>,
-    /// None where everybody may do everything.
+    /// `None` if authorization is disabled.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) links: Arc<Links>,
     pub(crate) answered: Arc<Answered>,
 }
 
-/// Makes the node what the metadata says.
+/// Applies metadata updates to the node.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     facts: Arc<Facts>,
@@ -104,7 +104,7 @@ impl Publisher {
         Self { facts: parts.writer.facts(), parts }
     }
 
-    /// Makes the node what the quorum commits, in order; then the replies are true.
+    /// Applies committed deltas in order, then releases the controller replies that depend on them.
     pub(crate) async fn run(self: Arc<Self>, mut publications: Publications) {
         while let Some(next) = publications.recv().await {
             for delta in &next.deltas {
@@ -118,7 +118,7 @@ impl Publisher {
         }
     }
 
-    /// Makes the node what the new image says. Deltas come one at a time, in order.
+    /// Applies one delta. Calls must be sequential and in order.
     pub(crate) async fn publish(self: &Arc<Self>, loaded: &LoadedDelta) {
         let LoadedDelta { after, delta, .. } = loaded;
         if !delta.changed_configs.is_empty() {
@@ -144,7 +144,7 @@ impl Publisher {
             self.parts.fetchers.follow(&partition, applied);
         }
         if !delta.changed_brokers.is_empty() {
-            // Partitions ask the image who is fenced, which they did before it was there.
+            // Partitions checked broker fencing against the old image, so they must check again.
             self.parts.partitions.partitions().iter().for_each(|partition| partition.look_again());
         }
         self.expand_isrs(loaded);
@@ -172,7 +172,7 @@ impl Publisher {
         }
     }
 
-    /// Brokers that became active may be in the ISRs of what is led here.
+    /// Tries to add newly active brokers to the ISRs of the partitions led here.
     fn expand_isrs(&self, loaded: &LoadedDelta) {
         let is_active = |image: &ClusterImage, id: BrokerId| {
             image.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch)
@@ -250,7 +250,7 @@ impl Publisher {
         self.delete_logs(logs).await;
     }
 
-    /// Opens the logs of partitions that are new here, some at a time.
+    /// Opens the logs of newly assigned partitions, in parallel.
     async fn open_partitions(
         self: &Arc<Self>,
         image: &ClusterImage,
@@ -338,8 +338,8 @@ impl Publisher {
         std::mem::take(&mut *opened.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Opens or creates one partition's log. One that cannot be opened is there, offline. `None`
-    /// where nothing is to be done yet, or nothing has changed.
+    /// Opens or creates a partition's log. If that fails, the partition is created offline. Returns
+    /// `None` if it was already waiting for a missing directory.
     fn open_partition(&self, local: BrokerId, job: ToOpen) -> Option<Arc<Partition>> {
         let ToOpen { topic, settings, topic_id, index, assigned, standing, is_away } = job;
         let partition = TopicPartition::new(topic, index);
@@ -382,7 +382,7 @@ impl Publisher {
         applied
     }
 
-    /// Takes changed options: brokers' first, because topics inherit from them.
+    /// Applies config changes, broker configs first because topics inherit from them.
     fn reconfigure(&self, image: &ClusterImage, changed: &BTreeSet<ConfigResource>) {
         let node_changed =
             changed.iter().any(|resource| resource.resource_type == ConfigResourceType::Broker);
@@ -407,8 +407,8 @@ impl Publisher {
         self.parts.throttles.wake();
     }
 
-    /// Takes the dynamic options of an image. Options that are not valid are left out; if the whole
-    /// is not, the configuration stays.
+    /// Applies an image's dynamic broker configs. Invalid options are skipped. If the result is
+    /// invalid as a whole, the old configuration stays.
     fn reload_config(&self, image: &ClusterImage) {
         let options = |resource| image.config(&resource).map(|known| (**known).clone());
         let layers = self.facts.layers().with_dynamic(
@@ -427,9 +427,8 @@ impl Publisher {
     }
 }
 
-/// What the metadata says of a broker before it has this process's registration is about the process
-/// before, whose log this one may not have: it neither leads nor follows by that. With the
-/// registration it takes all its roles at once.
+/// Defers partition changes until the metadata contains this process's registration. Earlier roles
+/// belong to the previous process, whose logs this one may lack. All roles are then taken at once.
 fn roles_of_this_process(loaded: &LoadedDelta, progress: Progress) -> Cow<'_, LoadedDelta> {
     let changed = match progress {
         Progress::Past => BTreeSet::new(),
@@ -449,7 +448,7 @@ fn by_topic(delta: &ClusterDelta) -> BTreeMap<TopicId, BTreeSet<PartitionIndex>>
     touched
 }
 
-/// Makes one partition what the image says.
+/// Applies a partition's registration from the image.
 fn apply_registration(
     topic: &TopicImage,
     held: &TopicEntry,

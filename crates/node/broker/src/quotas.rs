@@ -1,9 +1,9 @@
-//! How much clients may take: bytes, time, changes of topics, connections; and how much all of them
-//! together may write to a topic, and read of it.
+//! Client quotas on bytes, request time, topic mutations and connection rate, and per-topic quotas
+//! on the total produce and consume rates.
 //!
-//! Whoever took too much is answered at once and told how long; then its connection is not read for
-//! so long. Where no quota is set, nothing is counted, and one look says so.
-//! The same look says whether somebody wants to know what is asked for ([`Watching`]).
+//! A client over its quota gets an immediate response with the throttle time, and its connection is
+//! then muted for that long. Without quotas nothing is counted, and a request costs one atomic
+//! load. The same flag enables client sampling ([`Watching`]).
 
 mod limits;
 mod topics;
@@ -31,22 +31,22 @@ use usage::{Rate, Tokens};
 pub(crate) use witnesses::Asked;
 use witnesses::{Reasons, Witness};
 
-/// Clients wait for each other only within one of these.
+/// Lock shards of the usage table.
 const SHARDS: usize = 16;
-/// So many are told of by metrics, those who are nearest to their limits.
+/// Maximum entities exported as metrics, highest usage first.
 const FIGURES_MAX: usize = 500;
-/// From so many on those are forgotten who took nothing lately.
+/// Table size from which idle entries are evicted.
 const SWEEP_MIN: usize = 256;
 
-/// The quotas of a node, and what was taken of them.
+/// A node's quota limits and their usage.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     facts: Arc<Facts>,
-    /// Whether there is a reason to look at requests, and which there are.
+    /// Whether requests must be metered, and the reasons why.
     are_set: AtomicBool,
     reasons: Reasons,
     limits: ArcSwap<Limits>,
-    /// How often those were replaced.
+    /// The version of `limits`, incremented on each change.
     changes: AtomicU64,
     topics: ArcSwap<TopicLimits>,
     hasher: RandomState,
@@ -60,21 +60,21 @@ struct Shard {
     sweep_at: usize,
 }
 
-/// What is limited, and for whom.
+/// The quota kind and the entity it applies to.
 type Key = (Kind, Whose);
 
-/// For whom a limit is.
+/// The entity that shares a quota.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Whose {
     /// A user and a client id; empty where it is all of them together.
     Client(Box<str>, Box<str>),
     /// All clients of a topic.
     Topic(Box<str>),
-    /// All clients of an address.
+    /// All clients from an IP address.
     Address(IpAddr),
 }
 
-/// Who, or what, takes something.
+/// The client or topic to charge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Taker<'a> {
     Client(Who<'a>),
@@ -85,11 +85,11 @@ pub(crate) enum Taker<'a> {
 struct Used {
     rate: Rate,
     tokens: Tokens,
-    /// When it was last looked at.
+    /// The limit at the last use.
     limit: f64,
 }
 
-/// How near somebody is to a limit.
+/// An entity's quota usage, for metrics.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct QuotaFigure {
     /// Kafka's name of the quota.
@@ -100,7 +100,7 @@ pub(crate) struct QuotaFigure {
     pub(crate) used_ratio: f64,
 }
 
-/// Somebody who wants to know what is asked for; when it is dropped, he does no more.
+/// An active client sampling session. Dropping it ends the sampling.
 #[derive(Debug)]
 pub(crate) struct Watching {
     quotas: Arc<Quotas>,
@@ -113,7 +113,7 @@ impl Drop for Watching {
     }
 }
 
-/// A limit at a moment.
+/// A limit and the time at which it is evaluated.
 #[derive(Clone, Copy)]
 struct Measure {
     quota: &'static str,
@@ -128,7 +128,7 @@ impl Measure {
     }
 }
 
-/// A limit, and what those have used who share it.
+/// A handle to a limit and the usage of the entities that share it.
 #[derive(Debug)]
 pub(crate) struct Line {
     quota: &'static str,
@@ -145,10 +145,10 @@ impl Line {
         look(&mut used, Measure { quota, limit, window, now_ms: ms(now) })
     }
 
-    /// Counts what was taken; how long whoever took it is to wait.
+    /// Records usage and returns the throttle time.
     pub(crate) fn charge(&self, kind: Kind, amount: f64, now: Monotonic) -> Pause {
         let longest = match kind {
-            // The thread is free again at once.
+            // Request time is throttled for at most one sample window.
             Kind::Time => Duration::from_secs(self.window.sample_seconds.into()),
             Kind::Produce | Kind::Consume | Kind::Mutations => Duration::MAX,
         };
@@ -175,7 +175,7 @@ impl Quotas {
         })
     }
 
-    /// Takes the quotas of a new image, if they changed.
+    /// Applies quota changes from a metadata update.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         let image = &loaded.after;
         let of_clients = !Arc::ptr_eq(&loaded.before.client_quotas, &image.client_quotas);
@@ -191,25 +191,25 @@ impl Quotas {
         }
     }
 
-    /// Whether there are any, or somebody wants to know what is asked for.
+    /// Whether requests must be metered, because of a quota or client sampling.
     pub(crate) fn are_set(&self) -> bool {
         self.are_set.load(Ordering::Relaxed)
     }
 
-    /// Has requests about something noted for as long as this is held.
+    /// Samples the requests of a client or topic until the result is dropped.
     pub(crate) fn watch(self: &Arc<Self>, about: Subject) -> Watching {
         let now = self.facts.env.clock.monotonic();
         let witness = self.reasons.add(about, now, &self.are_set);
         Watching { quotas: Arc::clone(self), witness }
     }
 
-    /// Whether somebody wants to know what is asked for.
+    /// Whether client sampling is active.
     pub(crate) fn are_watched(&self) -> bool {
         self.reasons.are_watched()
     }
 
-    /// Tells of a request that is answered: those who want to know, and those who will want to while
-    /// its sender waits.
+    /// Reports a completed request to the active samplers. A throttled request is also kept for
+    /// samplers that start during its throttle time.
     pub(crate) fn tell(&self, asked: Asked) {
         self.reasons.tell(asked, self.facts.env.clock.monotonic());
     }
@@ -218,7 +218,7 @@ impl Quotas {
         self.facts.env.clock.monotonic()
     }
 
-    /// The name of a topic that is named by name or by id.
+    /// Resolves a topic given by name or id.
     pub(crate) fn topic_name(&self, name: &str, id: Uuid) -> TopicName {
         match id {
             Uuid::ZERO => TopicName::new(name),
@@ -231,7 +231,7 @@ impl Quotas {
         }
     }
 
-    /// Whether topics have any.
+    /// Whether any topic has a quota.
     pub(crate) fn have_topics(&self) -> bool {
         !self.topics.load().is_empty()
     }
@@ -240,7 +240,7 @@ impl Quotas {
         ms(self.now())
     }
 
-    /// The name of a topic that is named by name or by id, if it has a quota of this kind.
+    /// Resolves a topic given by name or id, if it has a quota of this kind.
     pub(crate) fn limited_topic(&self, kind: Kind, name: &str, id: Uuid) -> Option<TopicName> {
         let topics = self.topics.load();
         if topics.is_empty() {
@@ -253,12 +253,12 @@ impl Quotas {
         topics.of(kind, name.as_str()).map(|_| name)
     }
 
-    /// How often the limits of clients have changed: a [`Line`] holds until then.
+    /// The version of the client limits. A [`Line`] is valid until it changes.
     pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
 
-    /// Where something is counted, if it has a limit.
+    /// The usage handle of a client or topic, if it has a limit.
     pub(crate) fn line(&self, kind: Kind, taker: Taker<'_>) -> Option<Line> {
         let (quota, limit, whose) = match taker {
             Taker::Client(who) => {
@@ -291,7 +291,7 @@ impl Quotas {
         Some(Line { quota, limit, window: window(&config.quotas, kind), used })
     }
 
-    /// Looks at what was used, if there is a limit.
+    /// Runs `look` on the usage, if there is a limit.
     fn with<T>(
         &self,
         kind: Kind,
@@ -301,14 +301,14 @@ impl Quotas {
         Some(self.line(kind, taker)?.with(self.now(), look))
     }
 
-    /// Counts what was taken of a topic; how long whoever took it is to wait.
+    /// Records usage of a topic quota and returns the throttle time.
     pub(crate) fn charge_topic(&self, kind: Kind, name: &str, amount: f64) -> Pause {
         let line = self.line(kind, Taker::Topic(name));
         line.map(|line| line.charge(kind, amount, self.now())).unwrap_or_default()
     }
 
-    /// Counts what is about to be given, if all of it may be given now; otherwise how long to wait.
-    /// Who got nothing lately may have it, however much it is: a batch cannot be cut.
+    /// Charges all amounts if all of them fit, otherwise returns the throttle time. An idle entity
+    /// is allowed any amount, because a batch cannot be split.
     pub(crate) fn take(&self, kind: Kind, shares: &[(Taker<'_>, f64)]) -> Pause {
         let pause = |(taker, amount): &(Taker<'_>, f64)| {
             let pause = self.with(kind, *taker, |used, measure| {
@@ -330,7 +330,7 @@ impl Quotas {
         longest
     }
 
-    /// The most that may be taken at once without having to wait for it.
+    /// The burst size: the largest amount that causes no throttling.
     pub(crate) fn at_once(&self, kind: Kind, taker: Taker<'_>) -> Option<i32> {
         let most = self.with(kind, taker, |_, Measure { limit, window, .. }| {
             limit * f64::from(window.samples - 1) * f64::from(window.sample_seconds)
@@ -338,8 +338,8 @@ impl Quotas {
         most.map(|most| most.clamp(1.0, f64::from(i32::MAX)) as i32)
     }
 
-    /// Takes tokens for changes. An error is how long to wait before they may be made; where they are
-    /// made anyway, it is how long to wait afterwards.
+    /// Takes mutation tokens. `Err` rejects the mutation with the time to wait first. `Ok` allows
+    /// it with the time to throttle afterwards.
     pub(crate) fn mutate(
         &self,
         who: Who<'_>,
@@ -362,7 +362,7 @@ impl Quotas {
         mutated.unwrap_or(Ok(Duration::ZERO))
     }
 
-    /// How long a connection from an address is to wait, and then to end; none if it may stay.
+    /// How long to delay a new connection from `address` before closing it. Zero accepts it.
     pub(crate) fn connect(&self, address: IpAddr) -> Duration {
         let address = address.to_canonical();
         let Some(limit) = self.limits.load().of_ip(address) else { return Duration::ZERO };
@@ -379,7 +379,7 @@ impl Quotas {
         wait.min(Duration::from_secs(window.sample_seconds.into()))
     }
 
-    /// How near those are to their limits who took something lately, the nearest first.
+    /// The quota usage of recently active entities, highest first.
     pub(crate) fn figures(&self) -> Vec<QuotaFigure> {
         let (config, now_ms) = (self.facts.config(), self.now_ms());
         let mut figures = Vec::new();

@@ -1,4 +1,4 @@
-//! From a partition's refusal to Kafka's code.
+//! Maps partition errors to Kafka error codes.
 
 use keld_log::AppendError;
 use keld_metadata::ClusterImage;
@@ -6,10 +6,10 @@ use keld_record::{RecordError, ValidateError};
 use keld_replication::PartitionError;
 use keld_types::{ErrorCode, PartitionIndex, TopicName};
 
-/// Kafka's text of INVALID_REQUEST, where it says no more than what the code means.
+/// Kafka's generic message for `INVALID_REQUEST`.
 pub(crate) const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or the message was sent to an incompatible broker. See the broker logs for more details.";
 
-/// Kafka's code for a refusal.
+/// The error code for a partition error.
 pub(crate) fn error_code(error: &PartitionError) -> ErrorCode {
     match error {
         PartitionError::NotLeader { .. } => ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -39,7 +39,7 @@ pub(crate) fn error_code(error: &PartitionError) -> ErrorCode {
     }
 }
 
-/// Kafka's code for a batch that breaks a rule.
+/// The error code for an invalid batch.
 pub(crate) fn validate_code(error: &ValidateError) -> ErrorCode {
     match error {
         ValidateError::Corrupt { .. } => ErrorCode::CORRUPT_MESSAGE,
@@ -74,7 +74,7 @@ fn append_code(error: &AppendError) -> ErrorCode {
     }
 }
 
-/// Why a partition is not here: it is elsewhere, or nowhere.
+/// The error code for a partition without a local replica: not the leader, or unknown.
 pub(crate) fn absent_code(
     image: &ClusterImage,
     topic: &str,

@@ -1,18 +1,18 @@
-//! Warnings that clients bring about as often as they try: each is logged when it is new, and then
-//! once in a while, with how often it was kept back.
+//! Rate-limits log messages that clients trigger on every retry. Each is logged when new, then
+//! periodically with the number of suppressed repeats.
 
 use keld_env::Monotonic;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// How long the same is not said again.
+/// How long repeats of a message are suppressed.
 const PAUSE: Duration = Duration::from_secs(300);
 
-/// Different warnings that are remembered; beyond it the one said longest ago is forgotten.
+/// Maximum distinct messages tracked. The least recently logged one is evicted.
 const KNOWN_MAX: usize = 256;
 
-/// What was said lately.
+/// A rate limiter for repeated log messages.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
     known: Mutex<BTreeMap<String, Said>>,
@@ -25,7 +25,7 @@ struct Said {
 }
 
 impl Repeats {
-    /// Whether something is to be said now: then how often it was kept back since the last time.
+    /// Returns the number of suppressed repeats if the message should be logged now.
     pub(crate) fn say(&self, what: String, now: Monotonic) -> Option<u64> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(said) = known.get_mut(&what) {

@@ -1,4 +1,4 @@
-//! The replicas of this node: their logs and directories, and what keeps them up.
+//! This node's replicas: their logs, directories, replication and compaction.
 
 pub(crate) mod assignments;
 pub(crate) mod cleaner;

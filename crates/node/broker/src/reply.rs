@@ -1,4 +1,4 @@
-//! What a handler answers with, and how it becomes bytes.
+//! Handler replies and their encoding.
 
 use crate::answered::{Answered, Answering, Waited};
 use crate::context::RequestContext;
@@ -8,32 +8,32 @@ use keld_net::{Answer, Frame, Outcome, Part};
 use keld_wire::{Encode as _, EncodedPart, Encoder, Response, ResponseHeader};
 use std::sync::Arc;
 
-/// What became of a request.
+/// The result of a request handler.
 pub(crate) enum Reply {
-    /// The answer is here.
+    /// An immediate response.
     Now(Response),
-    /// The answer is here, its body encoded already.
+    /// An immediate response whose body is already encoded.
     Encoded(Bytes),
-    /// The answer comes later; nothing of the request blocks a thread meanwhile.
+    /// A deferred response. No thread is blocked meanwhile.
     Later(BoxFuture<Response>),
-    /// The same, with what it waited for.
+    /// A deferred response that also reports its wait times.
     Awaited(BoxFuture<(Response, Waited)>),
-    /// An answer with records that stand in files.
+    /// A response whose records are file ranges.
     Ranged(Ranged),
-    /// The answer as another node encoded it, header included.
+    /// A response encoded by another node, including its header.
     Raw(Bytes),
-    /// Later, anything of the other kinds.
+    /// A deferred reply of any kind.
     Eventually(BoxFuture<Reply>),
-    /// No answer is sent (Produce with acks 0).
+    /// No response is sent (Produce with `acks=0`).
     Nothing,
-    /// No answer can be sent: the connection ends.
+    /// The connection is closed without a response.
     Close,
 }
 
-/// A change of an answer before it is sent.
+/// A change applied to a response before it is sent.
 pub(crate) type Amend = Box<dyn FnOnce(&mut Response) + Send>;
 
-/// A range of a file that an answer's records name by its index.
+/// A file range that a response's records refer to by index.
 #[derive(Clone, Debug)]
 pub(crate) struct FileRange {
     pub(crate) file: Arc<dyn File>,
@@ -41,7 +41,7 @@ pub(crate) struct FileRange {
     pub(crate) length: usize,
 }
 
-/// An answer whose `RecordsPart::External` handles are indexes into `ranges`.
+/// A response whose `RecordsPart::External` handles are indexes into `ranges`.
 #[derive(Debug)]
 pub(crate) struct Ranged {
     pub(crate) response: Response,
@@ -63,7 +63,7 @@ impl Reply {
         Self::Later(Box::pin(async move { future.await.into() }))
     }
 
-    /// The same with an answer that is changed when it is there. What is encoded already stays.
+    /// Applies `amend` to the response once it is ready. Encoded responses are left unchanged.
     pub(crate) fn amended(self, amend: Amend) -> Self {
         match self {
             Self::Now(mut response) => {
@@ -91,7 +91,7 @@ impl Reply {
         }
     }
 
-    /// Turns it into what `net` sends; `asked` is told when the answer is made.
+    /// Converts the reply for `keld-net`. `asked` records the latency once the response is ready.
     pub(crate) fn into_answer(
         self,
         context: RequestContext,
@@ -153,7 +153,7 @@ fn of(asked: &Option<(Arc<Answered>, Monotonic)>) -> Option<Answering<'_>> {
     asked.as_ref().map(|(answered, began)| Answering { answered, began: *began })
 }
 
-/// Encodes a response, and says that it is there.
+/// Encodes a response and records the request as complete.
 fn made(
     context: &RequestContext,
     response: &Response,
@@ -169,7 +169,7 @@ fn made(
     outcome
 }
 
-/// Says that an answer is there which is no response, or was encoded before.
+/// Records a request as complete when it has no typed response.
 fn told(
     outcome: Outcome,
     context: &RequestContext,
@@ -182,7 +182,7 @@ fn told(
     outcome
 }
 
-/// An encoded body with the header before it.
+/// Prepends the response header to an encoded body.
 fn with_header(context: &RequestContext, body: Bytes) -> Outcome {
     let header =
         ResponseHeader { correlation_id: context.correlation_id, ..ResponseHeader::default() };
@@ -204,8 +204,8 @@ fn with_header(context: &RequestContext, body: Bytes) -> Outcome {
     }
 }
 
-/// Encodes a response with its header. An answer that cannot be encoded is a bug of its handler: it
-/// is logged, and the connection ends rather than to say something wrong.
+/// Encodes a response with its header. A failure is a handler bug: it is logged, and the connection
+/// is closed rather than sent a wrong response.
 fn encode(context: &RequestContext, response: &Response, ranges: &[FileRange]) -> Outcome {
     match try_encode(context, response, ranges) {
         Ok(frame) => Outcome::Reply(frame),

@@ -1,6 +1,6 @@
-//! What topics ask of the schemas of their records (`keld.schema.validation`), and whom.
+//! The schema validation settings of topics (`keld.schema.validation`).
 //!
-//! The node knows no schemas: who starts it lends it somebody who does.
+//! The node has no schema registry itself. The code that starts it provides one.
 
 use arc_swap::ArcSwap;
 use keld_config::{NodeConfig, SchemaValidation, SubjectNaming, TopicConfig};
@@ -12,74 +12,74 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The topic that holds the schemas asks for none: without it nobody could register any.
+/// The registry's own topic is never validated, or no schema could be registered.
 const SCHEMAS_TOPIC: &str = "_schemas";
 
-/// Somebody who knows schemas.
+/// Access to a schema registry.
 pub trait Schemas: fmt::Debug + Send + Sync {
-    /// Looks at the keys or the values of one batch.
+    /// Creates a validator for the keys or the values of one batch.
     fn judge<'a>(&'a self, expected: ExpectedSchema<'a>) -> Judge<'a>;
 
-    /// Completes when everything is known that had been registered before the call.
+    /// Completes once all schemas registered before the call are known.
     fn catch_up(&self) -> BoxFuture<()>;
 }
 
-/// Takes data, and the header that may name its schema.
+/// Validates a key or value, given the record header that may identify its schema.
 pub type Judge<'a> = Box<dyn FnMut(&[u8], Option<&[u8]>) -> Result<(), SchemaFault> + 'a>;
 
-/// What a topic expects of its keys or of its values.
+/// The schema requirements for a topic's keys or values.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectedSchema<'a> {
     /// The topic.
     pub topic: &'a str,
-    /// Keys, not values.
+    /// Whether keys are validated, as opposed to values.
     pub is_key: bool,
-    /// Which subject has the schema.
+    /// The subject name strategy.
     pub naming: SubjectNaming,
-    /// Whether the data must decode, too.
+    /// Whether the data must also decode with its schema.
     pub is_decoded: bool,
 }
 
-/// Why data is not as expected.
+/// A schema validation error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SchemaFault {
-    /// As far as is known; it may be right once more is.
+    /// Invalid with the schemas known so far. It may pass once the registry has caught up.
     Unknown(String),
-    /// For ever.
+    /// Permanently invalid.
     Wrong(String),
 }
 
-/// See the module's documentation.
+/// The validation settings by topic, and the registry.
 #[derive(Debug, Default)]
 pub(crate) struct SchemaRules {
-    /// Whether any topic asks for something: the others' requests look no further.
+    /// Whether any topic enables validation. If none does, requests skip the lookup.
     is_any: AtomicBool,
     by_topic: ArcSwap<BTreeMap<TopicName, SchemaValidation>>,
     lent: OnceLock<Arc<dyn Schemas>>,
 }
 
 impl SchemaRules {
-    /// Whom to ask from now on; the first stays.
+    /// Sets the registry. Only the first call has an effect.
     pub(crate) fn lend(&self, schemas: Arc<dyn Schemas>) {
         self.lent.get_or_init(|| schemas);
     }
 
-    /// Whom to ask.
+    /// The registry, once set.
     pub(crate) fn lent(&self) -> Option<&Arc<dyn Schemas>> {
         self.lent.get()
     }
 
-    /// Whether any topic of the cluster asks for something.
+    /// Whether any topic enables validation.
     pub(crate) fn is_any(&self) -> bool {
         self.is_any.load(Ordering::Relaxed)
     }
 
-    /// What a topic asks for.
+    /// A topic's validation settings.
     pub(crate) fn of(&self, topic: &str) -> Option<SchemaValidation> {
         self.by_topic.load().get(topic).copied()
     }
 
-    /// Takes the topics' changed options.
+    /// Applies topic config changes from a metadata update.
     pub(crate) fn follow(&self, node: &NodeConfig, loaded: &LoadedDelta) {
         let changed = loaded.delta.changed_configs.iter().filter(|resource| {
             resource.resource_type == ConfigResourceType::Topic && resource.name != SCHEMAS_TOPIC

@@ -1,7 +1,7 @@
-//! The state of share groups: its coordinator in this node, and the way to those of all nodes.
+//! Share group state: this node's share coordinator and a client for those of all nodes.
 //!
-//! [`ShareStates`] has the shards of `__share_group_state` that this node leads. Who needs the state of
-//! a share partition, wherever it is kept, asks the [`Persister`].
+//! [`ShareStates`] holds the shards of `__share_group_state` that this node leads. [`Persister`]
+//! routes requests to a share partition's coordinator, local or remote.
 
 mod coordinator;
 mod persister;

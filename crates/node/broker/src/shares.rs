@@ -1,8 +1,8 @@
-//! Share groups, as the leader of a partition sees them: who has which records, and what became of
-//! them (`docs/design/shares.md`).
+//! Share groups on the partition leader: record acquisition and acknowledgement
+//! (`docs/design/shares.md`).
 //!
-//! [`Shares`] has a [`keld_shares::SharePartition`] for each partition that is led here and each group
-//! that reads it, loads it from the coordinator of its state, and writes back what changes.
+//! [`Shares`] holds a [`keld_shares::SharePartition`] per group and locally led partition. It loads
+//! the state from the share coordinator and writes changes back.
 
 mod alarm;
 mod beginning;

@@ -1,7 +1,7 @@
-//! What answers tell of each topic, and of errors, counted for `/metrics/kafka`.
+//! Per-topic request counters and error counters for `/metrics/kafka`.
 //!
-//! Nothing is counted before somebody asks: until then an answer pays one load of a flag. From then on
-//! it pays a look into a table that no lock guards, and an addition or two for each of its topics.
+//! Counting starts at the first scrape. Until then a response costs one atomic load. Afterwards it
+//! costs a lock-free table lookup and one or two additions per topic.
 
 use arc_swap::ArcSwap;
 use keld_types::{ErrorCode, TopicId, TopicName, Uuid};
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Refusals that are the client's matter or pass by themselves: they are errors, and no failures.
+/// Client errors and transient errors. They count as errors but not as failed requests.
 const EVERYDAY: [ErrorCode; 10] = [
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode::UNKNOWN_TOPIC_ID,
@@ -25,10 +25,10 @@ const EVERYDAY: [ErrorCode; 10] = [
     ErrorCode::TOPIC_AUTHORIZATION_FAILED,
 ];
 
-/// How often each error was told, by API. There are only so many of both.
+/// Error counts by API and code. Both sets are bounded.
 pub(crate) type Errors = BTreeMap<(&'static str, ErrorCode), u64>;
 
-/// See the module.
+/// Counters derived from responses.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     is_wanted: AtomicBool,
@@ -36,17 +36,17 @@ pub(crate) struct Traffic {
     errors: Mutex<Errors>,
 }
 
-/// The topics that were here when somebody asked last.
+/// The counters of the topics that were local at the last scrape.
 #[derive(Debug, Default)]
 struct Table {
     by_name: HashMap<TopicName, Arc<Counts<AtomicU64>>>,
     by_id: HashMap<TopicId, Arc<Counts<AtomicU64>>>,
 }
 
-/// Of a topic. As in Kafka, a request counts once for each partition.
+/// A topic's counters. As in Kafka, a request counts once per partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Counts<T = u64> {
-    /// Bytes of records that clients were given; those for replicas are not among them.
+    /// Record bytes sent to clients, excluding replication.
     pub(crate) bytes_out: T,
     pub(crate) produces: T,
     pub(crate) failed_produces: T,
@@ -74,7 +74,8 @@ impl Table {
 }
 
 impl Traffic {
-    /// What was counted of those of these topics that were asked for; all of them count from now on.
+    /// Returns the counters of the topics in `here` that had traffic, and enables counting for all
+    /// of them.
     pub(crate) fn topics(
         &self,
         here: impl Iterator<Item = (TopicName, TopicId)>,
@@ -105,7 +106,7 @@ impl Traffic {
         self.errors.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Counts the answer to a fetch, of which only its handler knows whether it is for a replica.
+    /// Counts a fetch response. Only its handler knows whether it is for a follower.
     #[inline]
     pub(crate) fn fetched(&self, response: &FetchResponse, is_for_replica: bool) {
         if self.is_wanted.load(Ordering::Relaxed) {
@@ -113,7 +114,7 @@ impl Traffic {
         }
     }
 
-    /// Counts all else that an answer tells.
+    /// Counts everything in a response that [`Self::fetched`] does not.
     #[inline]
     pub(crate) fn answered(&self, api: ApiKey, response: &Response) {
         if self.is_wanted.load(Ordering::Relaxed) {

@@ -1,10 +1,8 @@
-//! Transactions in this node.
+//! Transactions on this node (`docs/design/transactions.md`).
 //!
-//! [`Transactions`] has the shards of `__transaction_state` that this node leads, and asks those of
-//! other nodes on behalf of the partitions that are led here ([`Writer`]). What ends a transaction is
-//! written by [`Markers`], wherever its partitions are.
-//!
-//! `docs/design/transactions.md` has the whole.
+//! [`Transactions`] holds the shards of `__transaction_state` that this node leads, and verifies
+//! producers ([`Writer`]) with their coordinators for the partitions led here. [`Markers`] writes
+//! commit and abort markers to local and remote partitions.
 
 mod admission;
 mod coordinator;

@@ -1,11 +1,10 @@
-//! What a node does by itself: flushes, checkpoints, retention, expiry of producers, removal of
-//! deleted directories.
+//! Background maintenance: flushes, checkpoints, retention, producer expiry and removal of deleted
+//! directories.
 //!
-//! One task wakes at a steady pace and looks what is due; the work runs beside the workers, one
-//! round at a time. A round goes over the partitions that something happened to, and over those
-//! whose time has come ([`agenda`]), in memory only, and holds each lock for that long; what is to
-//! be done to files is done after the lock is given back, and the removal of deleted directories
-//! beside the rounds.
+//! One task wakes at a fixed interval and runs one round at a time off the worker threads. A round
+//! visits the partitions that changed or are due ([`agenda`]). It holds each partition's lock for
+//! in-memory work only and does file operations after releasing it. Deleted directories are removed
+//! concurrently with the rounds.
 
 mod agenda;
 
@@ -21,7 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How often the task looks.
+/// The interval between rounds.
 const TICK: Duration = Duration::from_secs(1);
 
 /// When each kind of work was last done, in milliseconds of the monotonic clock.
@@ -33,7 +32,7 @@ struct Last {
     isr_ms: i64,
 }
 
-/// What the upkeep works on.
+/// The components that maintenance depends on.
 #[derive(Debug)]
 pub(crate) struct UpkeepParts {
     pub(crate) facts: Arc<Facts>,
@@ -41,11 +40,11 @@ pub(crate) struct UpkeepParts {
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) failure: Arc<Failure>,
-    /// Partitions that something happened to.
+    /// Partitions that changed since the last round.
     pub(crate) touched: Arc<Touched>,
 }
 
-/// Looks after the partitions.
+/// The background maintenance task.
 #[derive(Debug)]
 pub(crate) struct Upkeep {
     parts: UpkeepParts,
@@ -111,8 +110,8 @@ impl Upkeep {
         }
     }
 
-    /// Takes note of log directories that failed since the last look: their partitions go offline,
-    /// the controller is told, and the node fails when it cannot go on without them.
+    /// Handles newly failed log directories: takes their partitions offline and notifies the
+    /// controller, or fails the node if it cannot run without them.
     fn check_directories(self: &Arc<Self>) {
         let failed = self.parts.logs.newly_failed();
         if failed.is_empty() {
@@ -130,7 +129,7 @@ impl Upkeep {
         self.parts.lifecycle.directories_failed(failed);
     }
 
-    /// Removes the directories whose time has come, beside the rounds: it may take long.
+    /// Removes the directories due for deletion in a separate task, because that can be slow.
     fn purge(self: &Arc<Self>, is_purging: &Arc<AtomicBool>) {
         if !self.parts.logs.has_doomed() || is_purging.swap(true, Ordering::AcqRel) {
             return;
@@ -143,7 +142,7 @@ impl Upkeep {
         drop(self.parts.facts.env.spawn.blocking("purge", Box::new(work)));
     }
 
-    /// Has every log take the epoch it is led in.
+    /// Writes the current leader epoch to every log.
     pub(crate) fn write_epochs(&self) {
         self.for_each_partition(|partition| {
             if let Err(error) = partition.write_epoch() {
@@ -176,7 +175,7 @@ impl Upkeep {
         }
     }
 
-    /// One partition's part of a round, and when the next look is to be; `None` without a log.
+    /// Maintains one partition and returns its next due times. Returns `None` if it has no log.
     fn keep(&self, partition: &Arc<Partition>, checks: Checks, now_ms: i64) -> Option<Outlook> {
         let look = partition.keep(|log| self.look_at_log(log, checks, now_ms))?;
         let name = partition.topic_partition();
@@ -199,7 +198,7 @@ impl Upkeep {
         Some(look.outlook)
     }
 
-    /// What is done under the partition's lock.
+    /// The part of the maintenance that runs under the partition's lock.
     fn look_at_log(&self, log: &mut PartitionLog, checks: Checks, now_ms: i64) -> Look {
         if checks.expiry {
             log.expire_producers(now_ms);
@@ -211,7 +210,7 @@ impl Upkeep {
             }
             self.parts.logs.note_offsets(log);
         }
-        // Of compacted logs the cleaner deletes, so that it is not in its own way.
+        // The cleaner applies retention to compacted logs, to avoid conflicts with compaction.
         let is_cleaners = log.config().compact && self.parts.facts.config().cleaner.runs();
         let deleted = match checks.retention && !is_cleaners {
             true => log.take_old_segments(now_ms),
@@ -224,7 +223,7 @@ impl Upkeep {
         };
         let removal = log.is_removal_due(now_ms).then(|| log.removal());
         let is_flush_due = log.is_flush_due(now_ms);
-        // What is done now may leave something to be done later: that shows in the next round.
+        // This work may create more, which the next round will find.
         let chore = match removal.is_some() || is_flush_due {
             true => Next::Soon,
             false => log.next_chore_ms().into(),
@@ -234,24 +233,24 @@ impl Upkeep {
         Look { deleted, removal, is_flush_due, outlook }
     }
 
-    /// Asks whether replicas that fell behind are to leave the ISR of what is led here.
+    /// Proposes removing lagging replicas from the ISRs of the partitions led here.
     fn shrink_isrs(&self) {
         self.for_each_partition(|partition| partition.shrink_isr());
     }
 
-    /// Whether a round without any check would look at nobody.
+    /// Whether a round without periodic checks would have nothing to do.
     fn is_idle(&self, now_ms: i64) -> bool {
         let agenda = self.agenda.lock().unwrap_or_else(PoisonError::into_inner);
         self.parts.touched.is_empty() && agenda.is_idle(now_ms)
     }
 
-    /// Partitions that something happened to since the last round.
+    /// Partitions that changed since the last round.
     #[cfg(test)]
     pub(crate) fn touched(&self) -> &Touched {
         &self.parts.touched
     }
 
-    /// How many partitions a round with every check would look at, were it the last one.
+    /// Counts the partitions that a round with all checks would visit. Consumes the schedule.
     #[cfg(test)]
     pub(crate) fn looks_due(&self, now_ms: i64) -> usize {
         let mut agenda = self.agenda.lock().unwrap_or_else(PoisonError::into_inner);
@@ -260,7 +259,7 @@ impl Upkeep {
     }
 }
 
-/// What a look at a log found.
+/// The result of inspecting a log.
 struct Look {
     deleted: Result<usize, LogError>,
     removal: Option<Removal>,

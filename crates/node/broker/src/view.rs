@@ -1,10 +1,10 @@
-//! The cluster as the clients of one listener see it: who can be reached, who is away.
+//! The cluster as seen through one listener: reachable brokers and offline replicas.
 
 use keld_metadata::{BrokerEndpoint, BrokerRegistration, ClusterImage, PartitionRegistration};
 use keld_types::BrokerId;
 
-/// What anybody may do to a topic while there is no authorizer: READ, WRITE, CREATE, DELETE, ALTER,
-/// DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS, as bits.
+/// The authorized operations on a topic without an authorizer, as bits: READ, WRITE, CREATE,
+/// DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS.
 pub(crate) const TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
 
 /// The same for the cluster: CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS,
@@ -21,7 +21,7 @@ const fn bits(operations: &[u32]) -> i32 {
     field
 }
 
-/// An image and the name of the listener that a request came in by.
+/// A metadata image and the listener of a request.
 #[derive(Clone, Copy)]
 pub(crate) struct ClusterView<'a> {
     pub(crate) image: &'a ClusterImage,
@@ -49,7 +49,7 @@ impl<'a> ClusterView<'a> {
         known.is_some_and(|known| !known.fenced && known.endpoint(self.listener).is_some())
     }
 
-    /// The replicas that nobody can reach: their broker is away, or their directory failed.
+    /// The replicas whose broker is not alive or whose directory has failed.
     pub(crate) fn offline_replicas(self, partition: &PartitionRegistration) -> Vec<i32> {
         let is_offline = |broker: &BrokerId| {
             let known = self.image.broker(*broker);
@@ -66,14 +66,14 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-/// Broker ids as they stand in messages.
+/// Converts broker ids to their wire type.
 pub(crate) fn plain_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }
 
 #[cfg(test)]
 pub(crate) mod fixture {
-    //! A cluster image for tests of answers.
+    //! A cluster image for tests of responses.
 
     use super::*;
     use keld_metadata::{LeaderRecoveryState, TopicImage};
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn without_an_authorizer_all_operations_of_a_resource_are_allowed() {
-        // What Apache Kafka 4.3.1 answers.
+        // The values that Apache Kafka 4.3.1 returns.
         assert_eq!(TOPIC_OPERATIONS, 3576);
         assert_eq!(CLUSTER_OPERATIONS, 8096);
     }

@@ -1,4 +1,4 @@
-//! A histogram of times that is counted without a lock: three atomic additions.
+//! A lock-free latency histogram.
 
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::{MetricType, TypedMetric};
@@ -8,10 +8,10 @@ use std::time::Duration;
 
 /// The upper bound of the first bucket; each next one is twice as wide.
 const FIRST_NS: u64 = 25_000;
-/// 25 µs, doubled 19 times (13 s), and all above.
+/// Bounds from 25 µs, doubled 19 times (13 s), plus an overflow bucket.
 pub(crate) const BUCKETS: usize = 21;
 
-/// How long something took. Clones share one state.
+/// A latency histogram. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Latency(Arc<Counts>);
 
@@ -33,17 +33,17 @@ impl Latency {
         }
     }
 
-    /// How many times there were.
+    /// The number of observations.
     pub(crate) fn count(&self) -> u64 {
         self.counts().iter().sum()
     }
 
-    /// How many times each bucket holds.
+    /// The number of observations per bucket.
     pub(crate) fn counts(&self) -> [u64; BUCKETS] {
         self.0.buckets.each_ref().map(|held| held.load(Ordering::Relaxed))
     }
 
-    /// The upper bound of a bucket, in milliseconds. The last one has none: it gives its lower one.
+    /// The upper bound of a bucket in milliseconds, or the lower bound of the overflow bucket.
     pub(crate) fn bound_ms(bucket: usize) -> f64 {
         (FIRST_NS << bucket.min(BUCKETS - 2)) as f64 / 1e6
     }

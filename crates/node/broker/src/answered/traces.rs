@@ -1,5 +1,5 @@
-//! Requests that are told of as spans: some of all, drawn by lot, and those that were slow. They wait here
-//! until somebody takes them, who looks at what their records say of traces (`crates/node/broker/src/observe.rs`).
+//! Buffers sampled and slow requests for export as trace spans. The exporter drains the buffer and
+//! reads the trace context from the records (`crates/node/broker/src/observe.rs`).
 
 use keld_diagnostics::Request;
 use keld_env::{File, Random};
@@ -9,23 +9,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::Notify;
 
-/// Spans that wait to be taken: what comes beyond is counted.
+/// Maximum buffered spans. Further spans are dropped and counted.
 const WAITING_MAX: usize = 2_048;
 
-/// From so many on they are to be taken soon.
+/// Buffer size at which the exporter is woken.
 const MANY: usize = WAITING_MAX / 4;
 
-/// The first batch of a request: its topic by name or id, its partition and its offset.
+/// Position of a request's first batch: topic name or id, partition and offset.
 pub(crate) type Place = (Str, Uuid, PartitionIndex, Offset);
 
-/// The first range of a file that an answer has: the file, and where it begins.
+/// The first file range of a response: the file and the start position.
 pub(crate) type FirstRange<'a> = (&'a dyn File, u64);
 
-/// See the module.
+/// A bounded buffer of requests to export as spans.
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
     is_on: AtomicBool,
-    /// A number that is drawn below this one wins.
+    /// A request is sampled if its random number is at most this threshold.
     wins_below: AtomicU64,
     waiting: Mutex<Vec<(Request, Option<Place>)>>,
     dropped: AtomicU64,
@@ -33,7 +33,7 @@ pub(crate) struct Traces {
 }
 
 impl Traces {
-    /// Has this part of all requests noted from now on, and slow ones.
+    /// Starts tracing this fraction of all requests, and all slow requests.
     pub(super) fn begin(&self, ratio: f64) {
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates")]
         let wins_below = (ratio * u64::MAX as f64) as u64;
@@ -41,12 +41,12 @@ impl Traces {
         self.is_on.store(true, Ordering::Release);
     }
 
-    /// Whether every request takes part in the draw.
+    /// Whether random sampling is enabled.
     pub(super) fn draw(&self) -> bool {
         self.wins_below.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether a request is to be told of.
+    /// Whether to trace a request.
     pub(super) fn wants(&self, is_slow: bool, random: &dyn Random) -> bool {
         self.is_on.load(Ordering::Acquire)
             && (is_slow
@@ -65,25 +65,25 @@ impl Traces {
         }
     }
 
-    /// Completes when there are many.
+    /// Completes when the buffer should be drained.
     pub(crate) async fn many(&self) {
         self.many.notified().await;
     }
 
-    /// The oldest, `most` of them.
+    /// Removes up to `most` of the oldest spans.
     pub(crate) fn take(&self, most: usize) -> Vec<(Request, Option<Place>)> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let count = most.min(waiting.len());
         waiting.drain(..count).collect()
     }
 
-    /// How many had no place.
+    /// The number of spans dropped because the buffer was full.
     pub(crate) fn dropped(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 }
 
-/// Where the first batch is that a request wrote or read.
+/// The position of the first batch that a request wrote or read.
 pub(super) fn place(response: &Response, file: Option<FirstRange<'_>>) -> Option<Place> {
     match response {
         Response::Produce(answer) => answer.responses.iter().find_map(|topic| {
@@ -107,7 +107,7 @@ fn placed(name: &Str, id: Uuid, index: i32, offset: i64) -> Place {
     (name.clone(), id, PartitionIndex::new(index), Offset::new(offset))
 }
 
-/// A batch begins with its offset. What is not in memory is not waited for.
+/// Reads the base offset from the start of a batch. Never waits for the disk.
 fn first_offset(records: &Records, file: Option<FirstRange<'_>>) -> Option<i64> {
     let bytes = match records.parts().first()? {
         RecordsPart::Bytes(bytes) => *bytes.first_chunk()?,

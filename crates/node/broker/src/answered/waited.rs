@@ -1,25 +1,25 @@
-//! What a request waited for, as far as those know who wait anyway; nothing is measured for it.
+//! Wait times of a request, built from timestamps that its handler already has.
 
 use keld_diagnostics::Spent;
 use keld_env::Monotonic;
 use keld_replication::{Committed, HeldUpBy};
 use keld_wire::ApiKey;
 
-/// See the module.
+/// The kind of wait that delayed a response.
 #[derive(Debug)]
 pub(crate) enum Waited {
-    /// For nothing: its handler answered at once.
+    /// The handler responded immediately.
     Nothing,
-    /// For others, from the beginning on.
+    /// The request waited for another component the whole time.
     Others,
-    /// For records to read: its handler had looked for them by `since`, the disk had given what it was
-    /// asked for by `read`, and the last came by `until`.
+    /// A fetch waited for records. It began reading at `since`, its disk reads finished at `read`,
+    /// and it stopped waiting at `until`.
     Records { since: Monotonic, read: Monotonic, until: Monotonic },
-    /// For its records to be committed.
+    /// A produce request waited for its records to be committed.
     Commit { since: Monotonic, last: Option<Committed> },
 }
 
-/// Whether an API waits for what its client wants to wait for: members of a group, or records.
+/// Whether the client chooses how long the API waits, for records or for group members.
 fn is_patient(api: ApiKey) -> bool {
     matches!(
         api,
@@ -27,13 +27,13 @@ fn is_patient(api: ApiKey) -> bool {
             | ApiKey::ShareFetch
             | ApiKey::JoinGroup
             | ApiKey::SyncGroup
-            // What it answers later is looked at for as long as somebody wants.
+            // Its deferred responses are diagnostics that run for a requested duration.
             | ApiKey::DescribeConfigs
     )
 }
 
 impl Waited {
-    /// How the time of a request was spent that came at `began` and is answered now.
+    /// The latency breakdown of a request that arrived at `began` and completes at `now`.
     pub(super) fn spent(&self, api: ApiKey, began: Monotonic, now: Monotonic) -> Spent {
         let all = now.saturating_sub(began);
         let mut spent = Spent::default();

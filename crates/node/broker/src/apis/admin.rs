@@ -1,4 +1,4 @@
-//! Changes of topics, configurations, rights, replicas and directories, and what shows them.
+//! Admin APIs for topics, configs, ACLs, quotas, reassignments and log directories.
 
 pub(crate) mod alter_client_quotas;
 pub(crate) mod alter_configs;
@@ -37,11 +37,11 @@ use keld_quorum::QuorumHandle;
 use keld_types::ErrorCode;
 use std::sync::Arc;
 
-/// What these APIs answer from.
+/// State shared by the admin handlers.
 #[derive(Debug)]
 pub(crate) struct AdminApi {
     pub(crate) facts: Arc<Facts>,
-    /// A client's change is forwarded to the active controller before it comes here.
+    /// Mutations are forwarded to the active controller before they reach this handle.
     pub(crate) quorum: QuorumHandle,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,
@@ -51,10 +51,10 @@ pub(crate) struct AdminApi {
     pub(crate) figures: Arc<Figures>,
 }
 
-/// Kafka's words where a change must wait.
+/// Kafka's message for a throttled mutation.
 const QUOTA_EXCEEDED: &str = "The throttling quota has been exceeded.";
 
-/// What the controller says of a command that is done or refused, and has no other answer.
+/// Awaits the result of a controller command that has no response body.
 async fn done(decided: impl Future<Output = Decided>) -> ApiError {
     match decided.await {
         Decided::Done => ApiError::bare(ErrorCode::NONE),

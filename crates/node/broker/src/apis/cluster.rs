@@ -1,5 +1,4 @@
-//! What clients ask of the cluster: who is in it, which topics it has, what it speaks, and which
-//! metrics it wants of them.
+//! Cluster APIs: brokers, topic metadata, API versions and client telemetry.
 
 pub(crate) mod api_versions;
 pub(crate) mod describe_cluster;
@@ -23,20 +22,19 @@ use std::sync::Arc;
 pub(crate) use encoded_topics::EncodedTopics;
 pub(crate) use telemetry::Telemetry;
 
-/// What these APIs answer from.
+/// State shared by the cluster handlers.
 #[derive(Debug)]
 pub(crate) struct ClusterApi {
     pub(crate) facts: Arc<Facts>,
     pub(crate) quorum: QuorumHandle,
     pub(crate) topics: Arc<NewTopics>,
-    /// Brokers that were fenced a moment ago.
+    /// Recently fenced brokers.
     pub(crate) departures: Arc<Departures>,
-    /// They know which leaders cannot be reached.
+    /// Used to find unreachable leaders.
     pub(crate) fetchers: Arc<Fetchers>,
     /// Client metrics.
     pub(crate) telemetry: Arc<Telemetry>,
-    /// Every API that this node serves.
     pub(crate) served: Vec<ApiKey>,
-    /// Topics as they stand in answers.
+    /// Cache of encoded topics for Metadata responses.
     pub(crate) encoded_topics: EncodedTopics,
 }

@@ -1,4 +1,4 @@
-//! Groups of consumers, and the offsets they commit.
+//! Group APIs: membership and committed offsets.
 
 pub(crate) mod alter_share_group_offsets;
 pub(crate) mod consumer_group_describe;
@@ -35,7 +35,7 @@ use keld_types::ErrorCode;
 use keld_wire::Str;
 use std::sync::Arc;
 
-/// What these APIs answer from.
+/// State shared by the group handlers.
 #[derive(Debug)]
 pub(crate) struct GroupsApi {
     pub(crate) facts: Arc<Facts>,
@@ -49,7 +49,7 @@ pub(crate) struct GroupsApi {
 }
 
 impl GroupsApi {
-    /// A group of a kind, if such groups are served, as its coordinator describes it.
+    /// Describes a group through its coordinator, if its group type is enabled.
     fn described<T>(
         &self,
         group_id: &Str,

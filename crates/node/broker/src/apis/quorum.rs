@@ -1,5 +1,4 @@
-//! What nodes ask each other: the quorum's own requests, its voters, and what brokers ask of their
-//! controller.
+//! Controller APIs: Raft messages, voter changes and requests from brokers to the controller.
 
 pub(crate) mod brokers;
 pub(crate) mod describe_quorum;
@@ -13,7 +12,7 @@ use crate::membership::liveness::Liveness;
 use keld_quorum::QuorumHandle;
 use std::sync::Arc;
 
-/// What these APIs answer from.
+/// State shared by the quorum handlers.
 #[derive(Debug)]
 pub(crate) struct QuorumApi {
     pub(crate) facts: Arc<Facts>,

@@ -1,4 +1,4 @@
-//! Records: Produce, Fetch, and what else asks partitions for them.
+//! Record APIs: Produce, Fetch and other requests to partitions.
 
 pub(crate) mod delete_records;
 pub(crate) mod describe_producers;
@@ -21,22 +21,22 @@ use produce::line::Lines;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Fetches that are sifted or wait for it; others get the ordinary answer.
+/// Maximum filtered fetches that are running or queued. Further ones are served unfiltered.
 const SIFTED_MAX: usize = 16;
 
-/// What these APIs answer from.
+/// State shared by the record handlers.
 #[derive(Debug)]
 pub(crate) struct RecordsApi {
     facts: Arc<Facts>,
     partitions: Arc<PartitionTable>,
     throttles: Arc<Throttles>,
     transactions: Arc<Transactions>,
-    /// Of producers whose transactions are to begin in a partition.
+    /// Per-connection queues that keep waiting produce requests in order.
     lines: Lines,
     schemas: Arc<SchemaRules>,
     fetch_sessions: FetchSessions,
     cold_reads: Arc<ColdReads>,
-    /// Turns of readers who seek something.
+    /// Permits for filtered fetches.
     sifting: Arc<Semaphore>,
 }
 
@@ -62,7 +62,7 @@ impl RecordsApi {
         }
     }
 
-    /// A connection has ended.
+    /// Releases the state of a closed connection.
     pub(crate) fn closed(&self, connection_id: u64) {
         self.lines.forget(connection_id);
     }

@@ -1,5 +1,5 @@
-//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and
-//! ReadShareGroupStateSummary: the state of share partitions that is kept here.
+//! The share coordinator's APIs: InitializeShareGroupState, ReadShareGroupState,
+//! WriteShareGroupState, DeleteShareGroupState and ReadShareGroupStateSummary.
 
 use crate::context::RequestContext;
 use crate::reply::Reply;

@@ -1,4 +1,4 @@
-//! Records that the members of a group share.
+//! Share group APIs: ShareFetch and ShareAcknowledge.
 
 mod acknowledgements;
 pub(crate) mod share_acknowledge;
@@ -15,10 +15,9 @@ use keld_types::{ErrorCode, GroupId, MemberId, TopicIdPartition};
 use keld_wire::Str;
 use std::sync::Arc;
 
-/// The longest id of a member.
 const MEMBER_ID_LENGTH_MAX: usize = 36;
 
-/// What these APIs answer from.
+/// State shared by the share group handlers.
 #[derive(Debug)]
 pub(crate) struct SharesApi {
     pub(crate) facts: Arc<Facts>,
@@ -27,12 +26,12 @@ pub(crate) struct SharesApi {
 }
 
 impl SharesApi {
-    /// A connection has ended.
+    /// Releases the state of a closed connection.
     pub(crate) fn closed(&self, connection_id: u64) {
         self.shares.closed(connection_id);
     }
 
-    /// Who asks, if share groups are served and a member may be called so.
+    /// Validates the group and member ids, and that share groups are enabled.
     fn member(
         &self,
         group: Option<&Str>,
@@ -50,8 +49,8 @@ impl SharesApi {
         }
     }
 
-    /// Whether a member may read a partition. Those of a session are in no request, so that no guard
-    /// sees them; what nobody knows is told later.
+    /// Whether the member may read a partition. Request authorization cannot check this, because a
+    /// session's partitions are not listed in each request. Unknown topics pass and fail later.
     fn may_read(&self, context: &RequestContext, partition: TopicIdPartition) -> bool {
         if context.access.is_none() {
             return true;
@@ -63,7 +62,7 @@ impl SharesApi {
         })
     }
 
-    /// Where a member should go instead, for codes that say so.
+    /// The leader hint, for error codes that indicate a leader change.
     fn hint(
         &self,
         context: &RequestContext,

@@ -1,4 +1,4 @@
-//! Transactions, and the ids of producers.
+//! Transaction and producer id APIs.
 
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
@@ -16,7 +16,7 @@ use crate::transactions::{Markers, Transactions};
 use keld_types::ErrorCode;
 use std::sync::Arc;
 
-/// What these APIs answer from.
+/// State shared by the transaction handlers.
 #[derive(Debug)]
 pub(crate) struct TransactionsApi {
     pub(crate) facts: Arc<Facts>,
@@ -26,7 +26,7 @@ pub(crate) struct TransactionsApi {
     pub(crate) producer_ids: Arc<ProducerIds>,
 }
 
-/// Clients before a version of each API know of a fenced producer by another code.
+/// Maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for versions before `since`.
 fn fenced_as(code: ErrorCode, version: i16, since: i16) -> ErrorCode {
     match code {
         ErrorCode::PRODUCER_FENCED if version < since => ErrorCode::INVALID_PRODUCER_EPOCH,

@@ -1,7 +1,7 @@
-//! What requests are to change, with values before and after, and what came of each.
+//! Describes the changes that a request makes, with old values, new values and outcomes.
 //!
-//! [`Changes::of`] looks at a request before it is carried out, [`Changes::told`] at its answer. Values
-//! that are secrets are not in either.
+//! [`Changes::of`] inspects the request before it runs, and [`Changes::told`] inspects the
+//! response. Secrets are redacted.
 
 use super::event::Event;
 use keld_config::describe::is_secret;
@@ -15,11 +15,10 @@ use keld_wire::{ApiKey, Request, Response, Str};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Shown in the place of a secret.
+/// Replaces the value of a secret.
 const HIDDEN: &str = "[hidden]";
 
-/// Whether clients change something by this API. What nodes do among themselves is not counted, nor is
-/// what members of groups say of themselves.
+/// Whether the API is an audited mutation. Inter-node and group membership requests are not.
 pub(crate) const fn is_change(key: ApiKey) -> bool {
     matches!(
         key,
@@ -51,22 +50,22 @@ pub(crate) const fn is_change(key: ApiKey) -> bool {
     )
 }
 
-/// One thing that is to be changed.
+/// One resource to be changed.
 #[derive(Debug)]
 struct Item {
     kind: &'static str,
     name: String,
-    /// Each with a name, and the values before and after.
+    /// The changed properties, each with its name, old value and new value.
     values: Vec<Value>,
 }
 
-/// What a request is to change.
+/// The changes that a request asks for.
 #[derive(Debug)]
 pub(crate) struct Changes(Vec<Item>);
 
-/// What came of the things of a request.
+/// The error codes of a request's items.
 enum Outcomes {
-    /// The same of all.
+    /// One code for all items.
     One(ErrorCode),
     /// In the order of the request.
     InOrder(Vec<ErrorCode>),
@@ -78,7 +77,7 @@ impl Outcomes {
         match self {
             Self::One(code) => *code,
             Self::InOrder(codes) => codes.get(place).copied().unwrap_or_default(),
-            // What is not named is what one may not know of.
+            // A result has no name if the principal may not describe the resource.
             Self::ByName(codes) => {
                 codes.get(name).or_else(|| codes.get("")).copied().unwrap_or_default()
             }
@@ -110,7 +109,8 @@ fn result(item: Item, code: ErrorCode) -> Event {
 }
 
 impl Changes {
-    /// Looks at a request, and at what there is before it. `None` where it only asks what would be.
+    /// Compares a request with the current metadata. Returns `None` for read-only and validate-only
+    /// requests.
     pub(crate) fn of(image: &ClusterImage, request: &Request) -> Option<Self> {
         let mut items = Vec::new();
         let mut add = |kind, name: String, values| items.push(Item { kind, name, values });
@@ -298,7 +298,7 @@ impl Changes {
         Some(Self(items))
     }
 
-    /// What came of each, as the answer says.
+    /// Builds one audit event per item from the response.
     pub(crate) fn told(self, response: &Response) -> Vec<Event> {
         if let Response::DeleteAcls(answer) = response {
             return self.deleted_acls(answer);
@@ -312,7 +312,7 @@ impl Changes {
         told.collect()
     }
 
-    /// Which entries a filter stood for is in the answer only.
+    /// Only the response lists the ACLs that a filter matched.
     fn deleted_acls(self, answer: &keld_wire::messages::DeleteAclsResponse) -> Vec<Event> {
         let mut told = Vec::new();
         for (item, found) in self.0.into_iter().zip(&answer.filter_results) {
@@ -331,7 +331,7 @@ impl Changes {
     }
 }
 
-/// An option with its values, hidden where they are secrets.
+/// A config change, with secret values redacted.
 fn shown(scope: Scope, name: &str, before: Option<&str>, after: Option<&str>) -> Value {
     let is_secret = is_secret(scope, name);
     let show = |text| if is_secret { HIDDEN } else { text };
@@ -342,7 +342,7 @@ fn default(scope: Scope, name: &str) -> Option<&'static str> {
     definition(scope, name).and_then(|row| row.default)
 }
 
-/// A list with the given items added, or without them.
+/// Appends the given items to a list, or removes them.
 fn changed_list(list: Option<&str>, given: &str, adds: bool) -> String {
     let items = list.unwrap_or_default().split(',').filter(|item| !item.is_empty());
     let mut items: Vec<&str> = items.collect();
@@ -358,7 +358,7 @@ fn changed_list(list: Option<&str>, given: &str, adds: bool) -> String {
     items.join(",")
 }
 
-/// What kind of thing is configured, whose options it has, and what is set.
+/// A config resource's type name, option scope and current overrides.
 fn configured(image: &ClusterImage, kind: i8, name: &str) -> (&'static str, Scope, ConfigMap) {
     let kind = ConfigResourceType::from_id(kind);
     let (word, scope) = match kind {
@@ -408,7 +408,7 @@ fn replicas(
     value(format!("replicas of partition {index}"), before, asked.replicas.clone())
 }
 
-/// The first code that tells of something wrong.
+/// The first error, if any.
 fn worst(codes: impl IntoIterator<Item = ErrorCode>) -> ErrorCode {
     codes.into_iter().find(|code| !code.is_none()).unwrap_or_default()
 }

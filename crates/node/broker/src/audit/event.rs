@@ -1,14 +1,14 @@
-//! What the audit log is told.
+//! Types shared by audit events.
 
 use keld_types::Principal;
 use keld_wire::ApiKey;
 use serde_json::Value;
 use std::net::IpAddr;
 
-/// What one event says; members that are null are left out.
+/// One audit event as JSON. Null fields are omitted.
 pub(crate) type Event = Value;
 
-/// Who asks for something, and how.
+/// The principal, host and API of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller<'a> {
     pub(crate) principal: &'a Principal,

@@ -1,4 +1,4 @@
-//! The log of a node: what may be told, how a line looks, and where it goes.
+//! A node's audit log: event filtering, line format and destinations.
 
 use super::changes::is_change;
 use super::event::{Caller, Event};
@@ -18,12 +18,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How long the same use, or the same login, is not told again.
+/// Interval in which a repeated use or login is logged only once.
 const PAUSE: Duration = Duration::from_secs(300);
-/// Different ones that are remembered; then all of them are told anew.
+/// Maximum distinct events remembered for deduplication. The set is cleared when full.
 const SEEN_MAX: usize = 65_536;
 
-/// The audit log of a node: it takes what happens, and gives it to those who write it down.
+/// A node's audit log. It queues events for the writers of each destination.
 #[derive(Debug)]
 pub struct AuditLog {
     pub(super) facts: Arc<Facts>,
@@ -32,11 +32,11 @@ pub struct AuditLog {
     seen: Seen,
 }
 
-/// What was told lately.
+/// Recently logged events, for deduplication.
 #[derive(Debug, Default)]
 struct Seen {
     hasher: RandomState,
-    /// Since when, and what by its hash.
+    /// The start of the interval, and the hashes of its events.
     known: Mutex<(Monotonic, HashSet<u64>)>,
 }
 
@@ -54,11 +54,11 @@ impl Seen {
 }
 
 impl AuditLog {
-    /// The log of a node whose options want one.
+    /// Returns `None` if auditing is not configured.
     pub(crate) fn new(facts: &Arc<Facts>) -> Option<Arc<Self>> {
         let node = facts.config();
         let config = node.audit.clone()?;
-        // Who is no broker writes to no topic.
+        // A controller-only node cannot write to a topic.
         let to_topic = config.to_topic && node.roles.broker;
         let places = [(config.file.is_some(), AuditPlace::File), (to_topic, AuditPlace::Topic)];
         let wanted = places.into_iter().filter(|(is_wanted, _)| *is_wanted);
@@ -66,17 +66,17 @@ impl AuditLog {
         Some(Arc::new(Self { facts: Arc::clone(facts), config, trails, seen: Seen::default() }))
     }
 
-    /// Whether requests of an API are told with what they change.
+    /// Whether requests of this API are logged with their changes.
     pub(crate) fn watches(&self, api: ApiKey) -> bool {
         self.config.changes && is_change(api)
     }
 
-    /// Whether it is told who reads and writes what.
+    /// Whether allowed operations, such as reads and writes, are logged.
     pub(crate) fn tells_uses(&self) -> bool {
         self.config.uses
     }
 
-    /// Somebody had no right to something.
+    /// Records a denied operation.
     pub(crate) fn refused(
         &self,
         who: &Caller<'_>,
@@ -84,7 +84,7 @@ impl AuditLog {
         reason: &Refusal,
         repeated: u64,
     ) {
-        // A change that is refused is told by its answer.
+        // A denied mutation is logged from its response instead.
         if !self.config.refusals || self.watches(who.api) {
             return;
         }
@@ -96,7 +96,7 @@ impl AuditLog {
         self.tell("refusal", [whose(who), what(action), reason]);
     }
 
-    /// Somebody had the right to something, and used it.
+    /// Records an allowed operation.
     pub(crate) fn used(&self, who: &Caller<'_>, action: Action<'_>) {
         let Action { operation, resource_type, name } = action;
         let key = (who.principal, who.host, operation, resource_type, name);
@@ -105,7 +105,7 @@ impl AuditLog {
         }
     }
 
-    /// Somebody came in by a listener that not everybody comes in by.
+    /// Records a successful connection to a secured listener.
     pub(crate) fn entered(&self, principal: &Principal, host: IpAddr, listener: &str) {
         let now = self.facts.env.clock.monotonic();
         if self.config.logins && self.seen.is_new((principal, host, listener), now) {
@@ -117,7 +117,7 @@ impl AuditLog {
         }
     }
 
-    /// Somebody did not get in; `repeated` times before that were not told.
+    /// Records a failed authentication. `repeated` counts the earlier ones that were suppressed.
     pub(crate) fn turned_away(&self, host: IpAddr, listener: &str, reason: &str, repeated: u64) {
         if self.config.logins {
             let event = json!({
@@ -128,7 +128,7 @@ impl AuditLog {
         }
     }
 
-    /// A request was answered that was to change these things.
+    /// Records the results of a mutation.
     pub(crate) fn changed(&self, who: &Caller<'_>, client_id: &str, results: Vec<Event>) {
         let client_id = json!({ "client_id": (!client_id.is_empty()).then_some(client_id) });
         for result in results {
@@ -154,8 +154,8 @@ impl AuditLog {
         Value::Object(line).to_string().into_bytes()
     }
 
-    /// The next lines for a place, each a JSON object without a line's end; waits until there are
-    /// some. Who asks again has written the ones before, or said that they are lost.
+    /// Waits for the next lines for a destination. Each is a JSON object without a newline. Calling
+    /// this again confirms that the previous batch was written or reported as lost.
     pub async fn next(&self, place: AuditPlace) -> AuditBatch {
         let Some(trail) = self.trails.iter().find(|trail| trail.place == place) else {
             return std::future::pending().await;
@@ -164,20 +164,20 @@ impl AuditLog {
         trail.next(dropped).await
     }
 
-    /// Lines of a batch could not be written; `is_lost` says which, by their place in it.
+    /// Reports lines of a batch that could not be written. `is_lost` selects them by index.
     pub fn lose(&self, place: AuditPlace, batch: &AuditBatch, is_lost: impl Fn(usize) -> bool) {
         let trail = self.trails.iter().find(|trail| trail.place == place);
         trail.into_iter().for_each(|trail| trail.lose(batch, &is_lost));
     }
 
-    /// Completes when everything is written that was told.
+    /// Completes when all recorded events have been written.
     pub async fn settled(&self) {
         for trail in &self.trails {
             trail.settled().await;
         }
     }
 
-    /// Of each place: how many events were told, and how many of them it lacks.
+    /// For each destination: its name, the events recorded and the events dropped.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
         self.trails.iter().map(Trail::counts)
     }
@@ -197,7 +197,7 @@ fn what(action: Action<'_>) -> Event {
     })
 }
 
-/// As in RFC 3339: `2026-12-24T07:00:00.250Z`.
+/// Formats a timestamp as RFC 3339: `2026-12-24T07:00:00.250Z`.
 fn time(ms: i64) -> String {
     let (year, month, day) = date_of(ms);
     let of_day = ms.rem_euclid(86_400_000);

@@ -1,4 +1,4 @@
-//! Events on their way to one place.
+//! The bounded queue of audit events for one destination.
 
 use bytes::Bytes;
 use std::pin::pin;
@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// What may wait for its place: some thirty thousand events. More than that is dropped.
+/// Queue capacity, about 30,000 events. Further events are dropped.
 const BYTES_MAX: usize = 8 << 20;
 
-/// Where the audit log is written to.
+/// A destination of the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AuditPlace {
     /// `keld.audit.file`.
@@ -32,18 +32,18 @@ impl AuditPlace {
 pub struct AuditBatch {
     /// Each a JSON object.
     pub lines: Vec<Bytes>,
-    /// So many events the place lacks, as the first line says; 0 when it says nothing of it.
+    /// The number of dropped events reported in the first line, or 0 if there is no such line.
     dropped: u64,
 }
 
-/// See the module's documentation.
+/// The events waiting to be written to one destination.
 #[derive(Debug)]
 pub(super) struct Trail {
     pub(super) place: AuditPlace,
     waiting: Mutex<Waiting>,
-    /// Wakes whoever writes.
+    /// Wakes the writer.
     arrived: Notify,
-    /// Wakes whoever waits until all is written.
+    /// Notified when the queue has been written out.
     written: Notify,
     told: AtomicU64,
     lacks: AtomicU64,
@@ -53,9 +53,9 @@ pub(super) struct Trail {
 struct Waiting {
     lines: Vec<Bytes>,
     bytes: usize,
-    /// Events that the place lacks, and does not say so yet.
+    /// Dropped events that have not been reported yet.
     dropped: u64,
-    /// Whether some are being written.
+    /// Whether a batch is being written.
     are_taken: bool,
 }
 
@@ -92,7 +92,7 @@ impl Trail {
     pub(super) async fn next(&self, dropped: impl Fn(u64) -> Bytes) -> AuditBatch {
         loop {
             let mut arrived = pin!(self.arrived.notified());
-            // Counts from here on, so that nothing told between the look and the wait is missed.
+            // Register first, so that an event pushed between the check and the wait is not missed.
             arrived.as_mut().enable();
             if let Some(batch) = self.take(&dropped) {
                 return batch;

@@ -1,7 +1,7 @@
-//! Requests that change something, from before they are carried out to their answers.
+//! Tracks an audited mutation from its request to its response.
 //!
-//! What the controller is asked is told by the broker that the client asked: who it was is known there.
-//! Only the controller knows the values before, so it gives the broker an [`Account`].
+//! A forwarded request is logged by the broker that received it, which knows the client. Only the
+//! controller knows the old values, so it returns an [`Account`] to that broker.
 
 use super::changes::Changes;
 use super::event::{Caller, Event};
@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// A client's request, for the log of the node that it was sent to.
+/// A client's mutation, to be logged by the node that received it.
 #[derive(Debug)]
 pub(crate) struct Watched {
     log: Arc<AuditLog>,
@@ -27,14 +27,14 @@ pub(crate) struct Watched {
 }
 
 impl Watched {
-    /// Looks at a request: its version and its body. `None` where it changes nothing.
+    /// Inspects a request body. Returns `None` if it changes nothing.
     pub(crate) fn of(
         log: &Arc<AuditLog>,
         who: &Caller<'_>,
         client_id: &str,
         (version, body): (i16, Bytes),
     ) -> Option<Self> {
-        // What cannot be read is told by whoever serves it.
+        // The handler reports malformed requests.
         let request = Request::decode(who.api, &mut Decoder::new(body), version).ok()?;
         Some(Self {
             changes: Changes::of(&log.facts.image(), &request)?,
@@ -47,14 +47,15 @@ impl Watched {
         })
     }
 
-    /// This node has answered.
+    /// Logs the result of a request that this node handled.
     pub(crate) fn answered(self, response: &Response) {
         let Self { log, principal, host, api, client_id, changes, .. } = self;
         let caller = Caller { principal: &principal, host, api };
         log.changed(&caller, &client_id, changes.told(response));
     }
 
-    /// The controller has answered, and gives this account of it; Apache Kafka gives none.
+    /// Logs the result of a forwarded request from the controller's report. Apache Kafka sends no
+    /// report, so the response is used instead.
     pub(crate) fn answered_elsewhere(self, answer: &Bytes, account: Option<&Bytes>) {
         let account: Option<Vec<Event>> =
             account.and_then(|account| serde_json::from_slice(account).ok());
@@ -68,7 +69,7 @@ impl Watched {
     }
 }
 
-/// What a controller tells the broker that forwarded a request.
+/// The audit report that a controller returns with a forwarded request.
 #[derive(Debug)]
 pub(crate) struct Account {
     api: ApiKey,
@@ -77,14 +78,14 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    /// Looks at a request with its header. `None` where it changes nothing.
+    /// Inspects a request, including its header. Returns `None` if it changes nothing.
     pub(crate) fn begin(image: &ClusterImage, request: Bytes) -> Option<Self> {
         let (preamble, request, _) = parse_request(request).ok()?;
         let changes = Changes::of(image, &request)?;
         Some(Self { api: preamble.api_key, version: preamble.version(), changes })
     }
 
-    /// The account, once the answer is there.
+    /// Encodes the report from the response.
     pub(crate) fn end(self, answer: &Bytes) -> Option<Bytes> {
         let (_, response, _) = parse_response(answer.clone(), self.api, self.version).ok()?;
         Some(Value::Array(self.changes.told(&response)).to_string().into())

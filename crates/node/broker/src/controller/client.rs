@@ -1,9 +1,9 @@
-//! Asking the active controller, wherever it is.
+//! A client for the active controller.
 //!
-//! A command becomes a turn of this node's own quorum when this node is the active controller, and
-//! a request over the network when another is. What this node's broker asks of its controller goes
-//! this way; what clients ask is forwarded as it came ([`super::forwarding`]). Both look for the
-//! controller in one way: [`ControllerClient::until_taken`].
+//! A command is submitted to the local quorum if this node is the active controller, and sent over
+//! the network otherwise. The broker's own commands take this path. Client requests are forwarded
+//! unchanged ([`super::forwarding`]). Both find the controller through
+//! [`ControllerClient::until_taken`].
 
 use crate::facts::Facts;
 use keld_controller::{ApiError, BrokerRef, Command, ProducerIdBlock, Reply};
@@ -14,21 +14,21 @@ use keld_wire::messages as wire;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two tries, while no controller takes the request.
+/// Backoff between attempts while no controller accepts the request.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Asks the active controller.
+/// Sends commands to the active controller.
 #[derive(Debug)]
 pub(crate) struct ControllerClient {
     pub(super) facts: Arc<Facts>,
     quorum: QuorumHandle,
 }
 
-/// What came of one try.
+/// The result of one attempt.
 pub(super) enum Try<T> {
-    /// The controller answered.
+    /// The active controller responded.
     Taken(T),
-    /// Nobody did who is the controller: this stands when time is up.
+    /// No active controller responded. The value is returned if the timeout expires.
     NotTaken(T),
 }
 
@@ -42,14 +42,14 @@ impl ControllerClient {
         !matches!(self.quorum.active_controller(), ActiveController::Local(_))
     }
 
-    /// Asks the active controller. While there is none, or it cannot be reached, it is asked again
-    /// until `request.timeout.ms` has passed; then the reply is a refusal. A request that may have
-    /// been carried out already is sent again, as Kafka does: the epochs in it make that harmless.
+    /// Sends a command to the active controller, retrying for up to `request.timeout.ms` while none
+    /// is reachable. As in Kafka, a request that may already have been applied is resent, because
+    /// its epochs make that harmless.
     pub(crate) async fn decide(&self, command: Command) -> Reply {
         self.decide_within(command, self.request_timeout()).await
     }
 
-    /// As [`Self::decide`], for as long as `timeout`.
+    /// Like [`Self::decide`], with an explicit timeout.
     pub(crate) async fn decide_within(&self, command: Command, timeout: Duration) -> Reply {
         let ask = |controller, left| {
             let command = command.clone();
@@ -79,8 +79,8 @@ impl ControllerClient {
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
     }
 
-    /// Asks whoever is the active controller, with the time that is left, until one takes it, time is
-    /// up, or the node stops. When another node takes over, that one is asked at once.
+    /// Calls `ask` with the active controller and the remaining time until a controller accepts,
+    /// the timeout expires or the node stops. Retries immediately when the controller changes.
     pub(super) async fn until_taken<T, F: Future<Output = Try<T>>>(
         &self,
         timeout: Duration,
@@ -96,7 +96,7 @@ impl ControllerClient {
             let tried = tokio::select! {
                 biased;
                 tried = ask(known, left) => tried,
-                // The one that was asked may be the reason for the change.
+                // The controller that was asked may have failed.
                 _ = controllers.changed(), if is_remote => continue,
             };
             let otherwise = match tried {
@@ -114,13 +114,13 @@ impl ControllerClient {
         }
     }
 
-    /// This broker in its present registration.
+    /// This broker's id and current epoch.
     pub(crate) fn broker_ref(&self) -> BrokerRef {
         BrokerRef { id: self.facts.config().node_id, epoch: self.facts.broker_epoch() }
     }
 }
 
-/// Asks another node that is the active controller.
+/// Sends a command to a remote controller.
 async fn ask_remote(peer: &Peer, command: Command, timeout: Duration) -> Reply {
     match command {
         Command::RegisterBroker(request) => {
@@ -195,7 +195,7 @@ async fn ask_remote(peer: &Peer, command: Command, timeout: Duration) -> Reply {
             };
             reply(answer, code, Reply::DeleteAcls)
         }
-        // Clients' requests are forwarded as they came, and the rest is the controller's own.
+        // Client requests are forwarded unchanged, and the other commands are controller-internal.
         Command::Activate { .. }
         | Command::DeleteTopics(..)
         | Command::AlterConfigs(_)
@@ -220,13 +220,13 @@ async fn ask_remote(peer: &Peer, command: Command, timeout: Duration) -> Reply {
     }
 }
 
-/// Where each thing that was asked for has a code of its own, a controller that is none says so in all.
+/// Detects `NOT_CONTROLLER` in a response that has only per-item error codes.
 fn not_controller_among(mut codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
     let is_none = codes.any(|code| code == ErrorCode::NOT_CONTROLLER);
     if is_none { ErrorCode::NOT_CONTROLLER } else { ErrorCode::NONE }
 }
 
-/// A refusal that is worth another try.
+/// A retriable error.
 fn not_controller(why: &str) -> Reply {
     Reply::Refused(ApiError::new(ErrorCode::NOT_CONTROLLER, why))
 }

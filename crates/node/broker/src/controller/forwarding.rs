@@ -1,5 +1,5 @@
-//! Clients' requests that only the active controller can carry out: forwarded to it as they came
-//! (KIP-590), in an envelope that names the client. `crate::apis::envelope` is the other end.
+//! Forwards client requests to the active controller in an Envelope that identifies the client
+//! (KIP-590). `crate::apis::quorum::envelope` is the receiving side.
 
 use super::client::{ControllerClient, Try};
 use crate::audit::Watched;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The version of the principal in an envelope.
 const PRINCIPAL_VERSION: i16 = 0;
 
-/// Whether clients ask the controller for this, by way of a broker.
+/// Whether brokers forward this API to the controller.
 pub(crate) const fn is_forwarded(key: ApiKey) -> bool {
     matches!(
         key,
@@ -46,8 +46,8 @@ pub(crate) const fn is_forwarded(key: ApiKey) -> bool {
 }
 
 impl ControllerClient {
-    /// Sends a client's request to the active controller, again while there is none that takes it.
-    /// `otherwise` answers when none did in time. The audit log hears what came of it, if it watches.
+    /// Forwards a request to the active controller, retrying until one accepts it. `otherwise`
+    /// builds the reply on a timeout. The result is audited if `watched` is set.
     pub(crate) fn forward(
         self: &Arc<Self>,
         context: &RequestContext,
@@ -109,7 +109,7 @@ async fn send(
                 account: response.account().cloned(),
             }),
             (ErrorCode::NOT_CONTROLLER, _) => Try::NotTaken(Forwarded::NotTaken),
-            // The client asks for the versions anew, on another connection.
+            // Closing the connection makes the client negotiate API versions again.
             (ErrorCode::UNSUPPORTED_VERSION, _) => Try::Taken(Forwarded::Refused),
             (code, _) => {
                 tracing::warn!(%code, "the controller does not take a forwarded request");
@@ -124,11 +124,11 @@ async fn send(
 }
 
 enum Forwarded {
-    /// The client's answer, header included, and what the audit log is to know of it.
+    /// The response for the client, including its header, and the controller's audit report.
     Answered { answer: Bytes, account: Option<Bytes> },
-    /// The client must connect anew.
+    /// The client must reconnect.
     Refused,
-    /// No controller took it.
+    /// No controller accepted the request.
     NotTaken,
 }
 

@@ -1,6 +1,6 @@
-//! Topics that come into being because a client named them, or because groups need them.
+//! Automatic creation of internal topics and of topics that clients request.
 //!
-//! As in Kafka the client is told at once that the topic is unknown, and asks again.
+//! As in Kafka, the client gets an unknown-topic error immediately and retries.
 
 use super::client::ControllerClient;
 use crate::facts::Facts;
@@ -13,29 +13,29 @@ use keld_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicC
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Where groups and offsets are kept.
+/// Stores groups and committed offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// Where transactions are kept.
+/// Stores transaction state.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
-/// Where the state of share groups is kept.
+/// Stores share group state.
 pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
-/// What a topic says that takes dead letters of share groups.
+/// The topic config that allows share groups to use a topic as a dead-letter queue.
 pub(crate) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 
-/// "As the controller's configuration says."
+/// Selects the controller's default.
 const DEFAULT: i16 = -1;
 
-/// How many topics may be on their way at once; a client that names more asks again later.
+/// Maximum topic creations in flight. Beyond it, clients have to retry.
 const IN_FLIGHT_MAX: usize = 1000;
 
-/// Topics that the controller was asked to create.
+/// Creates topics through the controller and tracks the creations in flight.
 #[derive(Debug)]
 pub(crate) struct NewTopics {
     facts: Arc<Facts>,
     controller: Arc<ControllerClient>,
     in_flight: Mutex<BTreeSet<TopicName>>,
-    /// What was logged of refusals: clients ask again at once.
+    /// Rate limit for logging failures, because clients retry immediately.
     refused: Repeats,
 }
 
@@ -47,14 +47,14 @@ impl NewTopics {
         Self { facts, controller, in_flight: Mutex::default(), refused: Repeats::default() }
     }
 
-    /// Whether a refusal is to be logged.
+    /// Whether a failure should be logged.
     fn is_news(&self, refusal: String) -> bool {
         self.refused.say(refusal, self.facts.env.clock.monotonic()).is_some()
     }
 
     fn begin(&self, topic: &TopicName) -> bool {
         let mut in_flight = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
-        // What groups cannot be without does not wait for what clients name.
+        // Groups need the offsets topic, so it is exempt from the limit.
         let has_room = in_flight.len() < IN_FLIGHT_MAX || topic.as_str() == OFFSETS_TOPIC;
         has_room && in_flight.insert(topic.clone())
     }
@@ -63,13 +63,13 @@ impl NewTopics {
         self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).remove(topic);
     }
 
-    /// Has a topic created, unless that is under way. The name must be valid.
+    /// Creates a topic unless its creation is in flight. The name must be valid.
     pub(crate) fn create(self: &Arc<Self>, topic: TopicName) {
         let (partitions, replication_factor, options) = self.kind(topic.as_str());
         self.ask(topic, partitions, replication_factor, options);
     }
 
-    /// Has a topic created that takes dead letters, unless that is under way.
+    /// Creates a dead-letter topic unless its creation is in flight.
     pub(crate) fn create_for_letters(self: &Arc<Self>, topic: TopicName) {
         let options = vec![(TAKES_LETTERS, "true".to_owned())];
         self.ask(topic, DEFAULT.into(), DEFAULT, options);
@@ -97,7 +97,7 @@ impl NewTopics {
         self.create_as(vec![wanted]);
     }
 
-    /// The same for topics whose partitions and options are known; they come together.
+    /// Creates fully specified topics in one request, skipping those in flight.
     pub(crate) fn create_as(self: &Arc<Self>, mut topics: Vec<CreatableTopic>) {
         topics.retain(|topic| self.begin(&TopicName::new(&*topic.name)));
         if topics.is_empty() {
@@ -124,7 +124,7 @@ impl NewTopics {
         self.facts.env.spawn.spawn("create topic", Box::pin(task));
     }
 
-    /// Partitions, replicas and options of a topic that is created by itself.
+    /// The partition count, replication factor and configs of an auto-created topic.
     fn kind(&self, topic: &str) -> (i32, i16, Options) {
         let config = self.facts.config();
         let (state, options) = match topic {
@@ -161,7 +161,7 @@ impl NewTopics {
     }
 }
 
-/// Why the topic was not created; `None` when it is there.
+/// The creation error, or `None` if the topics exist.
 fn refusal(reply: Reply) -> Option<(ErrorCode, String)> {
     match reply {
         Reply::CreateTopics(response) => response

@@ -1,7 +1,7 @@
-//! Producer ids, handed out from blocks that the controller gives this node.
+//! Allocates producer ids from blocks that the controller assigns to this node.
 //!
-//! Invariant: an id is handed out once. What is left of a block when the node stops is lost; the
-//! controller never gives a block twice.
+//! Invariant: no id is allocated twice. The rest of a block is discarded when the node stops, and
+//! the controller never assigns a block again.
 
 use super::client::ControllerClient;
 use keld_controller::{Command, MIRRORS_PRODUCER_IDS, ProducerIdBlock, Reply};
@@ -9,16 +9,16 @@ use keld_types::{ErrorCode, ProducerId};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
-/// Hands them out.
+/// The producer id allocator.
 #[derive(Debug)]
 pub(crate) struct ProducerIds {
     controller: Arc<ControllerClient>,
     block: Block,
-    /// One asks the controller; the others wait for what it gets.
+    /// Lets one task request a new block while the others wait.
     refill: Semaphore,
 }
 
-/// The rest of the present block: the next id, and the first one behind the block.
+/// The rest of the current block: the next id and the exclusive end.
 #[derive(Debug, Default)]
 struct Block {
     rest: Mutex<(i64, i64)>,
@@ -29,12 +29,12 @@ impl ProducerIds {
         Self { controller, block: Block::default(), refill: Semaphore::new(1) }
     }
 
-    /// A producer id that nobody has. When the controller gives none the client is to ask again:
-    /// COORDINATOR_LOAD_IN_PROGRESS, as in Kafka.
+    /// Allocates an id. If the controller provides no block, returns the retriable
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, as Kafka does.
     pub(crate) async fn next(&self) -> Result<ProducerId, ErrorCode> {
         let ids = self.controller.facts.image_now().next_producer_id;
         if ids >= MIRRORS_PRODUCER_IDS {
-            // What is left of a block from before may be the id of a producer in a mirrored log.
+            // Ids in an older block may collide with producer ids in a mirrored log.
             self.block.drop_below(MIRRORS_PRODUCER_IDS);
         }
         if let Some(id) = self.block.take() {
@@ -64,7 +64,7 @@ impl Block {
         })
     }
 
-    /// Gives up ids that are too low.
+    /// Discards the block if its next id is below `first`.
     fn drop_below(&self, first: i64) {
         let mut rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
         if rest.0 < first {

@@ -1,4 +1,4 @@
-//! A shard's records as one batch of its partition.
+//! Appends a shard's records to its partition as one batch.
 
 use crate::refusal::error_code;
 use keld_coordinator::CoordinatorRecord;
@@ -7,14 +7,14 @@ use keld_replication::{Append, Appended, Partition, PartitionError};
 use keld_types::{ErrorCode, LeaderEpoch, RequiredAcks};
 use std::sync::Arc;
 
-/// Why nothing was appended.
+/// A failed append.
 #[derive(Debug)]
 pub(super) struct Refused {
     pub(super) code: ErrorCode,
     pub(super) reason: String,
 }
 
-/// Appends the records together or not at all.
+/// Appends the records atomically.
 pub(super) fn append(
     partition: &Arc<Partition>,
     leader_epoch: LeaderEpoch,
@@ -35,7 +35,7 @@ pub(super) fn append(
 impl From<PartitionError> for Refused {
     fn from(error: PartitionError) -> Self {
         let code = match &error {
-            // This shard leads in an epoch that has passed.
+            // This shard's leader epoch is stale.
             PartitionError::FencedLeaderEpoch { .. }
             | PartitionError::UnknownLeaderEpoch { .. } => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             error => error_code(error),
@@ -44,7 +44,7 @@ impl From<PartitionError> for Refused {
     }
 }
 
-/// The records as the batch that was begun.
+/// Adds the records to `builder` and finishes the batch.
 pub(super) fn batch(
     mut builder: BatchBuilder,
     records: &[CoordinatorRecord],
@@ -61,7 +61,7 @@ pub(super) fn batch(
     builder.finish_batch().map_err(refused)
 }
 
-/// The codec that an option names by its number.
+/// Converts a codec id from the configuration.
 pub(crate) fn compression_of(codec: i32) -> Compression {
     match codec {
         1 => Compression::Gzip,

@@ -1,4 +1,4 @@
-//! The metadata as consumer groups go by it.
+//! The group coordinator's view of the cluster metadata.
 
 use crate::facts::Facts;
 use keld_config::{GroupConfig, NodeConfig};
@@ -9,7 +9,8 @@ use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// The offset of the metadata as of which topics last came, went, grew, or moved to other racks.
+/// The metadata offset at which topics were last created, deleted, expanded or moved to other
+/// racks.
 #[derive(Debug)]
 pub(super) struct TopicsVersion(AtomicI64);
 
@@ -18,7 +19,7 @@ impl TopicsVersion {
         Self(AtomicI64::new(-1))
     }
 
-    /// The image of requests is the newer one already.
+    /// Must be called after the new image is visible to requests.
     pub(super) fn follow(&self, loaded: &LoadedDelta) {
         if have_topics_changed(loaded) {
             self.0.store(loaded.after.provenance.offset.get(), Ordering::Release);
@@ -38,7 +39,7 @@ fn have_topics_changed(loaded: &LoadedDelta) -> bool {
         })
 }
 
-/// See the module.
+/// A snapshot of the metadata and configuration for a group shard.
 #[derive(Debug)]
 pub(super) struct Metadata {
     topics_version: i64,
@@ -48,7 +49,7 @@ pub(super) struct Metadata {
 
 impl Metadata {
     pub(super) fn new(facts: &Facts, version: &TopicsVersion) -> Arc<Self> {
-        // Before the image: one that is older than the image only has groups look once more.
+        // Load the version before the image. A stale version only makes groups check once more.
         let topics_version = version.0.load(Ordering::Acquire);
         Arc::new(Self { topics_version, image: facts.image(), config: facts.config() })
     }
@@ -63,7 +64,7 @@ impl Metadata {
         replicas.filter_map(|id| self.image.broker(*id)?.rack.as_deref()).collect()
     }
 
-    /// The options of a group whose names begin with its type.
+    /// The group's settings with the prefix `of`, which is the group type.
     fn group_settings(&self, group: &str, of: &str) -> GroupSettings {
         let group = self.group_config(group);
         let defaults = GroupSettings::default();

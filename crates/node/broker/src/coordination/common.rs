@@ -1,4 +1,4 @@
-//! What the shards of one coordinator have in common.
+//! State shared by the shards of one coordinator.
 
 use crate::repeats::Repeats;
 use keld_coordinator::Now;
@@ -8,31 +8,31 @@ use keld_types::{BrokerId, TopicName};
 use std::sync::atomic::AtomicU64;
 use tokio::sync::Notify;
 
-/// What the driver has to know of a coordinator.
+/// The parameters of a coordinator runtime.
 pub(crate) struct DriverOptions<M> {
     /// The topic that keeps its state.
     pub(crate) topic: TopicName,
     /// This node.
     pub(crate) local: BrokerId,
-    /// The codec of what is appended.
+    /// The compression codec for appended batches.
     pub(crate) compression: Compression,
-    /// Bytes that are read at once when a log is loaded.
+    /// Bytes per read while loading a log.
     pub(crate) load_bytes: usize,
-    /// Makes a machine that has replayed nothing yet.
+    /// Creates an empty state machine.
     pub(crate) make: Box<dyn Fn() -> M + Send + Sync>,
 }
 
-/// See the module.
+/// The options, notifications and counters that a coordinator's shards share.
 pub(crate) struct Common<M> {
     pub(super) env: Env,
     pub(super) options: DriverOptions<M>,
-    /// The name of the next request that waits.
+    /// The next reply token.
     pub(super) next_token: AtomicU64,
-    /// A deadline came nearer.
+    /// Notified when a deadline moves earlier.
     pub(super) sooner: Notify,
-    /// A shard was loaded, and serves.
+    /// Notified when a shard has finished loading.
     pub(crate) loaded: Notify,
-    /// What was logged of appends that are refused: clients try again at once.
+    /// Rate limit for logging failed appends, because clients retry immediately.
     pub(super) refused: Repeats,
 }
 
@@ -48,7 +48,7 @@ impl<M> Common<M> {
         }
     }
 
-    /// Both clocks.
+    /// The current wall-clock and monotonic time.
     pub(super) fn now(&self) -> Now {
         Now { wall_ms: self.env.clock.wall_ms(), monotonic: self.env.clock.monotonic() }
     }

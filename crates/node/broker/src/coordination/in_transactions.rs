@@ -1,7 +1,7 @@
-//! Offsets that transactions commit, and the markers that end those, in `__consumer_offsets`.
+//! Transactional offset commits and transaction markers in `__consumer_offsets`.
 //!
-//! Both are appended under the mutex of their shard, which is told of them at once: it knows what it
-//! would find if it were loaded now.
+//! Both are appended and applied under the shard's mutex, so the shard's state always matches what
+//! replaying the log would produce.
 
 use super::Groups;
 use super::append::{Refused, batch};
@@ -16,13 +16,13 @@ use keld_wire::messages::TxnOffsetCommitRequest;
 use std::sync::Arc;
 
 impl Groups {
-    /// The partition that keeps a group, if its coordinator is here.
+    /// The offsets partition of a group, if this node is its coordinator.
     pub(crate) fn partition_here(&self, group: &str) -> Option<Arc<Partition>> {
         let shard = self.shards.get(self.partition_of(group))?;
         Some(Arc::clone(shard.partition()))
     }
 
-    /// TxnOffsetCommit at a version; the partitions it names exist. `write` appends the offsets, as a batch of
+    /// Handles TxnOffsetCommit for existing partitions. `write` appends the offsets as a batch of
     /// the producer's transaction.
     pub(crate) fn commit_in_transaction(
         &self,

@@ -1,11 +1,11 @@
-//! Reading a shard's log.
+//! Loads a shard by replaying its log.
 //!
-//! Everything up to the end the log has when the reading begins; what is written later is written
-//! by this shard. Blocks, so it runs beside the workers.
+//! Loading reads up to the log end at its start, since later records come from this shard itself.
+//! It blocks, so it runs off the worker threads.
 //!
-//! A load that fails is tried again, with growing pauses, until it succeeds or the metadata takes
-//! the shard away: no descriptor may be left, the leader's lease may have lapsed for a moment, an
-//! operator may mend the log. Only a log that is gone ends it.
+//! A failed load is retried with exponential backoff until it succeeds or leadership moves. The
+//! cause may be temporary: no free file descriptors, a lapsed leader lease, or damage that an
+//! operator fixes. Only an offline or deleted log ends the retries.
 
 use super::common::Common;
 use super::shard::Shard;
@@ -30,7 +30,7 @@ enum LoadError {
 }
 
 impl LoadError {
-    /// Whether the log will not come back while this node runs.
+    /// Whether the log stays unavailable until the node restarts.
     fn is_final(&self) -> bool {
         match self {
             Self::Offline => true,
@@ -46,9 +46,9 @@ impl LoadError {
 /// How many logs are read at the same time.
 const LOADERS_MAX: usize = 4;
 
-/// The pause after the first failure; each next one is twice as long.
+/// The initial backoff. It doubles after each failure.
 const RETRY_MIN: Duration = Duration::from_millis(100);
-/// The longest one: a damaged log is read in vain that often.
+/// The maximum backoff, and so the retry interval for a damaged log.
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// Begins to load shards.
@@ -56,7 +56,7 @@ pub(super) fn start<M: Machine>(common: &Arc<Common<M>>, to_load: Vec<Arc<Shard<
     start_after(common, to_load, Duration::ZERO);
 }
 
-/// The same, after a failure that was followed by this pause.
+/// Starts loading. `pause` is the backoff that preceded this attempt.
 fn start_after<M: Machine>(common: &Arc<Common<M>>, to_load: Vec<Arc<Shard<M>>>, pause: Duration) {
     let loaders = to_load.len().min(LOADERS_MAX);
     let queue = Arc::new(Mutex::new(to_load));

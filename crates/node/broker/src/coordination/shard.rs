@@ -1,4 +1,4 @@
-//! A shard with its mutex, its partition, and the requests that wait for it.
+//! A coordinator shard: its state machine, its partition and its waiting requests.
 
 use super::append::{Refused, append};
 use super::common::Common;
@@ -19,7 +19,7 @@ pub(crate) struct Shard<M: Machine> {
     state: Mutex<State<M>>,
 }
 
-/// Those who wait for a reply.
+/// The requests waiting for a reply.
 type Waiting<R> = HashMap<ReplyToken, oneshot::Sender<R>>;
 
 /// ```text
@@ -30,7 +30,7 @@ enum State<M: Machine> {
     /// The log is being read; topics that were deleted meanwhile are remembered.
     Loading(Vec<(TopicName, TopicId)>),
     Serving(Box<Serving<M>>),
-    /// Another epoch, another leader, or a log that is gone.
+    /// The leader or epoch changed, or the log is gone.
     GivenUp,
 }
 
@@ -39,20 +39,19 @@ struct Serving<M: Machine> {
     waiting: Waiting<M::Reply>,
     /// The high watermark the coordinator knows.
     committed: Offset,
-    /// A task waits for the high watermark.
+    /// Whether a task is waiting for the high watermark.
     is_watching: bool,
 }
 
-/// What became of a request.
+/// An immediate or pending coordinator reply.
 pub(crate) enum Asked<R = Reply> {
-    /// The reply is here.
     Now(R),
-    /// It will come; if it does not, the shard is gone.
+    /// A dropped sender means that the shard was unloaded.
     Later(oneshot::Receiver<R>),
 }
 
 impl<R: From<ErrorCode>> Asked<R> {
-    /// A request that no shard took.
+    /// The reply to a request that no shard accepted.
     pub(super) fn refused(error: ErrorCode) -> Self {
         Self::Now(error.into())
     }
@@ -94,7 +93,7 @@ impl<M: Machine> Shard<M> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The log is read: the shard serves, unless it was given up meanwhile.
+    /// Starts serving after the load, unless the shard was unloaded meanwhile.
     pub(super) fn loaded(self: &Arc<Self>, common: &Arc<Common<M>>, mut machine: M) {
         let mut state = self.state();
         let State::Loading(deleted) = &mut *state else { return };
@@ -114,7 +113,7 @@ impl<M: Machine> Shard<M> {
         *state = State::Serving(serving);
     }
 
-    /// The log is gone: requests are refused until the next leader epoch.
+    /// Rejects requests until the next leader epoch, because the log is gone.
     pub(super) fn cannot_load(&self) {
         *self.state() = State::GivenUp;
     }
@@ -123,7 +122,7 @@ impl<M: Machine> Shard<M> {
         matches!(*self.state(), State::Loading(_))
     }
 
-    /// Refuses whoever waits, and everybody who comes.
+    /// Unloads the shard and fails all waiting and future requests.
     pub(super) fn give_up(&self, common: &Common<M>) {
         let before = std::mem::replace(&mut *self.state(), State::GivenUp);
         if let State::Serving(mut serving) = before {
@@ -161,7 +160,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Looks at the state without changing it.
+    /// Reads the state machine.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&M) -> T) -> Result<T, ErrorCode> {
         match &*self.state() {
             State::Serving(serving) => Ok(look(&serving.machine)),
@@ -170,7 +169,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Has the machine change what needs no record and no reply.
+    /// Applies a change that produces no records and no deferred reply.
     pub(crate) fn touch<T>(
         &self,
         common: &Common<M>,
@@ -208,7 +207,7 @@ impl<M: Machine> Shard<M> {
         common.sooner.notify_one();
     }
 
-    /// Does what is due. Returns the next deadline.
+    /// Fires the expired timers and returns the next deadline.
     pub(super) fn fire_due(self: &Arc<Self>, common: &Arc<Common<M>>) -> Option<Duration> {
         let mut state = self.state();
         let State::Serving(serving) = &mut *state else { return None };
@@ -218,7 +217,7 @@ impl<M: Machine> Shard<M> {
         serving.machine.next_deadline()
     }
 
-    /// Does what a step wants: replies, records, and what follows from those.
+    /// Sends a step's replies, appends its records and processes the steps that follow.
     fn drive(
         self: &Arc<Self>,
         common: &Arc<Common<M>>,
@@ -251,7 +250,7 @@ impl<M: Machine> Shard<M> {
             Ok(appended) => serving.machine.appended(appended.info.first_offset, now),
             Err(Refused { code, reason }) => {
                 let partition = self.partition.topic_partition();
-                // Members try again and again.
+                // Rate-limited, because members keep retrying.
                 if common.refused.say(format!("{partition} {code}"), now.monotonic).is_some() {
                     tracing::warn!(%partition, reason, "coordinator records cannot be appended");
                 }
@@ -260,7 +259,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// The high watermark, if it is news to a coordinator that waits for it.
+    /// The high watermark, if it advanced and the state machine is waiting for it.
     fn committed_news(&self, serving: &mut Serving<M>) -> Option<Offset> {
         if !serving.machine.has_uncommitted() {
             return None;
@@ -273,7 +272,7 @@ impl<M: Machine> Shard<M> {
         Some(seen)
     }
 
-    /// Sees to it that the coordinator hears of the commits it still waits for.
+    /// Starts a task that reports commits, if any records are uncommitted.
     fn watch(self: &Arc<Self>, common: &Arc<Common<M>>, serving: &mut Serving<M>) {
         if serving.machine.has_uncommitted() && !serving.is_watching {
             serving.is_watching = true;
@@ -283,16 +282,16 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// Waits for the high watermark while something of the shard is not committed.
+/// Follows the high watermark while the shard has uncommitted records.
 async fn watch_commits<M: Machine>(common: Arc<Common<M>>, shard: Arc<Shard<M>>, mut seen: Offset) {
     loop {
         let moved = shard.partition.committed(seen.next(), shard.leader_epoch).await;
         let mut state = shard.state();
         let State::Serving(serving) = &mut *state else { return };
         match moved {
-            // It moved; that too few replicas are in sync by now takes nothing back.
+            // The high watermark advanced. A later ISR shrink does not undo the commit.
             Ok(()) | Err(PartitionError::NotEnoughReplicasAfterAppend { .. }) => {}
-            // Another leader's log, or none: what is not committed here may be lost.
+            // Leadership or the log was lost, so uncommitted records may be lost too.
             Err(error) => {
                 drop(state);
                 let partition = shard.partition.topic_partition();
@@ -315,7 +314,7 @@ async fn watch_commits<M: Machine>(common: Arc<Common<M>>, shard: Arc<Shard<M>>,
 fn send<R>(waiting: &mut Waiting<R>, replies: Vec<(ReplyToken, R)>) {
     for (token, reply) in replies {
         if let Some(sender) = waiting.remove(&token) {
-            // A connection that is gone hears nothing.
+            // The client may have disconnected.
             drop(sender.send(reply));
         }
     }

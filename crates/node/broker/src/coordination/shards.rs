@@ -1,4 +1,4 @@
-//! The shards of one coordinator on this node: one for each partition of its topic that is led here.
+//! The shards of one coordinator: one per partition of its topic that this node leads.
 
 use super::common::{Common, DriverOptions};
 use super::load;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// See the module.
+/// A coordinator's shards, by partition.
 pub(crate) struct Shards<M: Machine> {
     pub(crate) common: Arc<Common<M>>,
     by_index: RwLock<BTreeMap<PartitionIndex, Arc<Shard<M>>>>,
@@ -38,7 +38,8 @@ impl<M: Machine> Shards<M> {
         shards.values().cloned().collect()
     }
 
-    /// The partition that keeps what has a name; `partitions_to_be` are those that the topic will have.
+    /// The partition that stores the key `name`. Uses `partitions_to_be` if the topic does not
+    /// exist yet.
     pub(crate) fn partition_of(
         &self,
         name: &str,
@@ -52,7 +53,7 @@ impl<M: Machine> Shards<M> {
         keld_coordinator::partition_for(name, partitions)
     }
 
-    /// Looks at a shard.
+    /// Reads one shard.
     pub(crate) fn look_at<T>(
         &self,
         index: PartitionIndex,
@@ -61,7 +62,7 @@ impl<M: Machine> Shards<M> {
         self.get(index).ok_or(ErrorCode::NOT_COORDINATOR)?.look(look)
     }
 
-    /// Looks at every shard; one that is loading spoils the whole.
+    /// Reads all shards. Fails if any is still loading.
     pub(crate) fn look_at_all<T>(
         &self,
         mut look: impl FnMut(&M) -> T,
@@ -88,7 +89,7 @@ impl<M: Machine> Shards<M> {
         }
     }
 
-    /// Gives every shard up: nobody is left waiting when the node stops.
+    /// Unloads all shards and fails their waiting requests.
     pub(super) fn give_up_all(&self) {
         self.all().into_iter().for_each(|shard| self.give_up(shard.index()));
     }
@@ -105,7 +106,7 @@ impl<M: Machine> Shards<M> {
         }
     }
 
-    /// Follows the metadata: which partitions are led here, which topics are gone.
+    /// Applies leadership changes and topic deletions from a metadata update.
     pub(crate) fn follow(self: &Arc<Self>, loaded: &LoadedDelta, partitions: &PartitionTable) {
         self.follow_leadership(loaded, partitions);
         let deleted = &loaded.delta.deleted_topics;

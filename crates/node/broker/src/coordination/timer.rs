@@ -5,7 +5,7 @@ use keld_coordinator::Machine;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Runs until the node stops; then nobody is left waiting.
+/// Runs until the node stops, then fails all waiting requests.
 pub(crate) async fn run<M: Machine>(shards: Arc<Shards<M>>, stopping: CancellationToken) {
     let clock = Arc::clone(&shards.common.env.clock);
     loop {

@@ -1,18 +1,18 @@
-//! The quotas of one sender, looked up once for all requests of its connection.
+//! Caches a client's quota lookups for all requests of a connection.
 
 use crate::quotas::{Kind, Line, Pause, Quotas, Taker, Who};
 use keld_env::Monotonic;
 use std::sync::{Arc, OnceLock};
 
-/// Where what a sender takes is counted, for as long as no limit changes.
+/// A client's quota usage handles, valid until any limit changes.
 #[derive(Debug)]
 pub(super) struct Account {
     pub(super) quotas: Arc<Quotas>,
-    /// How often limits had changed when it was opened.
+    /// The version of the limits at creation.
     changes: u64,
     user: Box<str>,
     client: Box<str>,
-    /// By kind, from when something of that kind was taken.
+    /// One handle per quota kind, looked up on first use.
     lines: [OnceLock<Option<Line>>; Kind::ALL.len()],
 }
 
@@ -31,12 +31,12 @@ impl Account {
         Who { user: &self.user, client: &self.client }
     }
 
-    /// Whether it is this sender's, under the limits that hold now.
+    /// Whether the cache belongs to this client and the current limits.
     pub(super) fn is_of(&self, who: Who<'_>) -> bool {
         self.changes == self.quotas.changes() && self.who() == who
     }
 
-    /// Counts what was taken; how long the sender is to wait.
+    /// Records usage and returns the throttle time.
     pub(super) fn charge(&self, kind: Kind, amount: f64, now: Monotonic) -> Pause {
         let find = || self.quotas.line(kind, Taker::Client(self.who()));
         let line = self.lines[kind as usize].get_or_init(find);

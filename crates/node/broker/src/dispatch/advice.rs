@@ -1,12 +1,11 @@
-//! What helps a client whose version of the protocol is not served.
+//! Advice for clients that use an unsupported protocol version.
 //!
-//! Kafka 4, and with it Keld, serves what clients for Kafka 2.1 and later speak (KIP-896). The
-//! client only sees its connection end, so that the broker's log has to say what to do.
+//! Like Kafka 4, Keld supports clients for Kafka 2.1 and later (KIP-896). An older client only sees
+//! its connection close, so the broker's log has to explain the fix.
 
 use keld_wire::VersionRange;
 
-/// Libraries by the client ids that they have unless told otherwise, and what makes each speak a
-/// version that is served.
+/// The default client ids of known libraries, and how to make each use a supported version.
 const LIBRARIES: [(&str, &str); 4] = [
     ("kafka-python", "upgrade kafka-python to 2.0.2 or later and leave its api_version out"),
     ("sarama", "set Version to V2_1_0_0 or later in sarama's Config"),
@@ -21,7 +20,7 @@ const LIBRARIES: [(&str, &str); 4] = [
 const ANY_LIBRARY: &str = "upgrade the client to a release for Kafka 2.1 or later, and set no older protocol version in its \
      configuration";
 
-/// What to do about a request of a version beside those that are served.
+/// The suggested fix for a request with an unsupported version.
 pub(super) fn advice(client_id: &str, version: i16, served: VersionRange) -> String {
     let VersionRange { min, max } = served;
     if version > max {

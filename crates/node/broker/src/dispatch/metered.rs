@@ -1,7 +1,7 @@
-//! Requests where there are quotas: what they take is counted, and whoever took too much waits.
+//! Request handling with quotas: records usage and throttles clients that exceed a limit.
 //!
-//! An answer is sent at once and says how long; then nothing is read of the connection for so long
-//! (KIP-219). What nodes ask of each other is not counted.
+//! The response is sent immediately with the throttle time, and the connection is then muted for
+//! that long (KIP-219). Inter-node requests are exempt.
 
 use super::account::Account;
 use super::{Dispatch, Opened};
@@ -24,13 +24,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// From this version on AddPartitionsToTxn is for nodes.
+/// First AddPartitionsToTxn version that only brokers send.
 const BATCHED_SINCE: i16 = 4;
 
-/// Bytes of records of a topic, which is named by name or by id.
+/// A topic's name, id and record bytes.
 type Given = (Str, Uuid, usize);
 
-/// What an answer with records has of each topic.
+/// Sums the record bytes per topic in a fetch response.
 macro_rules! given {
     ($answer:ident, |$topic:ident| $name:expr) => {{
         let topics = $answer.responses.iter().map(|$topic| {
@@ -41,41 +41,41 @@ macro_rules! given {
     }};
 }
 
-/// One request, and whose quotas it uses.
+/// The quota accounting of one request.
 pub(super) struct Metered {
     account: Arc<Account>,
     answered: Arc<Answered>,
     what: What,
     /// Batches for topics that have quotas.
     batches: Vec<Batch>,
-    /// The body of a Produce request, for those who want to know what it wrote.
+    /// The body of a Produce request, kept for diagnostics.
     body: Bytes,
     version: i16,
-    /// What a Fetch request read, for the same.
+    /// The bytes per topic that a Fetch returned, for diagnostics.
     read: Mutex<Vec<(TopicName, u64)>>,
     began: Monotonic,
     api: ApiKey,
     connection_id: u64,
     host: IpAddr,
     spent: Duration,
-    /// How long the connection waits, once that is known.
+    /// The throttle time, once computed.
     pause: Mutex<Option<Pause>>,
 }
 
-/// What a Produce request has for a partition of a topic with a quota.
+/// A produced batch for a topic with a quota.
 struct Batch {
     topic: TopicName,
-    /// As the request names it.
+    /// The topic name, topic id and partition from the request.
     place: (Str, Uuid, i32),
     length: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum What {
-    /// A Produce request of so many bytes.
+    /// A Produce request and its size in bytes.
     Produce(usize),
     Fetch {
-        /// No session goes on with it.
+        /// Whether this is a full fetch, not an incremental one.
         is_first: bool,
     },
     Other,
@@ -98,7 +98,7 @@ impl Dispatch {
         self.answer_metered(metered, (context, reply), began, &mut { began })
     }
 
-    /// Answers a request that may be counted. Its time is that `since` the one before it was.
+    /// Responds to a request and charges it the time elapsed since `since`, which is then advanced.
     pub(super) fn answer_metered(
         &self,
         metered: Option<Metered>,
@@ -120,7 +120,7 @@ impl Dispatch {
         held(metered, self.answer(context, reply.amended(Box::new(settle)), began))
     }
 
-    /// That of the connection's last request, if it still holds.
+    /// Reuses the connection's cached quota handles if they are still valid.
     fn account(&self, session: &mut Session, who: Who<'_>) -> Arc<Account> {
         let kept = session.kept.clone().and_then(|kept| kept.downcast::<Account>().ok());
         kept.filter(|account| account.is_of(who)).unwrap_or_else(|| {
@@ -130,7 +130,7 @@ impl Dispatch {
         })
     }
 
-    /// `None` for what nodes ask.
+    /// Starts accounting for a request. Returns `None` for inter-node requests.
     pub(super) fn meter(
         &self,
         session: &mut Session,
@@ -158,7 +158,7 @@ impl Dispatch {
             ApiKey::Fetch => {
                 let body = opened.input.rest();
                 opened.input = Decoder::new(body.clone());
-                // What does not parse is told by whoever serves it.
+                // The handler reports malformed requests.
                 let mut request = FetchRequest::decode(&mut Decoder::new(body), version).ok()?;
                 if request.replica_id >= 0 || request.replica_state.replica_id >= 0 {
                     return None;
@@ -190,7 +190,7 @@ impl Dispatch {
         })
     }
 
-    /// Nobody gets more at once than he may ever have; whether a request is changed by that.
+    /// Caps the fetch size at the quota's burst size. Returns whether the request changed.
     fn cut(&self, request: &mut FetchRequest, who: Who<'_>) -> bool {
         let at_once =
             |taker: Taker<'_>| self.quotas.at_once(Kind::Consume, taker).unwrap_or(i32::MAX);
@@ -209,13 +209,13 @@ impl Dispatch {
         is_cut
     }
 
-    /// What a Produce request has for topics with quotas.
+    /// The batches of a Produce request whose topics have quotas.
     fn limited_batches(&self, body: Bytes, version: i16) -> Vec<Batch> {
         if !self.quotas.have_topics() {
             return Vec::new();
         }
         let mut batches = Vec::new();
-        // What does not parse is told by whoever serves it.
+        // The handler reports malformed requests.
         let Ok(request) = ProduceRequest::decode(&mut Decoder::new(body), version) else {
             return batches;
         };
@@ -232,7 +232,7 @@ impl Dispatch {
     }
 }
 
-/// The answer, behind which the connection waits if it must.
+/// Mutes the connection after the response if the client is throttled.
 fn held(metered: impl Borrow<Metered> + Send + 'static, answer: Answer) -> Answer {
     match answer {
         Answer::Now(outcome) => Answer::Now(metered.borrow().hold(outcome)),
@@ -248,12 +248,12 @@ impl Metered {
         &self.account.quotas
     }
 
-    /// How long its sender waits for the time that it took.
+    /// Charges the request time quota and returns the throttle time.
     fn time(&self, now: Monotonic) -> Pause {
         self.account.charge(Kind::Time, self.spent.as_secs_f64() * 100.0, now)
     }
 
-    /// Counts the batches that were written, for their topics.
+    /// Charges the appended batches to their topics' quotas.
     fn charge_topics(&self, is_written: impl Fn(&Batch) -> bool) -> Pause {
         let written = self.batches.iter().filter(|batch| is_written(batch));
         let waits = written.map(|batch| {
@@ -262,7 +262,7 @@ impl Metered {
         waits.max().unwrap_or_default()
     }
 
-    /// What an answer has of topics with quotas.
+    /// The bytes of the topics that have a consume quota.
     fn limited(&self, given: &[Given]) -> Vec<(TopicName, f64)> {
         let limited = given.iter().filter(|(_, _, length)| *length > 0);
         let limited = limited.filter_map(|(name, id, length)| {
@@ -271,7 +271,7 @@ impl Metered {
         limited.collect()
     }
 
-    /// Counts what was read whatever the quotas say; its reader waits afterwards.
+    /// Charges the bytes even if they exceed the quota. The consumer is throttled afterwards.
     fn charge_read(&self, given: &[Given], now: Monotonic) -> Pause {
         let topics = self.limited(given);
         let waits = topics.iter().map(|(name, length)| {
@@ -281,10 +281,10 @@ impl Metered {
         waits.max().unwrap_or_default().max(own)
     }
 
-    /// Bytes of records that a Produce request has for each topic.
+    /// The record bytes per topic in a Produce request.
     fn written(&self) -> Vec<(TopicName, u64)> {
         let request = ProduceRequest::decode(&mut Decoder::new(self.body.clone()), self.version);
-        // What does not parse was told by whoever served it.
+        // The handler has already reported a malformed request.
         let topics = request.into_iter().flat_map(|request| request.topic_data);
         let topics = topics.map(|data| {
             let records = data.partition_data.iter().filter_map(|part| part.records.as_ref());
@@ -302,7 +302,7 @@ impl Metered {
         *self.read.lock().unwrap_or_else(PoisonError::into_inner) = read;
     }
 
-    /// Tells those who want to know.
+    /// Reports the request to the slow-request list and to client sampling.
     #[cold]
     fn tell(&self, pause: Pause) {
         let Who { user, client } = self.account.who();
@@ -337,7 +337,7 @@ impl Metered {
         });
     }
 
-    /// Counts what a request took, and tells in its answer how long its sender waits.
+    /// Charges the request's usage and sets the throttle time in the response.
     fn settle(&self, response: &mut Response, now: Monotonic) {
         let time = self.time(now);
         let bytes = match (self.what, &mut *response) {
@@ -347,7 +347,7 @@ impl Metered {
             }
             (What::Fetch { is_first }, Response::Fetch(answer)) => {
                 let given = given!(answer, |topic| topic.topic.clone());
-                // What a search has left out was read all the same.
+                // Bytes that a filter skipped were still read.
                 let left_out = answer.responses.iter().filter_map(|topic| {
                     let bytes = usize::try_from(topic.partitions.first()?.sifted()?.bytes).ok()?;
                     Some((topic.topic.clone(), topic.topic_id, bytes))
@@ -366,7 +366,7 @@ impl Metered {
                     self.note_read(&given);
                 }
                 if must_wait {
-                    // Nothing was counted, and nothing is given.
+                    // Nothing was charged, so return no records.
                     answer.responses.clear();
                     if is_first {
                         answer.session_id = 0;
@@ -376,7 +376,7 @@ impl Metered {
                 }
                 bytes
             }
-            // Records that were given to a member are its own: it gets them, and waits afterwards.
+            // Acquired records must reach the member, so it is throttled afterwards.
             (_, Response::ShareFetch(answer)) => {
                 self.charge_read(&given!(answer, |topic| Str::EMPTY), now)
             }
@@ -389,19 +389,19 @@ impl Metered {
         *self.pause.lock().unwrap_or_else(PoisonError::into_inner) = Some(pause);
     }
 
-    /// Has the connection wait behind the answer.
+    /// Applies the throttle time to the connection after the response.
     fn hold(&self, outcome: Outcome) -> Outcome {
         let known = self.pause.lock().unwrap_or_else(PoisonError::into_inner).take();
         let is_over = matches!(outcome, Outcome::Close);
         let pause = known.unwrap_or_else(|| match self.what {
-            // Nothing is answered, which Kafka does not count as time. An end is a refusal.
+            // With no response, Kafka charges no request time. A close means the write failed.
             What::Produce(length) => {
                 let topics = self.charge_topics(|_| !is_over);
                 topics.max(self.account.charge(Kind::Produce, length as f64, self.quotas().now()))
             }
             What::Fetch { .. } | What::Other => self.time(self.quotas().now()),
         });
-        // Whose connection ends has nothing to wait for.
+        // A closed connection needs no throttling.
         let pause = if is_over { Pause::default() } else { pause };
         let must_wait = !pause.wait.is_zero();
         if must_wait || self.quotas().are_watched() {
@@ -415,7 +415,7 @@ fn length_of(given: &[Given]) -> usize {
     given.iter().map(|(_, _, length)| length).sum()
 }
 
-/// Whether a batch was taken: who may not write to a topic uses nothing of its quota.
+/// Whether a batch was appended. An unauthorized client must not use up a topic's quota.
 fn is_written(answer: &ProduceResponse, (name, id, index): &(Str, Uuid, i32)) -> bool {
     let is_its = |topic: &&TopicProduceResponse| topic.name == *name && topic.topic_id == *id;
     let mut partitions =
@@ -432,7 +432,7 @@ macro_rules! tell {
     };
 }
 
-/// Writes the time into an answer that has a place for it.
+/// Sets `throttle_time_ms` in responses that have the field.
 fn tell(response: &mut Response, ms: i32) {
     tell! { response, ms:
         Produce Fetch ListOffsets Metadata OffsetCommit OffsetFetch FindCoordinator JoinGroup

@@ -1,4 +1,4 @@
-//! Produce requests that have come together: those of one batch each are appended together.
+//! Dispatches produce requests that arrived together, coalescing those with a single batch.
 
 use super::metered::Metered;
 use super::{Dispatch, Opened, Unanswerable};
@@ -16,10 +16,10 @@ use keld_wire::messages::ProduceRequest;
 /// Produce requests of a connection that are to be appended together.
 struct Waiting {
     requests: Vec<(RequestContext, ProduceRequest)>,
-    /// One for each where quotas count them, else none.
+    /// One per request if quotas are set, otherwise empty.
     meters: Vec<Metered>,
     began: Monotonic,
-    /// Up to when time was counted.
+    /// The time up to which request time has been charged.
     since: Monotonic,
 }
 
@@ -49,7 +49,7 @@ impl Dispatch {
                 }
                 other => other,
             };
-            // Not one of those: after them.
+            // This request cannot be coalesced, so append the earlier ones first.
             self.append_together(&mut waiting, answers);
             let answer = match other {
                 Ok((context, request)) => {
@@ -78,7 +78,7 @@ impl Dispatch {
 }
 
 impl Opened {
-    /// The body of a Produce request.
+    /// Decodes the body as a Produce request.
     fn produce(mut self) -> Result<(RequestContext, ProduceRequest), Unanswerable> {
         let request = ProduceRequest::decode(&mut self.input, self.context.version)
             .map_err(|error| Unanswerable::body(&self.context, error))?;

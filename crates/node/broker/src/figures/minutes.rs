@@ -1,13 +1,13 @@
-//! A look at the node once a minute, of which the day is made.
+//! Samples the node once a minute to build the 24-hour metric history.
 //!
-//! | about | figure | |
+//! | subject | metric | meaning |
 //! |---|---|---|
-//! | a topic | `written` | records that were written to what this node leads |
-//! | a group | `lag` | records that it has not read, as its coordinator sees it |
-//! | a client | `quota_percent` | how much of its quota is used |
-//! | the node | `written`, `received`, `sent` | records, and bytes of clients |
-//! | | `sync_us` | how long a round of syncs takes |
-//! | | `out_of_sync` | partitions led here that have replicas out of sync |
+//! | topic | `written` | records appended to the partitions that this node leads |
+//! | group | `lag` | consumer lag, as its coordinator sees it |
+//! | client | `quota_percent` | quota usage |
+//! | node | `written`, `received`, `sent` | records appended, and client bytes in and out |
+//! | | `sync_us` | duration of a group commit round |
+//! | | `out_of_sync` | under-replicated partitions that this node leads |
 
 use super::{Figures, known, locked};
 use crate::quotas::Whose;
@@ -23,19 +23,19 @@ use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Who asks gets what a look so short ago saw.
+/// A sample younger than this is reused.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// The end of a partition, as the protocol asks for it.
+/// The ListOffsets timestamp that requests the latest offset.
 const LATEST: i64 = -1;
 
 type Place = (TopicName, PartitionIndex);
 
-/// Where groups are that are coordinated here.
+/// The committed offsets of the groups coordinated here.
 type Committed = Vec<(GroupId, Place, i64)>;
 
 impl Figures {
-    /// Looks once a minute until the node stops.
+    /// Samples once a minute until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = Arc::clone(&self.parts.facts.env.clock);
         loop {
@@ -48,7 +48,7 @@ impl Figures {
         }
     }
 
-    /// Brings the day up to now.
+    /// Takes a sample unless a recent one exists.
     pub(super) async fn look(self: &Arc<Self>) {
         let now = self.parts.facts.env.clock.monotonic();
         {
@@ -82,7 +82,7 @@ impl Figures {
                 written += (glance.log_end - glance.led_from).max(0);
                 out_of_sync += u64::from(!glance.out_of_sync.is_empty());
             }
-            // It counts anew when this node begins to lead.
+            // The count restarts when this node becomes leader.
             let before = seen.written.get(&topic.id).copied().unwrap_or_default();
             let since = u64::try_from(written - if written < before { 0 } else { before });
             let since = since.unwrap_or_default();
@@ -122,7 +122,7 @@ impl Figures {
 
     fn committed(&self) -> Committed {
         let mut committed = Vec::new();
-        // A coordinator that is still loading tells nothing yet.
+        // A coordinator that is still loading reports nothing.
         let seen = self.parts.groups.look_at_all(|shard| {
             shard.see_offsets(|group, topic, partition, offset| {
                 committed.push((group.clone(), (topic.clone(), partition), offset.get()));
@@ -156,7 +156,7 @@ impl Figures {
         }
     }
 
-    /// Asks the leaders of partitions that have no replica here.
+    /// Fetches the end offsets of partitions without a local replica from their leaders.
     async fn ask_for_ends(&self, ends: &mut BTreeMap<Place, Option<i64>>) {
         let image = self.parts.facts.image();
         let mut wanted: BTreeMap<BrokerId, BTreeMap<TopicName, Vec<ListOffsetsPartition>>> =
@@ -184,7 +184,7 @@ impl Figures {
                 topics: topics.collect(),
                 ..ListOffsetsRequest::default()
             };
-            // Whoever does not answer now does so in the next minute.
+            // An unreachable leader is asked again at the next sample.
             let Ok(answer) = self.brokers.call(leader, request).await else { continue };
             for topic in answer.topics {
                 let name = TopicName::new(topic.name.as_str());

@@ -1,5 +1,5 @@
-//! What clients wait for, seen as a profiler sees a program: the partitions of a topic are looked at fifty
-//! times a second, and in how many of the looks somebody waited, and for what, is the answer.
+//! A sampling profiler for client waits. It inspects a topic's partitions 50 times per second and
+//! counts how often a request was waiting, and for what.
 
 use super::Figures;
 use crate::quotas::Whose;
@@ -13,16 +13,16 @@ use std::time::Duration;
 
 const STEP: Duration = Duration::from_millis(20);
 
-/// Nobody is kept waiting longer.
+/// Maximum duration of a profile.
 const WATCH_MS_MAX: u32 = 10_000;
 
-/// Partitions of a topic that are looked at: those that follow differ little.
+/// Maximum partitions sampled per topic. The rest are assumed to be similar.
 const PARTITIONS_MAX: usize = 1_000;
 
-/// A quota is near its end from here on.
+/// Quotas used at least this much are reported.
 const QUOTA_RATIO_MIN: f64 = 0.5;
 
-/// What was seen of a partition.
+/// The samples of one partition.
 #[derive(Debug)]
 struct Tally {
     partition: Arc<Partition>,
@@ -76,7 +76,7 @@ impl Tally {
 }
 
 impl Figures {
-    /// Looks for so long; what was seen, one JSON object a line.
+    /// Samples for `ms` milliseconds and returns one JSON object per line.
     pub(super) async fn watch(&self, about: Subject, ms: u32) -> Vec<String> {
         let clock = &self.parts.facts.env.clock;
         let mut tallies: Vec<Tally> = match &about {

@@ -1,4 +1,5 @@
-//! Who may log in at a listener: passwords of its options, users of the metadata, tokens.
+//! A listener's credentials: PLAIN passwords from its options, SCRAM users from the metadata, and
+//! tokens.
 
 use super::provider::Provider;
 use crate::facts::Facts;
@@ -13,12 +14,12 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What delegation tokens log in with is kept of so many: it is dear to compute.
+/// Maximum cached SCRAM credentials of delegation tokens. They are expensive to derive.
 const DELEGATED_MAX: usize = 1024;
-/// As in Kafka; the secret of a token is no password that somebody could guess.
+/// The minimum, as in Kafka. A token's secret cannot be guessed like a password.
 const DELEGATED_ITERATIONS: NonZeroU32 = NonZeroU32::new(ITERATIONS_MIN).expect("above 0");
 
-/// See the module's documentation.
+/// The SASL mechanisms and credentials of one listener.
 pub(super) struct ListenerAccounts {
     facts: Arc<Facts>,
     pub(super) mechanisms: Vec<Mechanism>,
@@ -26,7 +27,7 @@ pub(super) struct ListenerAccounts {
     reauth_max_ms: BTreeMap<String, i64>,
     passwords: Option<Login>,
     provider: Option<Provider>,
-    /// Of delegation tokens that have logged in, by mechanism and id.
+    /// Cached credentials of delegation tokens, by mechanism and token id.
     delegated: Mutex<BTreeMap<(ScramHash, String), ScramCredential>>,
     secret: [u8; 32],
 }
@@ -97,7 +98,7 @@ fn unknown(name: &str) -> InvalidProtection {
     InvalidProtection(format!("sasl.enabled.mechanisms={name}: {text}; choose among {known}"))
 }
 
-/// The listener's own login for a mechanism, if it has one.
+/// The listener's JAAS configuration for a mechanism, if any.
 fn login_of(
     options: &SaslOptions,
     mechanism: Mechanism,
@@ -108,7 +109,7 @@ fn login_of(
     login.transpose().map_err(named)
 }
 
-/// The users of PLAIN, which stand in the listener's own login.
+/// The PLAIN users, which are listed in the listener's JAAS configuration.
 fn plain_users(options: &SaslOptions) -> Result<Login, InvalidProtection> {
     let place = "listener.name.<name>.plain.sasl.jaas.config";
     let Some(login) = login_of(options, Mechanism::Plain)? else {
@@ -126,7 +127,7 @@ fn plain_users(options: &SaslOptions) -> Result<Login, InvalidProtection> {
 impl Accounts for ListenerAccounts {
     fn is_password(&self, user: &str, password: &str) -> bool {
         let known = self.passwords.as_ref().and_then(|login| login.password_of(user));
-        // Compared in any case, so that the time says nothing of who exists.
+        // Always compare, so that timing does not reveal whether the user exists.
         let is_equal = are_equal(known.unwrap_or(password).as_bytes(), password.as_bytes());
         known.is_some() && is_equal
     }

@@ -1,11 +1,11 @@
-//! What a client and a listener say to each other until the client has proven who it is.
+//! The server side of the SASL handshake and authentication.
 //!
 //! ```text
 //! ApiVersions -> SaslHandshake 1 -> SaslAuthenticate, as often as the mechanism needs
-//!             \> SaslHandshake 0 -> frames with nothing but the mechanism's own messages
+//!             \> SaslHandshake 0 -> raw frames with the mechanism's own messages
 //! ```
 //!
-//! Anything else ends it, and so does a client that does not get in.
+//! Any other request, or a failed authentication, closes the connection.
 
 use super::accounts::ListenerAccounts;
 use bytes::{Bytes, BytesMut};
@@ -21,30 +21,30 @@ use keld_wire::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// See the module's documentation.
+/// The SASL state machine of one connection.
 #[derive(Debug)]
 pub(super) struct Dialogue {
     accounts: Arc<ListenerAccounts>,
     state: State,
-    /// Who has logged in before, when this is a renewal.
+    /// The previous session, during re-authentication.
     before: Option<Login>,
 }
 
 #[derive(Debug)]
 enum State {
-    /// ApiVersions or SaslHandshake is due.
+    /// Expects ApiVersions or SaslHandshake.
     Beginning,
-    /// SaslHandshake is due.
+    /// Expects SaslHandshake.
     Asked,
-    /// The mechanism's messages are due, as requests or by themselves.
+    /// Expects the mechanism's messages, in SaslAuthenticate requests or raw frames.
     Proving { mechanism: Mechanism, exchange: Box<Exchange>, is_framed: bool },
 }
 
-/// Who has logged in, and until when.
+/// An authenticated user and the session's expiry.
 #[derive(Clone, Debug)]
 pub(super) struct Login {
     pub(super) user: String,
-    /// Those that a token names.
+    /// The groups listed in the token.
     pub(super) groups: Vec<String>,
     pub(super) mechanism: Mechanism,
     pub(super) proof: Proof,
@@ -57,19 +57,19 @@ impl Login {
     }
 }
 
-/// What to send, and who has logged in with how long that holds in milliseconds.
+/// The bytes to send and, on success, the session with its lifetime in milliseconds.
 type Next = (Vec<u8>, Option<(Login, i64)>);
 
-/// What comes of a frame. Answers have their length in front.
+/// The next action after a frame. Responses include their length prefix.
 #[derive(Debug)]
 pub(super) enum Said {
-    /// An ApiVersions request, for whoever answers it.
+    /// Pass this ApiVersions request to the request handler.
     Ask(Bytes),
     /// Send this, and wait for more.
     Answer(Bytes),
-    /// Send this; the client is known.
+    /// Send this. The client is authenticated.
     Known { answer: Bytes, login: Login },
-    /// Send this after a while, and end the connection.
+    /// Send this after the failure delay, then close the connection.
     Denied { answer: Option<Bytes>, reason: String },
 }
 
@@ -78,7 +78,7 @@ impl Dialogue {
         Self { accounts, state: State::Beginning, before: None }
     }
 
-    /// Of somebody who has logged in before; a SaslHandshake is due.
+    /// Starts a re-authentication, which expects SaslHandshake.
     pub(super) fn again(accounts: Arc<ListenerAccounts>, before: Login) -> Self {
         Self { accounts, state: State::Asked, before: Some(before) }
     }
@@ -97,7 +97,7 @@ impl Dialogue {
         let (key, version) = (preamble.api_key, preamble.version());
         let correlation = preamble.header.correlation_id;
         match (key, &self.state) {
-            // Again after an answer that the version is not known (KIP-511).
+            // May be repeated after an unsupported-version response (KIP-511).
             (ApiKey::ApiVersions, State::Beginning | State::Asked) => {
                 self.state = State::Asked;
                 Said::Ask(frame)
@@ -147,7 +147,7 @@ impl Dialogue {
         Said::Answer(answer.unwrap_or_default())
     }
 
-    /// A message of the mechanism in a SaslAuthenticate request.
+    /// Handles a SASL message in a SaslAuthenticate request.
     fn prove(&mut self, message: &[u8], version: i16, correlation: i32) -> Said {
         let respond = |response: SaslAuthenticateResponse| {
             encoded(correlation, response.into(), version).unwrap_or_default()
@@ -183,7 +183,7 @@ impl Dialogue {
         }
     }
 
-    /// A message of the mechanism by itself.
+    /// Handles a SASL message in a raw frame.
     fn take_plain(&mut self, message: &[u8]) -> Said {
         match self.step(message) {
             Ok((message, None)) => Said::Answer(framed(&message)),
@@ -192,7 +192,7 @@ impl Dialogue {
         }
     }
 
-    /// What to send, and who has logged in.
+    /// Advances the mechanism by one message.
     fn step(&mut self, message: &[u8]) -> Result<Next, (Denied, Mechanism)> {
         let State::Proving { mechanism, exchange, .. } = &mut self.state else {
             let reason = "no mechanism was chosen".to_owned();
@@ -250,7 +250,7 @@ fn encoded(correlation: i32, response: Response, version: i16) -> Option<Bytes> 
     Some(bytes.into())
 }
 
-/// An answer behind its length.
+/// Adds the length prefix.
 pub(super) fn framed(answer: &[u8]) -> Bytes {
     let mut frame = BytesMut::with_capacity(4 + answer.len());
     frame.extend_from_slice(&i32::try_from(answer.len()).unwrap_or(0).to_be_bytes());

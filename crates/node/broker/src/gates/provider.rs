@@ -1,8 +1,7 @@
-//! The public keys of an identity provider: out of a file, or got by https and kept fresh. Tokens are
-//! checked with them.
+//! Validates OAuth tokens with the identity provider's public keys (JWKS), read from a file or
+//! fetched over HTTPS and refreshed.
 //!
-//! A token by a key that is not known has the keys looked at again, but not more often than the options
-//! say, however many such tokens come.
+//! A token signed with an unknown key triggers a reload, rate-limited as configured.
 
 use crate::facts::Facts;
 use keld_config::{ConnectionProtection, Properties, SslOptions, TokenOptions};
@@ -17,16 +16,16 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::DropGuard;
 
-/// No key set is longer.
+/// Maximum size of a key set.
 const KEYS_BYTES_MAX: u64 = 1 << 20;
-/// A file is not read more often.
+/// Minimum interval between reads of a key file.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the provider may take to answer.
+/// Timeout of a request to the provider.
 const ANSWER: Duration = Duration::from_secs(10);
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const ALLOWED: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 
-/// See the module's documentation.
+/// Validates tokens against the provider's current keys.
 pub(super) struct Provider {
     rules: TokenRules,
     source: Source,
@@ -35,14 +34,14 @@ pub(super) struct Provider {
 
 enum Source {
     File(PathBuf),
-    /// Who gets them, and what ends it.
+    /// `wanted` triggers a refresh. Dropping `_until` stops the refresh task.
     Web {
         wanted: Arc<Notify>,
         _until: DropGuard,
     },
 }
 
-/// The keys as they were read last.
+/// The most recently loaded keys.
 #[derive(Default)]
 struct Known {
     content: Vec<u8>,
@@ -50,7 +49,7 @@ struct Known {
     looked_at: Monotonic,
 }
 
-/// Gets the keys again and again.
+/// Refreshes the keys periodically.
 struct Refresher {
     env: Env,
     url: String,
@@ -63,7 +62,8 @@ struct Refresher {
 }
 
 impl Provider {
-    /// By a listener's options; `login` may have `ssl.*` for the connection to the provider. Blocks.
+    /// Builds the validator from a listener's options. `login` may contain `ssl.*` options for the
+    /// connection to the provider. Blocks.
     pub(super) fn new(
         facts: &Facts,
         options: &TokenOptions,
@@ -108,7 +108,7 @@ impl Provider {
         Ok(Self { rules, source: Source::Web { wanted, _until: until.drop_guard() }, known })
     }
 
-    /// Whom a token names; the error is for the log.
+    /// Validates a token and returns its owner. The error is meant for the log only.
     pub(super) fn check(&self, env: &Env, token: &str) -> Result<TokenOwner, String> {
         let now_ms = env.clock.wall_ms();
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
@@ -166,7 +166,7 @@ impl Refresher {
             let asked_at = clock.monotonic();
             tokio::select! {
                 () = clock.sleep_until(asked_at + pause) => {}
-                // However many ask for it.
+                // Rate-limit refreshes, however many tokens ask for one.
                 () = self.wanted.notified() => {
                     clock.sleep_until(asked_at + pause.min(self.backoff_max)).await;
                 }
@@ -187,7 +187,8 @@ impl Refresher {
     }
 }
 
-/// The URL of the keys, if the options say which tokens are meant and the URL is allowed.
+/// Returns the JWKS URL after checking that it is allowed and that the expected issuer and audience
+/// are configured.
 fn checked(options: &TokenOptions) -> Result<&str, InvalidProtection> {
     for (is_checked, name) in [
         (options.issuer.is_some() || options.any_issuer, "issuer"),
@@ -219,8 +220,7 @@ fn checked(options: &TokenOptions) -> Result<&str, InvalidProtection> {
     )))
 }
 
-/// How the connection to the provider is protected: by the login's options, else with the system's
-/// authorities.
+/// The TLS options for the provider: from the JAAS configuration, or the system's CAs.
 fn protection(login: Option<&Login>) -> Result<SslOptions, InvalidProtection> {
     let mut properties = Properties::default();
     for (name, value) in login.into_iter().flat_map(Login::options) {
@@ -246,8 +246,8 @@ fn read(env: &Env, file: &Path) -> Result<Known, String> {
 mod tests {
     use super::*;
 
-    /// CVE-2026-110985, CVE-2026-33557: tokens without keys, or for others; CVE-2025-27817: URLs that
-    /// nobody meant.
+    /// CVE-2026-110985, CVE-2026-33557: unverified tokens or tokens for another audience.
+    /// CVE-2025-27817: URLs that are not allowed.
     #[test]
     fn without_keys_issuer_audience_and_an_allowed_url_there_are_no_tokens() {
         let good = TokenOptions {

@@ -1,5 +1,5 @@
-//! Logins that end (KIP-368): the client proves itself anew on the same connection, or is served no
-//! more.
+//! SASL re-authentication (KIP-368): a client must authenticate again on its connection before the
+//! session expires, or the connection is closed.
 
 use super::accounts::ListenerAccounts;
 use super::dialogue::{Dialogue, Login, Said};
@@ -11,10 +11,10 @@ use keld_wire::ApiKey;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// A client may not log in again sooner.
+/// Minimum interval between re-authentications.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Serves the requests of one connection as long as its login holds.
+/// Serves a connection's requests while its SASL session is valid.
 pub(super) struct Renewal {
     facts: Arc<Facts>,
     inner: Arc<dyn RequestHandler>,
@@ -25,9 +25,9 @@ pub(super) struct Renewal {
 struct State {
     login: Login,
     since: Monotonic,
-    /// While the client proves itself anew.
+    /// Set during re-authentication.
     dialogue: Option<Dialogue>,
-    /// It failed to: whatever it sends next ends the connection.
+    /// Re-authentication failed. The next request closes the connection.
     is_refused: bool,
 }
 
@@ -43,14 +43,14 @@ impl Renewal {
         Self { facts, inner, accounts: Arc::clone(accounts), state }
     }
 
-    /// Whether others than the login's own requests are served.
+    /// Whether ordinary requests may be served.
     fn serves(&self) -> bool {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.facts.env.clock.monotonic();
         state.dialogue.is_none() && state.login.ends_at.is_none_or(|ends_at| now < ends_at)
     }
 
-    /// The answer of the login, if the request belongs to it.
+    /// Handles the frame if it belongs to a re-authentication.
     fn renew(&self, session: &mut Session, frame: &Bytes) -> Option<Answer> {
         let key = frame.first_chunk::<2>().map(|key| i16::from_be_bytes(*key))?;
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -66,7 +66,7 @@ impl Renewal {
             state.dialogue = Some(dialogue);
         }
         let said = state.dialogue.as_mut()?.take(frame.clone());
-        // The connection puts the length in front itself.
+        // Strip the length prefix, which the connection adds itself.
         let reply = |mut answer: Bytes| {
             answer.advance(4.min(answer.len()));
             Answer::Now(Outcome::Reply(answer.into()))
@@ -75,7 +75,7 @@ impl Renewal {
             Said::Answer(answer) => reply(answer),
             Said::Known { answer, login } => {
                 tracing::debug!(user = login.user, "login renewed");
-                // The same user; his groups may be others now.
+                // The user is the same, but the groups may have changed.
                 session.principal = login.principal();
                 (state.login, state.since, state.dialogue) = (login, now, None);
                 reply(answer)
@@ -83,7 +83,7 @@ impl Renewal {
             Said::Ask(_) => Answer::Now(Outcome::Close),
             Said::Denied { answer, reason } => {
                 tracing::warn!(user = state.login.user, reason, "a login was not renewed");
-                // Nothing is served from now on: the dialogue stays open.
+                // The exchange stays open, so no further request is served.
                 state.is_refused = true;
                 answer.map_or(Answer::Now(Outcome::Close), reply)
             }

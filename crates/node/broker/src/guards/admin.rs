@@ -1,4 +1,4 @@
-//! APIs that change topics, replicas and the cluster.
+//! Authorization of APIs that change topics, replicas and the cluster.
 
 use super::{Guard, May, Verdict, amend, links, repeated, take_out, tell, topic_name, words};
 use keld_security::acl::{AclOperation, ResourceType};
@@ -24,7 +24,7 @@ use keld_wire::messages::{
 };
 
 const REFUSED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-/// No client creates it, whoever asks.
+/// No client can create this topic, whatever its ACLs.
 const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 super::whole! {
@@ -92,7 +92,7 @@ impl Guard for DeleteTopicsRequest {
         let names = repeated(self.topic_names.iter().cloned().chain(named));
         let ids = repeated(by_id_only.map(|topic| topic.topic_id));
         let by_name = |name: &str| {
-            // That a topic is not there is told to those who may know of it.
+            // Only a principal with DESCRIBE may learn that a topic does not exist.
             let is_absent = !image.topic_ids.contains_key(name) && might.describes(name);
             names.contains(name) || is_absent || may.has(name)
         };
@@ -105,7 +105,7 @@ impl Guard for DeleteTopicsRequest {
                 let name = topic_name(&image, &keld_wire::Str::EMPTY, id);
                 name.is_none_or(|name| may.has(&name))
             }
-            // Both or neither, or more than once: wrong whoever asks.
+            // A name and an id, neither, or a duplicate is invalid for any principal.
             _ => true,
         });
         results.extend(refused.into_iter().map(|topic| {
@@ -186,7 +186,7 @@ impl Guard for ElectLeadersRequest {
                 }
             });
             ElectLeadersResponse {
-                // Version 0 has none of its own.
+                // Version 0 has no top-level error code.
                 error_code: if may.version() == 0 { ErrorCode::NONE } else { error_code },
                 replica_election_results: topics.collect(),
                 ..ElectLeadersResponse::default()

@@ -1,4 +1,4 @@
-//! APIs that show the cluster and its topics.
+//! Authorization of APIs that describe the cluster and its topics.
 
 use super::{Guard, May, Might, Verdict, amend, open, take_out, words};
 use keld_metadata::ClusterImage;
@@ -18,11 +18,11 @@ use std::collections::BTreeSet;
 const REFUSED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 /// The first version of Metadata whose requests may name topics by id.
 const TOPIC_IDS_SINCE: i16 = 12;
-/// What answers have where operations were not asked for.
+/// The value of an authorized-operations field that was not requested.
 const NOT_ASKED: i32 = i32::MIN;
 
 open! { GetTelemetrySubscriptionsRequest, PushTelemetryRequest }
-// They come before anybody is somebody.
+// These precede authentication.
 open! { ApiVersionsRequest, SaslHandshakeRequest, SaslAuthenticateRequest }
 
 impl Guard for MetadataRequest {
@@ -40,9 +40,9 @@ impl Guard for MetadataRequest {
         if !(is_all || asks_topics || asks_cluster) && refused.is_empty() {
             return Verdict::Whole;
         }
-        // The answer is not to be one that was encoded for everybody.
+        // Setting this flag bypasses the cache of encoded responses.
         self.include_topic_authorized_operations = true;
-        // An empty list would be all of them in version 0.
+        // In version 0 an empty list would request all topics.
         let nothing_left = !is_all && self.topics.as_ref().is_some_and(Vec::is_empty);
         let might = may.later();
         amend!(Metadata, |answer| {
@@ -70,7 +70,7 @@ fn describes(might: &Might, topic: Option<&Str>) -> bool {
     topic.is_some_and(|name| might.describes(name))
 }
 
-/// Whether the handler refuses a Metadata request whoever asks.
+/// Whether the handler rejects this Metadata request for any principal.
 fn is_wrong(request: &MetadataRequest, version: i16) -> bool {
     let mut topics = request.topics.iter().flatten();
     if version < TOPIC_IDS_SINCE {
@@ -79,13 +79,13 @@ fn is_wrong(request: &MetadataRequest, version: i16) -> bool {
     !topics.clone().any(has_id) && topics.any(|topic| topic.name.is_none())
 }
 
-/// Takes out the topics of a Metadata request that its sender may not know of, or not create.
+/// Removes the topics that the principal may not describe or auto-create.
 fn take_refused(request: &mut MetadataRequest, may: &May<'_>) -> Vec<MetadataResponseTopic> {
     let image = may.image();
     let creates = request.allow_auto_topic_creation && may.access.creates_topics();
     let topics = request.topics.get_or_insert_default();
     if topics.iter().any(has_id) {
-        // Then names count no more.
+        // If any topic has an id, names are ignored.
         topics.retain(has_id);
         let refused = take_out(topics, |topic| {
             let known = image.topic_by_id(TopicId::new(topic.topic_id));
@@ -104,7 +104,7 @@ fn take_refused(request: &mut MetadataRequest, may: &May<'_>) -> Vec<MetadataRes
     let names: BTreeSet<Str> = refused.into_iter().filter_map(|topic| topic.name).collect();
     let might = may.later();
     let topics = names.into_iter().map(|name| {
-        // That an internal topic is one is told to those who may know of it.
+        // Only a principal with DESCRIBE may learn that a topic is internal.
         let is_internal = TopicName::new(name.as_str()).is_internal() && might.describes(&name);
         MetadataResponseTopic { is_internal, ..refused_topic(Some(name), Uuid::ZERO) }
     });
@@ -147,7 +147,7 @@ impl Guard for DescribeTopicPartitionsRequest {
         let might = may.later();
         let mut refused = Vec::new();
         if is_all {
-            // One page is of those that it may know of.
+            // Paginate over the topics that the principal may describe.
             let image = may.image();
             let names = image.topic_ids.keys().filter(|name| name.as_str() >= from.as_str());
             let described = names.filter(|name| might.describes(name.as_str()));
@@ -176,7 +176,7 @@ impl Guard for DescribeTopicPartitionsRequest {
         }
         amend!(DescribeTopicPartitions, |answer| {
             if is_all {
-                // Deleted meanwhile.
+                // Drop topics that were deleted meanwhile.
                 answer.topics.retain(|topic| topic.error_code == ErrorCode::NONE);
             }
             for topic in &mut answer.topics {
@@ -184,7 +184,7 @@ impl Guard for DescribeTopicPartitionsRequest {
                 topic.topic_authorized_operations = might.operations(ResourceType::Topic, name);
             }
             let next = answer.next_cursor.as_ref().map(|cursor| &cursor.topic_name);
-            // Those behind this page come with theirs.
+            // Denied topics after the cursor are reported with their own page.
             refused.retain(|topic| next.is_none_or(|next| topic.name.as_ref() < Some(next)));
             answer.topics.append(&mut refused);
         })
@@ -193,7 +193,7 @@ impl Guard for DescribeTopicPartitionsRequest {
 
 impl Guard for DescribeClusterRequest {
     fn guard(&mut self, may: &May<'_>) -> Verdict {
-        // Controllers show themselves to whoever may change the cluster.
+        // Describing the controllers requires ALTER on the cluster.
         if may.context.is_controller_listener && !may.cluster(AclOperation::Alter) {
             let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
             let response = DescribeClusterResponse {

@@ -1,4 +1,4 @@
-//! APIs about configurations. Which right they need is by what is configured.
+//! Authorization of config APIs. The required permission depends on the resource type.
 
 use super::{Guard, May, Verdict, amend, links, repeated, take_out, words};
 use crate::access::Right;
@@ -15,7 +15,7 @@ use keld_wire::messages::{
 
 super::whole! { ListConfigResourcesRequest => ListConfigResourcesResponse }
 
-/// Kafka's code where the right to a resource is missing.
+/// Kafka's error code if the principal lacks permission on the resource.
 fn refusal(may: &May<'_>, resource_type: i8, name: &str) -> Option<ErrorCode> {
     let operation = match may.access.right() {
         Right::Resource(operation) => operation,
@@ -35,7 +35,7 @@ fn refusal(may: &May<'_>, resource_type: i8, name: &str) -> Option<ErrorCode> {
         {
             Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
         }
-        // What nobody knows is for the handler.
+        // The handler rejects unknown resource types.
         _ => None,
     }
 }
@@ -62,7 +62,7 @@ impl Guard for DescribeConfigsRequest {
     }
 }
 
-/// A guard of requests that change configurations of resources.
+/// Implements authorization for a request that alters configs.
 macro_rules! alter {
     ($request:ident, $api:ident, $response:ident) => {
         impl Guard for $request {
@@ -74,7 +74,7 @@ macro_rules! alter {
                 take_out(&mut self.resources, |resource| {
                     let (resource_type, name) = (resource.resource_type, &resource.resource_name);
                     if repeated.contains(&(resource_type, name.clone())) {
-                        // That is wrong whoever asks.
+                        // The controller rejects duplicates for any principal.
                         return true;
                     }
                     let (error_code, error_message) = match refusal(may, resource_type, name) {

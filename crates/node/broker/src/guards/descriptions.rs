@@ -1,11 +1,11 @@
-//! Descriptions of groups of the newer protocols, by APIs that say the same of each kind.
+//! Authorization of ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe.
 
 use super::{Guard, May, Verdict, amend, take_out};
 use keld_security::acl::ResourceType;
 use keld_types::ErrorCode;
 
-/// Refuses groups that one may not describe, and hides what is in a group with topics that one may not
-/// know of; `$hidden` is hidden beside its members.
+/// Denies groups that the principal may not describe. If a group uses a topic that it may not
+/// describe, hides the members and the `$hidden` fields.
 macro_rules! described {
     ($request:ident => $api:ident, $response:ident, $words:literal, [$($hidden:ident),*],
      |$group:ident| $topics:expr) => {

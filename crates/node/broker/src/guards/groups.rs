@@ -1,4 +1,4 @@
-//! APIs about groups and their members.
+//! Authorization of group membership APIs.
 
 use super::{Guard, May, Verdict, amend, take_out, tell, words};
 use keld_security::acl::{AclOperation, ResourceType};
@@ -14,7 +14,7 @@ use keld_wire::messages::{
     SyncGroupResponse, describe_groups_response,
 };
 
-/// What a key of FindCoordinator is.
+/// The key types of FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
@@ -86,7 +86,7 @@ impl Guard for SyncGroupRequest {
     fn guard(&mut self, may: &May<'_>) -> Verdict {
         let names_protocol = self.protocol_type.is_some() && self.protocol_name.is_some();
         if may.version() >= PROTOCOL_SINCE && !names_protocol {
-            // That is what the handler says to anybody.
+            // The handler rejects this for any principal.
             return Verdict::Whole;
         }
         may.whole(&self.group_id, |error_code| SyncGroupResponse {
@@ -114,7 +114,7 @@ impl Guard for LeaveGroupRequest {
     }
 }
 
-/// The code where a member may not belong to its group, or not know of what it subscribes to.
+/// The error code if the principal may not join the group or describe its subscribed topics.
 fn membership(may: &May<'_>, group: &str, topics: Option<&[Str]>) -> Option<ErrorCode> {
     if !may.has(group) {
         return Some(may.code());

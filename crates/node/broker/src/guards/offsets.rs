@@ -1,4 +1,4 @@
-//! APIs about what groups have committed.
+//! Authorization of committed offset APIs.
 
 use super::{Guard, May, Verdict, amend, take_out, tell, topic_name};
 use keld_security::acl::AclOperation;
@@ -25,7 +25,7 @@ use keld_wire::messages::{
 const REFUSED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 /// From this version on OffsetFetch asks for several groups.
 const GROUPS_SINCE: i16 = 8;
-/// From this version on its answer has a code of its own.
+/// First OffsetFetch version with a top-level error code.
 const CODE_SINCE: i16 = 2;
 
 impl Guard for OffsetCommitRequest {

@@ -1,4 +1,4 @@
-//! APIs of nodes among themselves, and those that change who the controllers are.
+//! Authorization of inter-node APIs and voter changes.
 
 super::whole! {
     VoteRequest => VoteResponse,

@@ -1,4 +1,4 @@
-//! APIs about the records of topics.
+//! Authorization of APIs that read, write or delete records.
 
 use super::{Guard, May, Verdict, amend, take_out, tell, words};
 use crate::context::RequestContext;
@@ -26,12 +26,12 @@ use keld_wire::messages::{
 const REFUSED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 /// The first version of Fetch that names topics by id.
 const TOPIC_IDS_SINCE: i16 = 13;
-/// Where a batch has its format, and the lower byte of its attributes.
+/// The positions of a batch's magic byte and of the low byte of its attributes.
 const MAGIC_AT: usize = 16;
 const ATTRIBUTES_AT: usize = 22;
 const IS_TRANSACTIONAL: u8 = 0x10;
 
-/// Whether the sender of a Produce request may do all that it asks for.
+/// Whether a Produce request is fully authorized.
 pub(crate) fn may_produce(context: &RequestContext, request: &ProduceRequest) -> bool {
     let Some(access) = &context.access else { return true };
     let may = May { context, access };
@@ -40,14 +40,14 @@ pub(crate) fn may_produce(context: &RequestContext, request: &ProduceRequest) ->
 }
 
 fn may_write(may: &May<'_>, topic: &TopicProduceData) -> bool {
-    // No name, or an id that nobody has, is for the handler.
+    // The handler rejects an empty name or an unknown id.
     match TopicId::new(topic.topic_id) {
         TopicId::ZERO => topic.name.is_empty() || may.has(&topic.name),
         id => may.image().topic_by_id(id).is_none_or(|topic| may.has(topic.name.as_str())),
     }
 }
 
-/// Whether it may, if it has batches of a transaction.
+/// Checks WRITE on the transactional id if the request has transactional batches.
 fn may_write_in_transaction(may: &May<'_>, request: &ProduceRequest) -> bool {
     let mut data = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let is_transactional = data.any(|data| {
@@ -100,14 +100,15 @@ impl Guard for ProduceRequest {
     }
 }
 
-/// Its handler asks for each partition, those of its session too. Controllers fetch as nodes.
+/// The handler authorizes each partition, including those of the session. On a controller listener,
+/// Fetch requires CLUSTER_ACTION.
 impl Guard for FetchRequest {
     fn guard(&mut self, may: &May<'_>) -> Verdict {
         if !may.context.is_controller_listener || may.cluster(AclOperation::ClusterAction) {
             return Verdict::Whole;
         }
         let error_code = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
-        // Before that version each partition is told, and before version 7 nothing else is.
+        // Older versions carry the error on each partition, and before version 7 only there.
         let told = self.topics.iter().filter(|_| may.version() < TOPIC_IDS_SINCE);
         let topics = told.map(|topic| FetchableTopicResponse {
             topic: topic.topic.clone(),

@@ -1,4 +1,4 @@
-//! APIs about who may do what, and about who users are.
+//! Authorization of the ACL, SCRAM credential and delegation token APIs.
 
 use super::{Guard, May, Verdict, words};
 use keld_wire::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
@@ -15,7 +15,7 @@ super::whole_in_words! {
     DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse,
 }
 
-// Who may do what with a token is for its handler: its owner may, others by rights on the owner.
+// The token handlers authorize these: owners are allowed, and others need an ACL on the owner.
 super::open! {
     CreateDelegationTokenRequest, RenewDelegationTokenRequest, ExpireDelegationTokenRequest,
     DescribeDelegationTokenRequest,

@@ -1,4 +1,4 @@
-//! APIs about share groups, beside their members.
+//! Authorization of share group APIs other than membership.
 
 use super::{Guard, May, Verdict, amend, take_out, tell, topic_name, words};
 use keld_security::acl::AclOperation;
@@ -21,7 +21,7 @@ use keld_wire::messages::{
 
 const REFUSED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
-/// What nodes keep of share groups: refused partition by partition.
+/// Implements authorization for the share state APIs, which report a denial per partition.
 macro_rules! state {
     ($($request:ident => $response:ident, $module:ident, $result:ident;)*) => {$(
         impl Guard for keld_wire::messages::$request {
@@ -57,7 +57,7 @@ state! {
     ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse, read_share_group_state_summary_response, ReadStateSummaryResult;
 }
 
-/// Its handler asks for each partition, those of the member's session too.
+/// The handler authorizes each partition, including those of the share session.
 impl Guard for ShareFetchRequest {
     fn guard(&mut self, may: &May<'_>) -> Verdict {
         let group = self.group_id.as_deref().unwrap_or_default();
@@ -124,7 +124,7 @@ impl Guard for DescribeShareGroupOffsetsRequest {
                 if group.error_code != ErrorCode::NONE {
                     continue;
                 }
-                // Those that nobody named.
+                // Filter the topics that the request did not name.
                 group.topics.retain(|topic| might.describes(&topic.topic_name));
                 let Some(place) = hidden.iter().position(|(id, _)| *id == group.group_id) else {
                     continue;

@@ -1,4 +1,4 @@
-//! APIs about groups of streams applications.
+//! Authorization of streams group APIs.
 
 use super::{Guard, May, Verdict};
 use keld_security::acl::AclOperation;

@@ -1,4 +1,4 @@
-//! APIs about transactions.
+//! Authorization of transaction APIs.
 
 use super::{Guard, May, Verdict, amend, take_out, topic_name};
 use keld_metadata::ClusterImage;
@@ -23,7 +23,7 @@ use keld_wire::messages::{
     TxnOffsetCommitResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
-/// From this version on only nodes ask.
+/// First AddPartitionsToTxn version that only brokers send.
 const BATCHED_VERSION: i16 = 4;
 
 impl Guard for InitProducerIdRequest {
@@ -31,7 +31,7 @@ impl Guard for InitProducerIdRequest {
         let error_code = match &self.transactional_id {
             Some(id) if may.transactional_id(AclOperation::Write, id) => return Verdict::Whole,
             Some(_) => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            // Whoever may write anywhere may be idempotent.
+            // WRITE on any topic allows idempotent writes.
             None if may.writes_anywhere() || may.has("") => return Verdict::Whole,
             None => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         };
@@ -186,7 +186,7 @@ fn not_committed(
 
 impl Guard for WriteTxnMarkersRequest {
     fn guard(&mut self, may: &May<'_>) -> Verdict {
-        // Whoever may change the cluster may end what hangs.
+        // ALTER on the cluster allows aborting a hanging transaction.
         if may.might_to_cluster(AclOperation::Alter) || may.has("") {
             return Verdict::Whole;
         }

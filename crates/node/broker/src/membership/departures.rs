@@ -1,8 +1,7 @@
-//! Brokers that were fenced a moment ago.
+//! Keeps recently fenced brokers in Metadata responses for a short time.
 //!
-//! Clients are told of them for a while. librdkafka ends what it has to do with a broker that an
-//! answer leaves out, and where partitions are about to move away from that broker they lose their
-//! new leader by it, until it looks again after a second.
+//! librdkafka tears down its state for a broker that a response omits. Partitions that are moving
+//! off that broker then lose their new leader until the next refresh, one second later.
 
 use crate::facts::Facts;
 use keld_env::Monotonic;
@@ -12,18 +11,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long clients are told of a broker that is away: some of the seconds in which they look again.
-/// Kafka's hear of one that died for its whole session.
+/// How long a fenced broker is still listed: a few client refresh intervals. Kafka lists a dead
+/// broker for its whole session.
 const TOLD: Duration = Duration::from_secs(3);
 
-/// At most one entry a registered broker.
+/// Recently fenced brokers, at most one entry per registered broker.
 #[derive(Debug)]
 pub(crate) struct Departures {
     facts: Arc<Facts>,
     fenced: Fenced,
 }
 
-/// Until when clients are told of whom.
+/// The time until which each fenced broker is listed.
 #[derive(Debug, Default)]
 struct Fenced {
     until: Mutex<BTreeMap<BrokerId, Monotonic>>,
@@ -34,12 +33,12 @@ impl Departures {
         Self { facts, fenced: Fenced::default() }
     }
 
-    /// Takes note of who was fenced.
+    /// Records the brokers that a metadata update fenced.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         self.fenced.note(loaded, self.facts.env.clock.monotonic());
     }
 
-    /// Fenced brokers that clients are told of still.
+    /// The fenced brokers that are still listed.
     pub(crate) fn departed(&self) -> BTreeSet<BrokerId> {
         self.fenced.at(self.facts.env.clock.monotonic())
     }
@@ -87,7 +86,7 @@ mod tests {
         fixture::image(vec![fixture::broker(1, &["A"], fenced)], vec![])
     }
 
-    /// Of broker 1.
+    /// A metadata update that changes broker 1.
     fn change(before: ClusterImage, after: ClusterImage) -> LoadedDelta {
         let mut delta = ClusterDelta::new(&before);
         delta.changed_brokers.insert(BrokerId::new(1));

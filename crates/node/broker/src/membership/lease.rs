@@ -1,10 +1,10 @@
-//! Keeps the broker's [`Lease`](keld_replication::Lease): takes note that the process runs, and gets
-//! it back after a pause.
+//! Maintains the broker's [`Lease`](keld_replication::Lease): detects process pauses and regains
+//! the lease after one.
 //!
-//! The evidence that the metadata here is complete again comes by the quorum: the answer to a fetch
-//! of the metadata log that was sent after the pause says how far the log is committed, and the
-//! publisher tells when the node is that far (`crate::quorum`). Where this node leads the quorum it
-//! has a record of its own committed instead: no other can have led meanwhile then.
+//! Regaining it requires proof that the local metadata is current. A metadata fetch sent after the
+//! pause returns the committed offset, and the publisher reports when the node has applied it. If
+//! this node leads the quorum, it commits a no-op record instead, which proves that no other node
+//! led meanwhile.
 
 use crate::facts::Facts;
 use keld_controller::{Command, Reply};
@@ -14,13 +14,13 @@ use keld_replication::Lease;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often a session the task takes note that it runs.
+/// Pause checks per session timeout.
 const TICKS_A_SESSION: u32 = 20;
 
-/// Of sessions that are shorter than they should be.
+/// Minimum interval between checks, for very short sessions.
 const TICK_MIN: Duration = Duration::from_millis(10);
 
-/// Keeps the lease.
+/// The task that maintains the lease.
 #[derive(Debug)]
 pub(crate) struct LeaseKeeper {
     facts: Arc<Facts>,
@@ -29,13 +29,12 @@ pub(crate) struct LeaseKeeper {
 }
 
 impl LeaseKeeper {
-    /// The lease of a broker that begins now.
+    /// Creates the lease of a starting broker.
     pub(crate) fn new(facts: Arc<Facts>, quorum: QuorumHandle) -> Self {
         let lease = Arc::new(Lease::new(session(&facts), facts.opened_at));
         Self { facts, quorum, lease }
     }
 
-    /// For those who ask whether it holds.
     pub(crate) fn lease(&self) -> Arc<Lease> {
         Arc::clone(&self.lease)
     }
@@ -44,7 +43,7 @@ impl LeaseKeeper {
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = Arc::clone(&self.facts.env.clock);
         let tick = (session(&self.facts) / TICKS_A_SESSION).max(TICK_MIN);
-        // To read the logs may have taken long.
+        // Loading the logs may have taken a long time.
         self.lease.begin(clock.monotonic());
         loop {
             let next = clock.monotonic() + tick;
@@ -64,19 +63,19 @@ impl LeaseKeeper {
         }
     }
 
-    /// Has a record committed that says nothing: whoever can do that leads the quorum still.
+    /// Commits a no-op record, which proves that this node still leads the quorum.
     async fn confirm(self: Arc<Self>, asked_at: Monotonic) {
         if let Reply::Done = self.quorum.submit(Command::NoOp).await {
             self.is_complete(asked_at);
         }
     }
 
-    /// A heartbeat that was sent then was answered.
+    /// Records that the controller answered a heartbeat sent at `sent_at`.
     pub(crate) fn was_heard(&self, sent_at: Monotonic) {
         note_pause(self.lease.heard(sent_at, self.facts.env.clock.monotonic()));
     }
 
-    /// The image, and with it every partition, has all that was committed then.
+    /// Records that the image and all partitions reflect everything committed at `as_of`.
     pub(crate) fn is_complete(&self, as_of: Monotonic) {
         if self.lease.complete(as_of) {
             tracing::info!("the metadata is complete again: this broker serves what it leads");

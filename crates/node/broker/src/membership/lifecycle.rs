@@ -1,5 +1,5 @@
-//! A broker's life in its cluster: it registers, says every `broker.heartbeat.interval.ms` that it
-//! is there, and hands its leaderships over before it stops.
+//! The broker lifecycle: registration, a heartbeat every `broker.heartbeat.interval.ms`, and
+//! controlled shutdown.
 //!
 //! ```text
 //! starting    registered                             -> fenced
@@ -8,14 +8,14 @@
 //! any         heartbeat says shut down, or time out  -> gone
 //! ```
 //!
-//! Who has to do something when that changes watches it ([`Lifecycle::watch`]): the node answers
-//! clients from the moment on that it has caught up.
+//! Other components observe the state through [`Lifecycle::watch`]. The node serves clients once it
+//! has caught up.
 //!
-//! A heartbeat does not wait for its interval when the connection to the controller broke, when
-//! another controller leads, and when a broker that leaves waits for what this one has.
+//! A heartbeat is sent early when the controller connection breaks, when the controller changes, or
+//! when another broker's controlled shutdown waits for this broker's metadata offset.
 //!
-//! The epoch of a registration belongs to this process: what the metadata says of an incarnation
-//! before or after it is not this broker ([`Facts::broker_epoch`](crate::facts::Facts::broker_epoch)).
+//! The broker epoch belongs to this process, not to an earlier or later incarnation in the metadata
+//! ([`Facts::broker_epoch`](crate::facts::Facts::broker_epoch)).
 
 use crate::controller::ControllerClient;
 use crate::facts::{Facts, FactsWriter};
@@ -36,37 +36,37 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Between two tries to register.
+/// Backoff between registration attempts.
 const REGISTRATION_PAUSE: Duration = Duration::from_millis(200);
 
-/// Between heartbeats while the broker waits to be unfenced or to be let go, and the least where
-/// others wait for it.
+/// Heartbeat interval while waiting to be unfenced or to shut down, and the minimum interval while
+/// other brokers wait for this one.
 const IMPATIENT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Where this broker stands.
+/// The lifecycle state of this broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Standing {
-    /// No controller knows this process yet.
+    /// Not registered yet.
     Starting,
     /// Registered; it leads nothing.
     Fenced,
-    /// The same, with metadata as new as its registration.
+    /// Still fenced, but its metadata has reached its own registration.
     CaughtUp,
     /// It may lead.
     Running,
-    /// It may stop, or nobody answers.
+    /// It may shut down, or the controller did not respond in time.
     Gone,
 }
 
 impl Standing {
-    /// Whether what this broker says of the cluster is true. Clients believe it: they forget brokers
-    /// and topics that are not named.
+    /// Whether this broker's metadata is fit for clients, which forget any broker or topic that a
+    /// response omits.
     pub(crate) const fn knows_the_cluster(self) -> bool {
         matches!(self, Self::CaughtUp | Self::Running)
     }
 }
 
-/// What the lifecycle works with.
+/// The components that the lifecycle depends on.
 #[derive(Debug)]
 pub(crate) struct LifecycleParts {
     pub(crate) writer: FactsWriter,
@@ -79,7 +79,7 @@ pub(crate) struct LifecycleParts {
     pub(crate) failure: Arc<Failure>,
 }
 
-/// Where this broker stands in its cluster, and what brings it further.
+/// Drives this broker through its lifecycle states.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     facts: Arc<Facts>,
@@ -88,9 +88,9 @@ pub(crate) struct Lifecycle {
     standing: watch::Sender<Standing>,
     /// Directories that failed.
     offline: Mutex<BTreeSet<DirectoryId>>,
-    /// Something is to be said now.
+    /// Triggers an immediate heartbeat.
     wake: Notify,
-    /// The broker asks to be let go: it must not say any more that it wants to be here.
+    /// Cancelled when controlled shutdown begins. Regular heartbeats must then stop.
     leaving: CancellationToken,
 }
 
@@ -119,7 +119,7 @@ impl Lifecycle {
         self.standing.send_replace(Standing::Fenced);
     }
 
-    /// Directories failed: the next heartbeat, which is at once, says so.
+    /// Reports failed log directories in an immediate heartbeat.
     pub(crate) fn directories_failed(&self, failed: Vec<DirectoryId>) {
         self.offline.lock().unwrap_or_else(PoisonError::into_inner).extend(failed);
         self.wake.notify_one();
@@ -130,7 +130,7 @@ impl Lifecycle {
         offline.iter().copied().collect()
     }
 
-    /// Tells of where this broker stands.
+    /// Subscribes to state changes.
     pub(crate) fn watch(&self) -> watch::Receiver<Standing> {
         self.standing.subscribe()
     }
@@ -147,16 +147,16 @@ impl Lifecycle {
     }
 }
 
-/// What became of a heartbeat.
+/// The result of a heartbeat.
 enum Beat {
     Answered(BrokerHeartbeatResponse),
     /// The controller knows no registration of this epoch.
     Stale,
-    /// Nobody answered, or not now.
+    /// No response, or a retriable error.
     Failed,
 }
 
-/// What makes a heartbeat due before its time.
+/// Events that trigger an early heartbeat.
 struct News {
     published: watch::Receiver<Offset>,
     controllers: watch::Receiver<ActiveController>,
@@ -184,7 +184,7 @@ impl Lifecycle {
         self.keep_session(is_new).await;
     }
 
-    /// Makes this controller known, once a controller is active that wants to know.
+    /// Registers this controller once a controller is active and the metadata version supports it.
     async fn register_controller(self: Arc<Self>) {
         let clock = Arc::clone(&self.facts.env.clock);
         let mut published = self.facts.watch_published();
@@ -212,8 +212,7 @@ impl Lifecycle {
         }
     }
 
-    /// The only voter of a quorum registers itself, in the roles it has, and leads: it has all of the
-    /// metadata.
+    /// Registers and unfences the only voter of a quorum directly, since it has all the metadata.
     pub(crate) async fn register_alone(&self, image: &ClusterImage) -> Result<(), QuorumError> {
         let (config, quorum) = (self.facts.config(), &self.parts.quorum);
         let version = image.features.metadata_version();
@@ -237,8 +236,7 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Registers until it succeeds. Without success within
-    /// `initial.broker.registration.timeout.ms` the node cannot go on.
+    /// Retries the registration. Fails the node after `initial.broker.registration.timeout.ms`.
     async fn register_broker(self: &Arc<Self>) -> bool {
         let clock = Arc::clone(&self.facts.env.clock);
         let config = self.facts.config();
@@ -263,7 +261,7 @@ impl Lifecycle {
                 Reply::Refused(error) => error.to_string(),
                 other => format!("{other:?}"),
             };
-            // A try without time for an answer would say nothing of why.
+            // An attempt with no time left would hide the real error behind a timeout.
             if clock.monotonic() + REGISTRATION_PAUSE >= deadline {
                 self.parts
                     .failure
@@ -279,10 +277,10 @@ impl Lifecycle {
         }
     }
 
-    /// The controller does not know the registration of this process. Where another process has
-    /// taken its place, this one ends: two would fetch and lead in one name. Where somebody had the
-    /// cluster forget a broker that runs, it registers anew; Kafka's goes on unheard until it is
-    /// started again. False when there is nothing to go on with.
+    /// Handles a stale broker epoch. If another process has registered with this id, this node
+    /// fails, because two processes must not fetch and lead as one broker. If an operator
+    /// unregistered the running broker, it registers again, whereas Kafka needs a restart. Returns
+    /// `false` if the node must stop.
     async fn register_again(self: &Arc<Self>) -> bool {
         let id = self.facts.config().node_id;
         let image = self.facts.image();
@@ -293,7 +291,7 @@ impl Lifecycle {
                     .fail(format!("another process is registered as broker {id} now"));
                 false
             }
-            // The metadata has not come yet that says what became of it.
+            // The metadata that explains the stale epoch has not arrived yet.
             Some(known) if Some(known.epoch) == self.facts.registered_epoch() => true,
             Some(known) => {
                 self.registered(known.epoch);
@@ -348,8 +346,8 @@ impl Lifecycle {
         }
     }
 
-    /// Waits until a heartbeat is due, at most for `pause` after the one that `controller` was
-    /// sent. False when this broker leaves.
+    /// Waits until the next heartbeat is due, at most `pause` after the one sent to `controller`.
+    /// Returns `false` once shutdown has begun.
     async fn next_beat(
         &self,
         news: &mut News,
@@ -376,7 +374,7 @@ impl Lifecycle {
                 () = self.wake.notified() => return true,
                 _ = news.controllers.changed() => return true,
                 () = clock.sleep_until(until) => return true,
-                // The controller looks whether this process still runs.
+                // The controller is now probing whether this process is alive.
                 () = &mut broken, if !is_broken => {
                     is_broken = true;
                     until = until.min(soon);
@@ -393,8 +391,8 @@ impl Lifecycle {
         }
     }
 
-    /// Whether a broker waits to be let go, which takes that the others have the metadata by which
-    /// its leaderships moved.
+    /// Whether another broker is in controlled shutdown. It can finish only when all brokers have
+    /// the metadata that moved its leaderships.
     fn is_another_leaving(&self) -> bool {
         let image = self.facts.image_now();
         let me = self.facts.config().node_id;
@@ -404,7 +402,7 @@ impl Lifecycle {
             .any(|broker| broker.id != me && broker.in_controlled_shutdown && !broker.fenced)
     }
 
-    /// One heartbeat.
+    /// Sends one heartbeat.
     async fn beat(&self, want_shut_down: bool, timeout: Duration) -> Beat {
         let Some(epoch) = self.facts.registered_epoch() else { return Beat::Failed };
         let broker = BrokerRef { id: self.facts.config().node_id, epoch };
@@ -438,7 +436,7 @@ impl Lifecycle {
         }
     }
 
-    /// Hands over what this broker leads, for at most `timeout`.
+    /// Performs a controlled shutdown, moving leaderships away for at most `timeout`.
     pub(crate) async fn leave(&self, timeout: Duration) {
         self.leaving.cancel();
         let is_gone = *self.standing.borrow() == Standing::Gone;

@@ -1,18 +1,18 @@
-//! Whether brokers that the controller does not hear still run.
+//! Fast failure detection of brokers on the active controller.
 //!
-//! The kernel closes the sockets of a process that dies, at once. So the active controller looks for
-//! a broker when the connection breaks by which it was heard, and for every unfenced broker when it
-//! becomes active itself: it connects to where the broker listens.
+//! The kernel closes a dead process's sockets immediately. So the controller probes a broker's
+//! listener when its heartbeat connection breaks, and probes all unfenced brokers when it becomes
+//! active.
 //!
 //! ```text
-//! refused, twice, and the broker was not heard of meanwhile -> nobody is there: its session ends
-//! accepted, or nothing comes back                           -> its session decides, as ever
+//! refused twice, and no heartbeat meanwhile -> the broker is dead: end its session
+//! accepted, or no response                  -> the session timeout decides
 //! ```
 //!
-//! The kernel of a process that is stopped or starved still accepts, and a network that is cut says
-//! nothing, so neither is taken for dead. A refusal counts only from a listener that this node
-//! reached before, in the same registration: an advertised address that means something else here
-//! (`localhost` in another container) proves nothing.
+//! A stopped or starved process still accepts connections, and a network partition gives no
+//! response, so neither counts as dead. A refusal counts only if this node reached the listener
+//! earlier in the same registration. An advertised address may mean something else here, such as
+//! `localhost` in another container.
 
 use crate::facts::Facts;
 use keld_controller::{BrokerRef, Command};
@@ -26,23 +26,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Refusals in a row that are believed: one that comes while a process takes over a port is not.
+/// Consecutive refusals that prove a failure. A single one can occur while a port is taken over.
 const REFUSALS: u32 = 2;
-/// Between the first two looks; a broker that lives connects anew and is heard of in that time. Stock
-/// clients ask for the new leader some 100 ms after they lost the old one.
+/// Delay between the first two probes. A live broker reconnects within it. Standard clients ask for
+/// the new leader about 100 ms after losing the old one.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
-/// Between looks, at most.
+/// Maximum delay between probes.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
-/// How often a broker is looked for after one break: about as long as a session lasts by default.
-/// A dying process may close a connection some time before its listener.
+/// Maximum probes after one disconnect, which covers about one default session. A dying process may
+/// close a connection some time before its listener.
 const LOOKS_MAX: u32 = 20;
-/// How long a listener may take to accept or refuse.
+/// Connect timeout of a probe.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// Pauses between the tries to reach a broker that registered.
+/// Backoffs between attempts to reach a newly registered broker.
 const REACH_PAUSES: [Duration; 3] =
     [Duration::from_millis(200), Duration::from_secs(2), Duration::from_secs(10)];
 
-/// What a controller knows of the brokers' processes.
+/// Tracks which broker processes are alive.
 #[derive(Debug)]
 pub(crate) struct Liveness {
     facts: Arc<Facts>,
@@ -51,11 +51,11 @@ pub(crate) struct Liveness {
     has_news: Notify,
 }
 
-/// Each map has at most one entry a registered broker.
+/// Each map has at most one entry per registered broker.
 #[derive(Debug, Default)]
 struct State {
     heard: BTreeMap<BrokerId, Heard>,
-    /// Where brokers were reached, in which registration.
+    /// The epoch and address at which each broker was reached.
     reached: BTreeMap<BrokerId, (BrokerEpoch, Address)>,
     /// Brokers that this node tries to reach.
     reaching: BTreeSet<BrokerId>,
@@ -65,21 +65,21 @@ struct State {
     broken: BTreeMap<BrokerId, Heard>,
 }
 
-/// How a broker was heard of last.
+/// A broker's latest heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Heard {
     epoch: BrokerEpoch,
     connection_id: u64,
-    /// Its heartbeats so far.
+    /// The number of heartbeats so far.
     count: u64,
 }
 
-/// What a listener says.
+/// The result of a connection probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Knock {
     Accepted,
     Refused,
-    /// Nothing, or that it cannot be reached: that is the network's.
+    /// A timeout or another network error, which proves nothing.
     Unknown,
 }
 
@@ -92,19 +92,19 @@ impl Liveness {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A broker's heartbeat was taken.
+    /// Records an accepted heartbeat.
     pub(crate) fn heard(&self, broker: BrokerRef, connection_id: u64) {
         let mut state = self.state();
         let count = state.heard.get(&broker.id).map_or(0, |known| known.count) + 1;
         state.heard.insert(broker.id, Heard { epoch: broker.epoch, connection_id, count });
     }
 
-    /// A broker was let go: what becomes of its connection says nothing.
+    /// Forgets a broker that finished its controlled shutdown, so that its disconnect is ignored.
     pub(crate) fn let_go(&self, broker: BrokerRef) {
         self.state().heard.remove(&broker.id);
     }
 
-    /// A connection to this node ended.
+    /// Triggers a probe if the closed connection carried a broker's heartbeats.
     pub(crate) fn closed(&self, connection_id: u64) {
         let mut state = self.state();
         let mut heard = state.heard.iter();
@@ -126,7 +126,7 @@ impl Liveness {
         Some(at.clone())
     }
 
-    /// A controller learns of brokers as they register.
+    /// Tracks broker registrations, if this node is a controller.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         if !self.facts.config().roles.controller || loaded.delta.changed_brokers.is_empty() {
             return;
@@ -144,7 +144,7 @@ impl Liveness {
         self.has_news.notify_one();
     }
 
-    /// Looks for brokers until the node stops.
+    /// Probes brokers until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut controllers = self.quorum.watch_controller();
         let mut led = None;
@@ -184,8 +184,8 @@ impl Liveness {
         self.facts.env.spawn.spawn("look for a broker", Box::pin(looking));
     }
 
-    /// This node became the controller: it has not heard anybody yet, and whoever was the controller
-    /// before it may have died with its broker.
+    /// Probes all unfenced brokers after this node becomes the active controller. The previous
+    /// controller's broker may have died with it.
     fn look_for_all(self: &Arc<Self>) {
         let (image, me) = (self.facts.image(), self.facts.config().node_id);
         for broker in image.brokers.values().filter(|broker| !broker.fenced && broker.id != me) {
@@ -206,7 +206,7 @@ impl Liveness {
         self.facts.env.spawn.spawn("reach a broker", Box::pin(reaching));
     }
 
-    /// Tries to reach a broker where it says that it listens.
+    /// Checks that a broker's advertised address is reachable from this node.
     async fn reach(&self, id: BrokerId) {
         let clock = &self.facts.env.clock;
         for pause in REACH_PAUSES {
@@ -226,7 +226,7 @@ impl Liveness {
         tracing::info!(%id, "a broker cannot be reached from here; only its session tells of it");
     }
 
-    /// Where an unfenced broker listens for other brokers, or at all.
+    /// An unfenced broker's inter-broker endpoint, or else its first one.
     fn place_of(&self, id: BrokerId) -> Option<(BrokerRef, Address)> {
         let image = self.facts.image_now();
         let broker = image.broker(id).filter(|broker| !broker.fenced)?;
@@ -237,8 +237,7 @@ impl Liveness {
         Some((BrokerRef { id, epoch: broker.epoch }, address))
     }
 
-    /// Looks for a broker that was heard of as `heard` says and not since, until it is heard of again
-    /// or known to be gone.
+    /// Probes a broker until a heartbeat newer than `heard` arrives or the broker is proven dead.
     async fn look_for(self: Arc<Self>, broker: BrokerRef, heard: Option<Heard>) {
         let clock = Arc::clone(&self.facts.env.clock);
         self.quorum.submit(Command::BrokerDisconnected(broker)).await;

@@ -1,4 +1,4 @@
-//! What a node says of itself when it registers, as a controller and as a broker.
+//! Builds this node's controller and broker registrations.
 
 use crate::facts::Facts;
 use crate::listeners::Listeners;
@@ -13,7 +13,7 @@ use keld_wire::metadata_records::RegisterControllerRecord;
 use keld_wire::metadata_records::register_controller_record as record;
 use std::sync::Arc;
 
-/// See the module.
+/// The sources of the registration data.
 #[derive(Debug)]
 pub(crate) struct Registration {
     pub(crate) facts: Arc<Facts>,
@@ -22,7 +22,6 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
-    /// What a controller says of itself.
     pub(crate) fn controller(&self) -> RegisterControllerRecord {
         let config = self.facts.config();
         let (_, listeners) = self.listeners.advertised();
@@ -52,7 +51,6 @@ impl Registration {
         }
     }
 
-    /// What a broker says of itself.
     pub(crate) fn broker(&self) -> BrokerRegistrationRequest {
         let config = self.facts.config();
         let (listeners, _) = self.listeners.advertised();

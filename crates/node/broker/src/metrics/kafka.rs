@@ -1,9 +1,8 @@
-//! The node's figures under the names that Kafka's have for Prometheus: as the JMX exporter writes them
-//! with the rules of Strimzi, and with those of Confluent's examples, so that dashboards and alerts that
-//! were made for Kafka go on working.
+//! Kafka-compatible metrics, named as the JMX exporter names them under the Strimzi and Confluent
+//! rules, so that existing dashboards and alerts keep working.
 //!
-//! All of it is read when somebody asks. What grows (records and bytes written to a topic, changes of
-//! ISRs, unclean elections) is told from what it was at the last time, so that no request pays for it.
+//! Everything is read at scrape time. Counters (records and bytes per topic, ISR changes, unclean
+//! elections) are derived from the previous scrape, so they add no cost to requests.
 
 use crate::answered::{BUCKETS, Latency, PerApi};
 use crate::traffic::{Counts, Errors};
@@ -22,7 +21,7 @@ const QUANTILES: [&str; 5] = ["0.50", "0.75", "0.95", "0.99", "0.999"];
 #[derive(Clone, Debug)]
 pub(crate) struct ReplicaFigures {
     pub(crate) name: TopicPartition,
-    /// In-sync replicas and all of them, where this node leads.
+    /// The ISR size and the replica count, if this node is the leader.
     pub(crate) led: Option<(usize, usize)>,
     pub(crate) min_isr: usize,
     pub(crate) is_online: bool,
@@ -32,7 +31,7 @@ pub(crate) struct ReplicaFigures {
     pub(crate) segments: usize,
 }
 
-/// This node's part of the quorum.
+/// This node's Raft state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RaftFigures {
     pub(crate) state: &'static str,
@@ -43,29 +42,29 @@ pub(crate) struct RaftFigures {
     pub(crate) tally: Tally,
 }
 
-/// What is looked at.
+/// The input of one scrape.
 #[derive(Clone, Debug)]
 pub(crate) struct KafkaFigures {
     pub(crate) now: Monotonic,
-    /// Topics that somebody wrote to or read from.
+    /// Request counters of the topics that had traffic.
     pub(crate) topics: Vec<(TopicName, Counts)>,
     pub(crate) errors: Errors,
-    /// Most committed records that a follower here lacks.
+    /// The largest lag of a local follower, in committed records.
     pub(crate) lag_max: i64,
     pub(crate) image: Arc<ClusterImage>,
     pub(crate) node: BrokerId,
-    /// Whether this node is a controller, and the active one.
+    /// `None` if this node is no controller, otherwise whether it is the active one.
     pub(crate) controller: Option<bool>,
     pub(crate) raft: Option<RaftFigures>,
     pub(crate) replicas: Vec<ReplicaFigures>,
     /// Groups by state.
     pub(crate) groups: BTreeMap<&'static str, usize>,
     pub(crate) connections: usize,
-    /// Whether each partition is told of by itself.
+    /// Whether to export per-partition metrics.
     pub(crate) has_partitions: bool,
 }
 
-/// What was there the last time, and what has come together since the first.
+/// The values at the previous scrape, and the totals since the first.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     image: Option<Arc<ClusterImage>>,
@@ -74,7 +73,7 @@ pub(super) struct Seen {
     shrinks: u64,
     expands: u64,
     unclean: u64,
-    /// When the metadata log had which end.
+    /// The time and the metadata log's end offset at the previous scrape.
     quorum: Option<(Monotonic, i64)>,
     tally: Tally,
     latencies: BTreeMap<(&'static str, &'static str), [u64; BUCKETS]>,
@@ -87,7 +86,7 @@ struct Written {
 }
 
 impl Seen {
-    /// Takes in what has changed.
+    /// Adds the changes since the previous scrape.
     fn look(&mut self, figures: &KafkaFigures) {
         let mut logs = BTreeMap::new();
         for replica in &figures.replicas {
@@ -101,7 +100,7 @@ impl Seen {
             let there = u64::try_from(replica.end - replica.start).unwrap_or(0);
             let came = match replica.bytes.checked_sub(*bytes) {
                 Some(came) => came,
-                // Old segments went meanwhile: what came is as large as what is there.
+                // Segments were deleted meanwhile, so estimate from the average record size.
                 None => records * (replica.bytes / there.max(1)),
             };
             written.records += records;
@@ -134,14 +133,14 @@ impl Seen {
         }
     }
 
-    /// Records a second by which the metadata log grew since the last time.
+    /// The metadata log's growth since the previous scrape, in records per second.
     fn quorum_rate(&mut self, now: Monotonic, end: i64) -> Option<f64> {
         let (then, before) = self.quorum.replace((now, end))?;
         let seconds = now.saturating_sub(then).as_secs_f64();
         (seconds > 0.0).then(|| (end - before).max(0) as f64 / seconds)
     }
 
-    /// How long a part of the requests of an API took since the last time, in milliseconds, by percentile.
+    /// Percentiles in milliseconds of one latency component of an API, since the previous scrape.
     fn latencies(
         &mut self,
         (api, part): (&'static str, &'static str),
@@ -169,12 +168,12 @@ impl Seen {
 /// Series with their labels.
 type Series = Vec<(String, f64)>;
 
-/// Prometheus' text.
+/// A writer for the Prometheus text format.
 #[derive(Debug, Default)]
 struct Text(String);
 
 impl Text {
-    /// The same under each of these names, behind `kafka_`.
+    /// Writes the series under each name, prefixed with `kafka_`.
     fn family(&mut self, names: &[&str], kind: &str, help: &str, series: &Series) {
         for name in names.iter().filter(|_| !series.is_empty()) {
             // Writing to a string does not fail.
@@ -189,7 +188,7 @@ impl Text {
         self.family(&[name], "gauge", help, &alone(value as f64));
     }
 
-    /// A counter has one name by the rules of Strimzi and another by those of Confluent.
+    /// Writes a counter under both its Strimzi and its Confluent name.
     fn counter(&mut self, name: &str, help: &str, series: &Series) {
         let names = [format!("{name}_total"), format!("{name}persec")];
         self.family(&[&names[0], &names[1]], "counter", help, series);
@@ -204,7 +203,7 @@ fn of_partition(name: &TopicPartition) -> String {
     format!("{{topic=\"{}\",partition=\"{}\"}}", name.topic, name.partition)
 }
 
-/// Everything.
+/// Renders all Kafka-compatible metrics.
 pub(super) fn render(seen: &mut Seen, figures: &KafkaFigures, apis: &[&PerApi]) -> String {
     seen.look(figures);
     let mut text = Text::default();

@@ -1,8 +1,8 @@
-//! Prometheus' older text format, made of the newer one.
+//! Converts OpenMetrics to the older Prometheus text format.
 //!
-//! They differ in where a counter is described: OpenMetrics describes `keld_requests` and has the
-//! series `keld_requests_total`; a reader of the older format knows a series by its whole name only,
-//! and would find neither help nor type.
+//! They differ in counter metadata. OpenMetrics describes `keld_requests` for the series
+//! `keld_requests_total`. A parser of the older format matches the full name and would find neither
+//! help nor type.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! How near clients, topics and addresses are to their quotas.
+//! Quota usage metrics for clients, topics and IP addresses.
 
 use crate::quotas::{QuotaFigure, Whose};
 use prometheus_client::encoding::EncodeLabelSet;
@@ -7,7 +7,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use std::sync::atomic::AtomicU64;
 
-/// Whose quota it is; empty where that does not matter.
+/// The quota entity. Labels that do not apply are empty.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, EncodeLabelSet)]
 struct QuotaLabel {
     quota: &'static str,
@@ -38,7 +38,7 @@ impl QuotaGauges {
     }
 
     pub(super) fn set(&self, figures: &[QuotaFigure]) {
-        // Those who use nothing any more are not told of.
+        // Drop the series of entities that have become idle.
         self.used_ratio.clear();
         self.limit.clear();
         for figure in figures {

@@ -1,26 +1,26 @@
-//! Which limit holds for whom: the most specific one that was set.
+//! Resolves client quota limits. The most specific one applies.
 
 use keld_metadata::{ClusterImage, QuotaEntity};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// What is limited.
+/// A kind of quota.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Kind {
-    /// Bytes of Produce requests a second.
+    /// Produce request bytes per second.
     Produce,
-    /// Bytes of records a second.
+    /// Fetched record bytes per second.
     Consume,
-    /// Hundredths of one thread's time.
+    /// Percent of one thread's time.
     Time,
-    /// Partitions made and deleted a second.
+    /// Partitions created or deleted per second.
     Mutations,
 }
 
 impl Kind {
     pub(crate) const ALL: [Self; 4] = [Self::Produce, Self::Consume, Self::Time, Self::Mutations];
 
-    /// Its name in the metadata.
+    /// The quota's key in the metadata.
     pub(super) const fn key(self) -> &'static str {
         match self {
             Self::Produce => "producer_byte_rate",
@@ -31,14 +31,14 @@ impl Kind {
     }
 }
 
-/// Whose quota it is: a user's name and what the client calls itself.
+/// A user name and client id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Who<'a> {
     pub(crate) user: &'a str,
     pub(crate) client: &'a str,
 }
 
-/// The quotas of the metadata, to be looked up often.
+/// The client quotas from the metadata, indexed for fast lookup.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
     kinds: [OfKind; Kind::ALL.len()],
@@ -51,7 +51,7 @@ pub(super) struct Limits {
 struct OfKind {
     named: BTreeMap<Box<str>, OfUser>,
     any: OfUser,
-    /// Of clients, whoever their user is.
+    /// Limits by client id for any user.
     without: OfUser,
 }
 
@@ -60,11 +60,11 @@ struct OfKind {
 struct OfUser {
     named: BTreeMap<Box<str>, f64>,
     any: Option<f64>,
-    /// Of all its clients together.
+    /// The limit shared by all of the user's clients.
     without: Option<f64>,
 }
 
-/// A limit, and those who share it.
+/// A limit and the user and client id that share it.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct Limit<'a> {
     pub(super) value: f64,
@@ -100,7 +100,7 @@ impl Limits {
                 Some(Ok(address)) => {
                     self.by_ip.insert(address, value);
                 }
-                // Kafka takes names of hosts too.
+                // Kafka also accepts host names.
                 Some(Err(_)) => tracing::warn!(address, "a quota of a host that is no address"),
             }
             return;
@@ -137,7 +137,7 @@ impl Limits {
         Some(Limit { value, user: "", client })
     }
 
-    /// How many connections may come from an address in a second.
+    /// The connection rate limit of an address, per second.
     pub(super) fn of_ip(&self, address: IpAddr) -> Option<f64> {
         self.by_ip.get(&address).copied().or(self.any_ip)
     }
@@ -155,7 +155,7 @@ mod tests {
             let client = client.map(|name| part("client-id", name));
             QuotaEntity::new(user.into_iter().chain(client))
         };
-        // From the strongest to the weakest.
+        // From the most to the least specific.
         let levels = [
             (Some(Some("u")), Some(Some("c")), ("u", "c")),
             (Some(Some("u")), Some(None), ("u", "c")),

@@ -1,5 +1,5 @@
-//! Quotas of topics: what all clients together may write to one, and read of it
-//! (`keld.producer.byte.rate`, `keld.consumer.byte.rate`).
+//! Topic quotas: the total produce and consume rates of all clients (`keld.producer.byte.rate`,
+//! `keld.consumer.byte.rate`).
 
 use super::limits::Kind;
 use keld_config::{NodeConfig, TopicConfig};
@@ -7,11 +7,11 @@ use keld_metadata::{ConfigResourceType, LoadedDelta};
 use keld_types::TopicName;
 use std::collections::BTreeMap;
 
-/// By topic, those that have any.
+/// The limits of the topics that have any.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct TopicLimits(BTreeMap<TopicName, TopicLimit>);
 
-/// Bytes a second, where there is a limit.
+/// Limits in bytes per second.
 #[derive(Clone, Copy, PartialEq, Debug)]
 struct TopicLimit {
     produce: Option<f64>,
@@ -49,7 +49,7 @@ impl TopicLimits {
         }
     }
 
-    /// What a change of the metadata makes of them; `None` where it is the same.
+    /// The limits after a metadata update, or `None` if they are unchanged.
     pub(super) fn after(&self, node: &NodeConfig, loaded: &LoadedDelta) -> Option<Self> {
         let changed = loaded.delta.changed_configs.iter();
         let topics = changed.filter(|it| it.resource_type == ConfigResourceType::Topic);

@@ -1,27 +1,27 @@
-//! How much somebody took of a quota lately.
+//! Measures quota usage.
 //!
-//! A [`Rate`] is Kafka's: what was counted in a window of samples, over the time since the oldest of
-//! them began, and at least over all samples but the last. [`Tokens`] fill up at the limit's pace, to
-//! a window's worth; whoever takes more than there are owes them.
+//! [`Rate`] follows Kafka: the sum of a window of samples, divided by the age of the oldest sample
+//! but by at least all samples except one. [`Tokens`] is a token bucket that refills at the limit,
+//! holds one window's worth and may go into debt.
 
 use keld_config::QuotaWindow;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// So many windows later nobody owes anything.
+/// Debt is forgotten after this many idle windows.
 const DEBT_WINDOWS_MAX: i64 = 100;
 
-/// How long somebody is to wait, and for which limit.
+/// A throttle time and the limit that caused it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Pause {
     pub(crate) wait: Duration,
-    /// Kafka's name of the quota, or the option of the topic that has it.
+    /// Kafka's name of the quota, or the name of the topic option.
     pub(crate) quota: &'static str,
-    /// What it allows, in whole numbers.
+    /// The limit, truncated to an integer.
     pub(crate) limit: u64,
 }
 
-/// Counted over a window.
+/// A rate over a sliding window of samples.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Rate {
     /// Oldest first.
@@ -40,7 +40,7 @@ fn sample_ms(window: QuotaWindow) -> i64 {
 }
 
 impl Rate {
-    /// Whether nothing counts any more.
+    /// Drops expired samples and returns whether none remain.
     pub(super) fn is_empty(&mut self, window: QuotaWindow, now_ms: i64) -> bool {
         let memory_ms = i64::from(window.samples) * sample_ms(window);
         while self.samples.front().is_some_and(|oldest| now_ms - oldest.last_ms >= memory_ms) {
@@ -63,7 +63,7 @@ impl Rate {
         }
     }
 
-    /// So much a second with `more` on top of what was counted, and over how many milliseconds.
+    /// The rate per second with `more` added, and the measured time in milliseconds.
     fn over(&mut self, more: f64, window: QuotaWindow, now_ms: i64) -> (f64, f64) {
         self.is_empty(window, now_ms);
         let began_ms = self.samples.front().map_or(now_ms, |oldest| oldest.began_ms);
@@ -80,7 +80,7 @@ impl Rate {
         self.over(0.0, window, now_ms).0 / limit
     }
 
-    /// How long to wait until the rate is the limit again, with `more` on top of what was counted.
+    /// The time until the rate, with `more` added, falls back to the limit.
     pub(super) fn excess(
         &mut self,
         more: f64,
@@ -93,11 +93,11 @@ impl Rate {
     }
 }
 
-/// What may be taken at once.
+/// A token bucket.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Tokens {
     left: f64,
-    /// Before the first use there are as many as can be.
+    /// The last refill. `None` means unused, and therefore full.
     filled_ms: Option<i64>,
 }
 
@@ -112,14 +112,14 @@ impl Tokens {
         self.left = (self.left + came).min(most);
     }
 
-    /// Whether they are as good as unused. A debt is forgotten in the end.
+    /// Whether the bucket can be evicted. Even a debt expires eventually.
     pub(super) fn is_idle(&self, window: QuotaWindow, now_ms: i64) -> bool {
         let Some(filled_ms) = self.filled_ms else { return true };
         let windows = (now_ms - filled_ms) / (i64::from(window.samples) * sample_ms(window));
         windows >= if self.left < 0.0 { DEBT_WINDOWS_MAX } else { 1 }
     }
 
-    /// How many are gone, as a part of all that can be; more than 1 while some are owed.
+    /// The used fraction of the capacity. Above 1 while in debt.
     pub(super) fn ratio(&mut self, limit: f64, window: QuotaWindow, now_ms: i64) -> f64 {
         self.fill(limit, window, now_ms);
         let most = limit * f64::from(window.samples) * f64::from(window.sample_seconds);
@@ -131,14 +131,14 @@ impl Tokens {
         self.left -= count;
     }
 
-    /// How long until nothing is owed.
+    /// The time until the debt is repaid.
     pub(super) fn debt(&mut self, limit: f64, window: QuotaWindow, now_ms: i64) -> Duration {
         self.fill(limit, window, now_ms);
         wait(-self.left / limit * 1000.0)
     }
 }
 
-/// Milliseconds to wait, rounded as Kafka does; none for what is not above the limit.
+/// Rounds a throttle time as Kafka does. Negative values become zero.
 fn wait(ms: f64) -> Duration {
     if ms < 0.5 {
         Duration::ZERO
@@ -147,7 +147,7 @@ fn wait(ms: f64) -> Duration {
     }
 }
 
-/// An answer cannot tell of a longer wait.
+/// The largest `throttle_time_ms` that a response can carry.
 const WAIT_MS_MAX: f64 = i32::MAX as f64;
 
 #[cfg(test)]
@@ -163,7 +163,7 @@ mod tests {
         rate.record(1000.0, WINDOW, 0);
         assert_eq!(rate.excess(0.0, 100.0, WINDOW, 0), ms(0));
         rate.record(500.0, WINDOW, 500);
-        // 1500 in 10.5 s are 142.86 a second: (142.86 - 100) / 100 of the 10.5 s.
+        // 1500 in 10.5 s is 142.86 per second: (142.86 - 100) / 100 of the 10.5 s.
         assert_eq!(rate.excess(0.0, 100.0, WINDOW, 500), ms(4500));
         assert_eq!(rate.excess(0.0, 100.0, WINDOW, 5000), ms(5000));
         assert_eq!(rate.excess(600.0, 200.0, WINDOW, 500), ms(0));

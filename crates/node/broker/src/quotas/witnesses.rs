@@ -1,8 +1,8 @@
-//! Who wants to know what clients ask for, and for how long they wait.
+//! Samples client requests and their throttle times for diagnostics.
 //!
-//! While somebody does, requests go the way on which quotas are counted, and are noted there; else
-//! nothing is noted, and no request pays for it. Whoever waits for a quota asks for nothing meanwhile: his
-//! last request is kept for those who begin to look only then.
+//! While a sampler is active, requests take the quota path and are recorded there. Otherwise
+//! sampling costs nothing. A throttled client sends no requests, so its last one is kept for
+//! samplers that start during its throttle time.
 
 use super::usage::Pause;
 use keld_diagnostics::Subject;
@@ -14,13 +14,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Clients, APIs and topics that one witness tells apart.
+/// Maximum distinct (client, API, topic) entries per sampler.
 const SEEN_MAX: usize = 500;
 
-/// From so many waits on those are forgotten that are over.
+/// Table size from which expired throttle entries are evicted.
 const SWEEP_MIN: usize = 256;
 
-/// A request that is answered.
+/// A completed request.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     pub(crate) connection_id: u64,
@@ -28,15 +28,15 @@ pub(crate) struct Asked {
     pub(crate) client: String,
     pub(crate) host: IpAddr,
     pub(crate) api: &'static str,
-    /// With the bytes of records that were written or read.
+    /// Each topic with the record bytes written or read.
     pub(crate) topics: Vec<(TopicName, u64)>,
-    /// From its last byte to its answer.
+    /// From the last byte of the request to its response.
     pub(crate) took: Duration,
-    /// How long the client is told to wait.
+    /// The throttle time.
     pub(crate) pause: Pause,
 }
 
-/// Whose requests these are, and what they are about.
+/// The key by which requests are aggregated.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Kind {
     pub(crate) client: String,
@@ -46,26 +46,26 @@ pub(crate) struct Kind {
     pub(crate) topic: Option<TopicName>,
 }
 
-/// Several requests of a kind.
+/// The totals of the requests with one key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Sum {
     pub(crate) requests: u64,
     pub(crate) bytes: u64,
     pub(crate) took: Duration,
     pub(crate) longest: Duration,
-    /// All waits for quotas together, and the longest.
+    /// The total throttle time, and the longest one.
     pub(crate) paused: Duration,
     pub(crate) pause: Pause,
 }
 
-/// Notes what is about one thing.
+/// Aggregates the requests of one client or topic.
 #[derive(Debug)]
 pub(crate) struct Witness {
     about: Subject,
     seen: Mutex<BTreeMap<Kind, Sum>>,
 }
 
-/// Why requests are looked at, and who waits.
+/// The reasons to meter requests (limits and samplers), and the throttled connections.
 #[derive(Debug, Default)]
 pub(super) struct Reasons {
     all: Mutex<Held>,
@@ -76,7 +76,7 @@ pub(super) struct Reasons {
 struct Held {
     has_limits: bool,
     witnesses: Vec<Arc<Witness>>,
-    /// What each connection asked last that waits for a quota, and until when it does.
+    /// The end of the throttle time and the last request of each throttled connection.
     waiting: BTreeMap<u64, (Monotonic, Asked)>,
     sweep_at: usize,
 }
@@ -115,7 +115,7 @@ impl Witness {
         }
     }
 
-    /// What was seen so far.
+    /// The totals so far.
     pub(crate) fn seen(&self) -> BTreeMap<Kind, Sum> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -126,7 +126,7 @@ impl Reasons {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Says it where requests look; under the lock, so that the last change counts.
+    /// Updates the flags that requests read. Called under the lock, so that the last change wins.
     fn settle(&self, held: &Held, must_look: &AtomicBool) {
         self.are_watched.store(!held.witnesses.is_empty(), Ordering::Relaxed);
         must_look.store(held.has_limits || !held.witnesses.is_empty(), Ordering::Release);

@@ -1,7 +1,7 @@
-//! Telling the controller in which log directory each replica lies (KIP-858).
+//! Reports the log directory of each replica to the controller (KIP-858).
 //!
-//! The controller names the directory itself where a broker has only one. Elsewhere, and after a
-//! replica moved or was found elsewhere, the broker tells it, so that a failed directory takes
+//! The controller assigns the directory itself if a broker has only one. Otherwise, and after a
+//! replica moved or was found elsewhere, the broker reports it, so that a failed directory takes
 //! exactly its own replicas offline.
 
 use crate::controller::ControllerClient;
@@ -18,10 +18,10 @@ use keld_wire::messages::assign_replicas_to_dirs_request::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How many assignments one command carries, as in Kafka.
+/// Maximum assignments per request, as in Kafka.
 const ASSIGNMENTS_MAX: usize = 2250;
 
-/// Tells it.
+/// Keeps the controller's directory assignments in sync with the disks.
 #[derive(Debug)]
 pub(crate) struct Assignments {
     pub(crate) facts: Arc<Facts>,
@@ -31,7 +31,7 @@ pub(crate) struct Assignments {
 }
 
 impl Assignments {
-    /// Follows the metadata: whatever changed is compared with where it lies.
+    /// Checks the directories of the partitions that a metadata update changed.
     pub(crate) fn follow(self: &Arc<Self>, loaded: &LoadedDelta) {
         let changed: Vec<_> = loaded.delta.changed_partitions.iter().copied().collect();
         if !changed.is_empty() {
@@ -45,12 +45,12 @@ impl Assignments {
         self.facts.env.spawn.spawn("assign directories", Box::pin(task));
     }
 
-    /// Compares every partition with where it lies: once the broker is registered.
+    /// Checks the directories of all partitions. Called once the broker is registered.
     pub(crate) fn compare_all(self: &Arc<Self>) {
         self.compare(self.partitions.partitions().iter().map(|partition| partition.id()).collect());
     }
 
-    /// Tells the controller where those of the replicas lie that it has elsewhere.
+    /// Reports the replicas whose directory differs from the metadata.
     pub(crate) async fn assign_wrong(&self, replicas: Vec<TopicIdPartition>) {
         let wrong: Vec<_> = replicas
             .into_iter()
@@ -65,14 +65,14 @@ impl Assignments {
         }
     }
 
-    /// The directory a replica lies in, if the controller does not know it and can.
+    /// A replica's actual directory, if it differs from the metadata and can be reported.
     fn misplaced(&self, replica: TopicIdPartition) -> Option<DirectoryId> {
         let image = self.facts.image_now();
         let local = self.facts.config().node_id;
         if !image.features.metadata_version().has_directories() {
             return None;
         }
-        // Before the registration nothing can be told; after it all is compared again.
+        // Nothing can be reported before registration, after which all replicas are checked.
         if self.facts.broker_epoch() < BrokerEpoch::new(0) {
             return None;
         }
@@ -82,7 +82,7 @@ impl Assignments {
         self.logs.id_of(&path).filter(|found| *found != registered)
     }
 
-    /// Asks the controller to note directories; what became of each.
+    /// Sends directory assignments to the controller and returns each result.
     pub(crate) async fn assign(
         &self,
         assignments: &[(TopicIdPartition, DirectoryId)],

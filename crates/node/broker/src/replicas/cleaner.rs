@@ -1,14 +1,14 @@
 //! The log cleaner: compacts the partitions of topics with `cleanup.policy=compact`.
 //!
-//! One task looks for the dirtiest log that is due and has it compacted, up to
-//! `log.cleaner.threads` at a time; when nothing is due it waits for `log.cleaner.backoff.ms`. A
-//! compaction runs in steps beside the workers and never holds one; between steps it is held back
-//! to `log.cleaner.io.max.bytes.per.second` and ends when the node stops. Old segments of compacted
-//! topics are deleted here, too, first, so that nothing is compacted that is about to go.
+//! One task picks the dirtiest eligible log, with up to `log.cleaner.threads` compactions at a
+//! time, and otherwise waits for `log.cleaner.backoff.ms`. A compaction runs in steps off the
+//! worker threads. Between steps it is throttled to `log.cleaner.io.max.bytes.per.second` and
+//! checks for shutdown. The cleaner applies retention to compacted topics first, so that it never
+//! compacts segments that are about to be deleted.
 //!
-//! Failure modes: a log that cannot be compacted as it is (damage, keys that do not fit) is left
-//! alone until the next start, reported once and counted; a full disk ends the compaction, which
-//! is tried again after the pause.
+//! Failure modes: an uncleanable log (corruption, or keys that do not fit in memory) is skipped
+//! until restart, logged once and counted. A full disk aborts the compaction, which is retried
+//! after the backoff.
 
 mod metrics;
 
@@ -28,12 +28,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// The most a step reads and writes where nothing holds it back.
+/// Maximum bytes read and written per step when unthrottled.
 const STEP_BYTES: u64 = 8 << 20;
-/// The least, so that a low limit does not take more steps than bytes.
+/// Minimum bytes per step, which bounds the overhead at low rate limits.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 
-/// The compactions of a node.
+/// A node's log cleaner.
 #[derive(Debug)]
 pub(crate) struct Cleaner {
     facts: Arc<Facts>,
@@ -42,18 +42,18 @@ pub(crate) struct Cleaner {
     state: Mutex<State>,
     /// A compaction ended.
     ended: Notify,
-    /// Tasks that may still touch log directories.
+    /// The number of tasks that may still access log directories.
     tasks: watch::Sender<usize>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     in_progress: BTreeSet<TopicPartition>,
-    /// Logs that are left alone.
+    /// Logs that are skipped until restart.
     uncleanable: BTreeSet<TopicIdPartition>,
-    /// Logs that failed for now, and when they may be tried again.
+    /// Logs that failed temporarily, with their retry time.
     paused: BTreeMap<TopicPartition, Monotonic>,
-    /// When all that was read and written so far is paid for.
+    /// The time at which the I/O so far fits within the rate limit.
     paid_until: Monotonic,
 }
 
@@ -93,7 +93,7 @@ impl Cleaner {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Completes when no compaction runs any more; the node must be stopping.
+    /// Completes when all compactions have ended. Shutdown must have begun.
     pub(crate) async fn ended(&self) {
         // An error means that the node is gone.
         self.tasks.subscribe().wait_for(|tasks| *tasks == 0).await.map(|_| ()).ok();
@@ -166,8 +166,8 @@ impl Cleaner {
             && !state.uncleanable.contains(&partition.id())
     }
 
-    /// Deletes what is old, then says how dirty the rest is, and how dirty it may be. `None` for
-    /// logs that are not compacted, or fail.
+    /// Applies retention, then returns the dirty portion and the minimum cleanable ratio. Returns
+    /// `None` for a log that is not compacted or fails.
     fn look_at(&self, partition: &Partition, now_ms: i64) -> Option<(Compactable, f64)> {
         let looked = partition.with_log(|log| {
             if !log.config().compact {
@@ -303,8 +303,8 @@ impl Cleaner {
         }
     }
 
-    /// One step and the names that follow from it. Returns how many bytes it took, `None` at the
-    /// end. Blocks.
+    /// Runs one step and any segment swaps before it. Returns the bytes processed, or `None` when
+    /// the compaction is done. Blocks.
     fn compact_step(
         &self,
         partition: &Partition,
@@ -331,7 +331,7 @@ impl Cleaner {
         let threads = u64::try_from(config.threads).unwrap_or(1).max(1);
         let bytes = |value: i64| u64::try_from(value).unwrap_or(0) / threads;
         let rate = config.io_max_bytes_per_second;
-        // Ten steps a second where the limit is low.
+        // Aim for ten steps per second if the limit is low.
         let is_slow = |step: &u64| rate > 0.0 && *step as f64 * 10.0 > rate;
         let mut step_bytes = STEP_BYTES;
         while is_slow(&step_bytes) && step_bytes > STEP_BYTES_MIN {
@@ -348,8 +348,7 @@ impl Cleaner {
         }
     }
 
-    /// Waits until bytes that were read and written are paid for, at the rate that all
-    /// compactions share.
+    /// Throttles I/O to the rate that all compactions share.
     async fn hold_back(&self, bytes: u64) {
         let rate = self.facts.config().cleaner.io_max_bytes_per_second;
         let now = self.facts.env.clock.monotonic();

@@ -1,14 +1,14 @@
-//! Moving replicas between the log directories of this node.
+//! Moves replicas between this node's log directories.
 //!
-//! A move is a task. It copies the log batch by batch into `topic-N.<id>-future` of the target
-//! directory, while the replica is served from where it is. When the copy has caught up, the
-//! controller is told the new directory; then, under the partition's lock, the last records are
-//! copied, the copy takes the replica's name, and the two logs change places. The old one is
-//! deleted once the new name is durable.
+//! Each move is a task that copies the log batch by batch to `topic-N.<id>-future` in the target
+//! directory while the replica stays online. Once the copy has caught up, the new directory is
+//! reported to the controller. Then, under the partition's lock, the last records are copied, the
+//! copy is renamed and the logs are swapped. The old log is deleted once the new name is durable.
 //!
-//! Failure modes: a move that fails leaves the replica where it was, and the copy is removed. A
-//! node that stops during the copy begins it anew at the next start. One that dies between the change of
-//! names and the deletion finds the replica twice, and keeps the one the controller was told of.
+//! Failure modes: a failed move removes the copy and leaves the replica in place. A move
+//! interrupted by a shutdown starts over at the next start. After a crash between the rename and
+//! the deletion, the node finds two replicas and keeps the one in the directory reported to the
+//! controller.
 
 mod copy;
 
@@ -27,23 +27,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// A copy that is this far behind at most is finished under the partition's lock.
+/// Maximum bytes left to copy under the partition's lock.
 const REST_BYTES_MAX: usize = 1 << 20;
 
-/// How often a copy may be found too far behind at the end, before the rest is copied under the
-/// lock however long it takes: then appends are faster than the copy.
+/// Swap attempts before the rest is copied under the lock regardless of its size, because appends
+/// outpace the copy.
 const ATTEMPTS_MAX: u32 = 50;
 
-/// The moves of a node.
+/// A node's replica moves between log directories.
 #[derive(Debug)]
 pub(crate) struct DirectoryMoves {
     parts: MoveParts,
     moves: Mutex<BTreeMap<TopicPartition, Arc<Move>>>,
-    /// `num.replica.alter.log.dirs.threads`: the others wait.
+    /// Limits concurrent moves to `num.replica.alter.log.dirs.threads`.
     turns: Semaphore,
 }
 
-/// What a move works on.
+/// The components that moves depend on.
 #[derive(Debug)]
 pub(crate) struct MoveParts {
     pub(crate) facts: Arc<Facts>,
@@ -53,13 +53,11 @@ pub(crate) struct MoveParts {
     pub(crate) assignments: Arc<Assignments>,
 }
 
-/// A copy as DescribeLogDirs shows it.
+/// A future replica, as DescribeLogDirs reports it.
 #[derive(Clone, Debug)]
 pub(crate) struct CopyStatus {
-    /// The directory it lies in.
     pub(crate) log_dir: PathBuf,
     pub(crate) size_bytes: u64,
-    /// Its log end offset.
     pub(crate) log_end: Offset,
 }
 
@@ -70,7 +68,7 @@ struct Move {
     progress: Mutex<(u64, Offset)>,
 }
 
-/// Where a replica goes.
+/// The destination directory of a move.
 #[derive(Clone, Debug)]
 struct Target {
     path: PathBuf,
@@ -91,14 +89,14 @@ impl DirectoryMoves {
         self.moves.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The copy of a partition that is on its way.
+    /// The future replica of a partition that is being moved.
     pub(crate) fn copy_of(&self, partition: &TopicPartition) -> Option<CopyStatus> {
         let found = self.moves().get(partition).cloned()?;
         let (size_bytes, log_end) = *found.progress.lock().unwrap_or_else(PoisonError::into_inner);
         Some(CopyStatus { log_dir: found.target.path.clone(), size_bytes, log_end })
     }
 
-    /// Ends a move to any other directory than this.
+    /// Cancels the partition's move unless its destination is `target`.
     pub(crate) fn cancel_elsewhere(&self, partition: &TopicPartition, target: &PathBuf) {
         let mut moves = self.moves();
         if moves.get(partition).is_some_and(|found| found.target.path != *target)
@@ -124,7 +122,7 @@ impl Move {
 }
 
 impl DirectoryMoves {
-    /// Begins to move a replica, unless that is under way or it lies there already.
+    /// Starts moving a replica, unless it is already moving or already there.
     pub(crate) fn move_replica(
         self: &Arc<Self>,
         partition: &Arc<Partition>,
@@ -135,7 +133,7 @@ impl DirectoryMoves {
         if here == target.path || self.copy_of(&name).is_some() {
             return Ok(());
         }
-        // With a directory away nobody knows whether a copy lies in it.
+        // An offline directory might already contain a copy.
         if self.parts.logs.dirs.iter().any(|dir| dir.holds_partitions && !dir.is_online()) {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
@@ -157,15 +155,15 @@ impl DirectoryMoves {
             }
             this.forget(&name, &begun);
             let replica = partition.id();
-            // After a move that failed late the controller is told the truth again.
+            // If the move failed after reporting the new directory, correct the assignment.
             this.parts.assignments.assign_wrong(vec![replica]).await;
         };
         self.parts.facts.env.spawn.spawn("move replica", Box::pin(task));
         Ok(())
     }
 
-    /// Once the broker has its partitions: compares them with where they lie, goes on with moves that
-    /// the last stop cut off, and settles what nobody claims.
+    /// Runs once the broker has opened its partitions: checks directory assignments, resumes
+    /// interrupted moves and handles unclaimed partition directories.
     pub(crate) fn take_up(self: &Arc<Self>) {
         self.parts.assignments.compare_all();
         self.resume();
@@ -176,7 +174,7 @@ impl DirectoryMoves {
         });
     }
 
-    /// Begins anew the moves that the last stop cut off; copies that are of no use are removed.
+    /// Restarts the moves that a shutdown interrupted and removes obsolete copies.
     fn resume(self: &Arc<Self>) {
         for (target, copy) in self.parts.logs.take_unfinished() {
             let name = &copy.partition;
@@ -189,7 +187,7 @@ impl DirectoryMoves {
             if is_begun {
                 tracing::info!(partition = %name, to = %target.path.display(), "move goes on");
             } else if is_away.is_none_or(|held| held.is_online()) {
-                // While the replica itself is away, its copy is all that is here.
+                // The copy of an offline replica is kept, because it may be the only local data.
                 self.parts.logs.discard(&target.path, copy);
             }
         }
@@ -236,8 +234,8 @@ impl DirectoryMoves {
         .await?
     }
 
-    /// Copies until the logs have changed places, or it cannot be. Returns the log that is not
-    /// served; an error only where that is lost.
+    /// Copies until the logs are swapped or the move fails. Returns the log that is not being
+    /// served. The outer error means that this log was lost.
     async fn copy(
         self: &Arc<Self>,
         copying: &Copying,
@@ -309,8 +307,7 @@ impl DirectoryMoves {
         Ok(())
     }
 
-    /// Waits until `replica.alter.log.dirs.io.max.bytes.per.second` lets something be copied; how
-    /// much.
+    /// Waits for `replica.alter.log.dirs.io.max.bytes.per.second` and returns the bytes allowed.
     async fn may_copy(&self, begun: &Move) -> usize {
         let throttle = &self.parts.throttles.directories;
         loop {
@@ -333,7 +330,7 @@ impl DirectoryMoves {
     }
 }
 
-/// Removes a copy that came to nothing. Blocks.
+/// Removes an abandoned copy. Blocks.
 fn remove(directory: &LogDirectory, copy: PartitionLog) {
     let doomed = PartitionDirectory {
         partition: copy.partition().clone(),

@@ -1,8 +1,8 @@
-//! Replication as a follower: for each broker that leads partitions of this one, fetchers that ask
-//! it for what is new; and the changes of the ISR that this node asks for as a leader.
+//! Replica fetchers, which replicate partitions from their leaders, and the ISR changes that this
+//! node proposes as a leader.
 //!
-//! A partition belongs to one fetcher at a time: the one of its leader and its shard. The publisher
-//! moves it when the leader's epoch rises, whoever leads then.
+//! A partition belongs to one fetcher at a time, chosen by its leader and shard. The publisher
+//! reassigns it whenever the leader epoch increases.
 
 mod brokers;
 mod fetcher;
@@ -57,12 +57,12 @@ impl Fetchers {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The other brokers, as partitions see them.
+    /// The replication context that partitions use.
     pub(crate) fn brokers(&self) -> Arc<dyn OtherBrokers> {
         Arc::clone(&self.brokers) as Arc<dyn OtherBrokers>
     }
 
-    /// Has a partition fetched from its leader, or no more, after a registration was applied to it.
+    /// Starts or stops fetching a partition after its role changed.
     pub(crate) fn follow(&self, partition: &Arc<Partition>, applied: Applied) {
         let leader = match applied {
             Applied::Follower { leader, is_new_epoch: true } => leader,
@@ -97,22 +97,22 @@ impl Fetchers {
         fetcher.add(Arc::clone(partition));
     }
 
-    /// Ends fetching of a partition: it is led here, or gone.
+    /// Stops fetching a partition that is now led here or was removed.
     pub(crate) fn stop(&self, partition: &Partition) {
         self.state().remove(&key_of(partition));
     }
 
-    /// Truncations below the high watermark: what an unclean election took away.
+    /// The number of truncations below the high watermark, caused by unclean elections.
     pub(crate) fn unclean_truncations(&self) -> u64 {
         self.shared.unclean_truncations.load(Ordering::Relaxed)
     }
 
-    /// Most committed records that a replica here lacked when its leader last answered.
+    /// The largest lag of a local follower at its last fetch, in committed records.
     pub(crate) fn lag_max(&self) -> i64 {
         self.state().fetchers.values().map(|fetcher| fetcher.lag_max()).max().unwrap_or(0)
     }
 
-    /// Brokers that lead partitions of this one, and for which nobody listens now.
+    /// Leaders of local partitions that currently refuse connections.
     pub(crate) fn unreachable_leaders(&self, image: &ClusterImage) -> BTreeSet<BrokerId> {
         self.shared.unreachable.among(image, self.shared.facts.env.clock.monotonic())
     }

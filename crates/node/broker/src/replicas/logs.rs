@@ -1,8 +1,8 @@
-//! The log directories of the node: opened together, checked against each other, failing alone.
+//! The node's log directories. They are opened and cross-checked together but fail independently.
 //!
-//! Invariants: all directories belong to one cluster and to this node; each has an id of its own;
-//! a directory that failed stays offline until the process ends; at least one is online, and the
-//! metadata log's always is.
+//! Invariants: all directories belong to one cluster and to this node. Each has a unique id. A
+//! failed directory stays offline until the process exits. At least one is online, and so is the
+//! metadata log's.
 
 mod opening;
 pub(crate) mod place;
@@ -19,10 +19,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// How many wishes for partitions that are not there yet are kept; further ones are forgotten.
+/// Maximum remembered directory preferences for future replicas. Further ones are ignored.
 const PREFERRED_MAX: usize = 10_000;
 
-/// One directory.
+/// One log directory.
 #[derive(Debug)]
 pub(crate) struct LogDir {
     pub(crate) path: PathBuf,
@@ -32,11 +32,11 @@ pub(crate) struct LogDir {
     /// Part of `log.dirs`: takes partitions.
     pub(crate) holds_partitions: bool,
     pub(crate) is_cordoned: bool,
-    /// No process has used it before this one.
+    /// Whether this process is the first to use it.
     pub(crate) is_new: bool,
 }
 
-/// All directories.
+/// All log directories of a node.
 #[derive(Debug)]
 pub(crate) struct LogDirectories {
     env: Env,
@@ -48,30 +48,31 @@ pub(crate) struct LogDirectories {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Partition directories found at the start and not yet taken. More than one of a partition
-    /// where the node died while a replica moved between directories.
+    /// Partition directories found at startup and not yet opened. A partition can have several
+    /// after a crash during a move.
     found: BTreeMap<TopicPartition, Vec<(usize, Option<TopicId>)>>,
     /// How many partitions each directory has.
     counts: Vec<usize>,
-    /// Replicas that lie in a directory that is not here.
+    /// Replicas whose log directory is missing.
     away: BTreeSet<(TopicId, PartitionIndex)>,
-    /// Partitions may have been opened.
+    /// Whether partitions may have been opened.
     is_settled: bool,
-    /// The directories are as the cluster last knew them: this broker's last stop was clean.
+    /// Whether the previous registered process shut down cleanly, so the directories are up to
+    /// date.
     was_clean: bool,
-    /// Where AlterReplicaLogDirs wants a partition that is not there yet.
+    /// Directories that AlterReplicaLogDirs requested for replicas that do not exist yet.
     preferred: BTreeMap<TopicPartition, PathBuf>,
     /// Copies of replicas that were moving when the node stopped.
     unfinished: Vec<(usize, PartitionDirectory)>,
     /// Directories whose failure was noted.
     failed: BTreeSet<usize>,
-    /// Directories that wait for their deletion, in the order of their times: when, which, where.
+    /// Partition directories awaiting deletion: due time, log directory index and directory.
     doomed: BTreeSet<(i64, usize, PartitionDirectory)>,
 }
 
 impl LogDirectories {
-    /// Opens all directories. Blocks. All are looked at first: a start that is refused changes
-    /// nothing, not even the marks of a clean stop.
+    /// Opens all directories. Blocks. All are validated first, so a rejected start changes nothing,
+    /// not even the clean-shutdown markers.
     pub(crate) fn open(config: &NodeConfig, env: &Env) -> Result<Self, LogsError> {
         let disk = env.disk.as_ref();
         let begins_alone = metadata_place::begins_alone(disk, config);
@@ -130,7 +131,7 @@ impl LogDirectories {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lists what is there. Directories whose deletion was under way are due at once.
+    /// Lists the partition directories. Interrupted deletions become due immediately.
     fn scan(&self) {
         let now_ms = self.env.clock.wall_ms();
         let mut state = self.state();
@@ -183,8 +184,7 @@ impl LogDirectories {
         cordoned.map(|dir| dir.id).collect()
     }
 
-    /// The broker epoch of the last clean stop, if all directories agree that it was one; a new disk
-    /// has nothing to say.
+    /// The broker epoch of the last clean shutdown, if all directories agree. New ones are ignored.
     pub(crate) fn previous_broker_epoch(&self) -> Option<BrokerEpoch> {
         let used = self.dirs.iter().filter(|dir| dir.holds_partitions && !dir.is_new);
         let mut epochs = used.map(|dir| {
@@ -205,7 +205,7 @@ impl LogDirectories {
         self.dir_of(path).map(|dir| dir.id)
     }
 
-    /// Where AlterReplicaLogDirs wants a partition that has no replica here yet.
+    /// Remembers the directory that AlterReplicaLogDirs requested for a future replica.
     pub(crate) fn prefer(&self, partition: TopicPartition, path: PathBuf) {
         let mut state = self.state();
         if state.preferred.len() < PREFERRED_MAX || state.preferred.contains_key(&partition) {
@@ -213,15 +213,14 @@ impl LogDirectories {
         }
     }
 
-    /// The copies of replicas that were moving when the node stopped, with where they were to go;
-    /// only the first caller gets them.
+    /// Takes the copies of the moves that a shutdown interrupted, each with its target directory.
     pub(crate) fn take_unfinished(&self) -> Vec<(&LogDir, PartitionDirectory)> {
         let unfinished = std::mem::take(&mut self.state().unfinished);
         let with_dir = |(index, copy)| Some((self.dirs.get(index)?, copy));
         unfinished.into_iter().filter_map(with_dir).collect()
     }
 
-    /// Has a copy removed that nobody wants any more.
+    /// Schedules an obsolete copy for deletion.
     pub(crate) fn discard(&self, dir: &Path, copy: PartitionDirectory) {
         let now_ms = self.env.clock.wall_ms();
         if let Some(index) = self.dirs.iter().position(|known| known.path == dir) {
@@ -229,7 +228,7 @@ impl LogDirectories {
         }
     }
 
-    /// A replica moved to a directory.
+    /// Counts a replica that moved into a directory.
     pub(crate) fn count_moved(&self, path: &Path) {
         let Some(index) = self.dirs.iter().position(|dir| dir.path == path) else { return };
         if let Some(count) = self.state().counts.get_mut(index) {
@@ -265,7 +264,7 @@ impl LogDirectories {
         }
     }
 
-    /// Closes logs as a clean stop leaves them. Returns whether all could be. Blocks.
+    /// Closes the logs for a clean shutdown. Returns whether all succeeded. Blocks.
     pub(crate) fn close(&self, logs: Vec<PartitionLog>) -> bool {
         let now_ms = self.env.clock.wall_ms();
         let mut is_clean = true;
@@ -298,13 +297,13 @@ impl LogDirectories {
         sorted.into_iter().enumerate().filter_map(with_directory).collect()
     }
 
-    /// Whether the time of a directory that waits for its deletion has come.
+    /// Whether any directory is due for deletion.
     pub(crate) fn has_doomed(&self) -> bool {
         let now_ms = self.env.clock.wall_ms();
         self.state().doomed.first().is_some_and(|(due_ms, _, _)| *due_ms <= now_ms)
     }
 
-    /// Removes the directories whose time has come. Blocks.
+    /// Removes the directories that are due for deletion. Blocks.
     pub(crate) fn remove_doomed(&self) {
         let now_ms = self.env.clock.wall_ms();
         loop {
@@ -337,7 +336,7 @@ impl LogDirectories {
         failed
     }
 
-    /// Why the node cannot go on, if it cannot.
+    /// The fatal error, if the metadata directory or all log directories have failed.
     pub(crate) fn cannot_go_on(&self) -> Option<String> {
         let metadata = self.dirs.get(self.metadata_dir).filter(|dir| !dir.is_online());
         if let Some(dir) = metadata {
@@ -371,14 +370,14 @@ impl LogDirectories {
         }
     }
 
-    /// Marks a clean stop in all directories, after every log was closed. Without an epoch this
-    /// process was never registered: the marks of the one before are put back. Blocks.
+    /// Writes the clean-shutdown markers after all logs are closed. Without an epoch this process
+    /// never registered, so the previous markers are restored. Blocks.
     pub(crate) fn close_cleanly(&self, broker_epoch: Option<BrokerEpoch>) {
         let is_settled = self.state().is_settled;
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             let Some(directory) = &dir.directory else { continue };
             if !is_settled && directory.shutdown() == Shutdown::Unclean {
-                // Nobody has looked at the logs yet.
+                // The logs have not been recovered yet.
                 continue;
             }
             let broker_epoch = broker_epoch.or(directory.previous_broker_epoch());
@@ -389,7 +388,7 @@ impl LogDirectories {
         }
     }
 
-    /// Lets others have the directories: the very last of a stop.
+    /// Releases the directory locks. This is the last step of a shutdown.
     pub(crate) fn release(&self) {
         for directory in self.dirs.iter().filter_map(|dir| dir.directory.as_ref()) {
             directory.release();

@@ -1,7 +1,7 @@
-//! The partitions of this node, by topic name and by topic id.
+//! This node's partitions, indexed by topic name and topic id.
 //!
-//! Topics are immutable entries behind one reader-writer lock that is held only for a look-up or an
-//! exchange, never over work on a partition.
+//! Topic entries are immutable. One read-write lock guards the index and is held only to look up or
+//! replace an entry, never during work on a partition.
 
 use keld_replication::Partition;
 use keld_types::{PartitionIndex, TopicId, TopicIdPartition, TopicName, TopicPartition};
@@ -76,7 +76,7 @@ impl PartitionTable {
         topics.iter().flat_map(|topic| topic.partitions.values().cloned()).collect()
     }
 
-    /// Those that cannot be served whole though their log directory is well, and why. Looks at files.
+    /// Unhealthy partitions in healthy log directories, each with the reason. Accesses files.
     pub(crate) fn troubled(&self) -> Vec<(TopicPartition, String)> {
         let partitions = self.partitions();
         let troubled = partitions.iter().filter_map(|partition| {
@@ -85,7 +85,7 @@ impl PartitionTable {
         troubled.collect()
     }
 
-    /// Puts a topic's entry in the place of the one before.
+    /// Inserts or replaces a topic's entry.
     pub(crate) fn put(&self, entry: TopicEntry) {
         let entry = Arc::new(entry);
         self.write(|maps| {
@@ -94,7 +94,7 @@ impl PartitionTable {
         });
     }
 
-    /// Takes a topic out. A topic of the same name and another id stays.
+    /// Removes a topic. A topic with the same name and another id is kept.
     pub(crate) fn remove(&self, id: TopicId) -> Option<Arc<TopicEntry>> {
         self.write(|maps| {
             let entry = maps.by_id.remove(&id)?;

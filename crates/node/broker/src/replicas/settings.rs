@@ -1,4 +1,4 @@
-//! A topic's configuration as its partitions obey it.
+//! Converts a topic's configuration into partition settings.
 
 use keld_config::{
     Durability, NodeConfig, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
@@ -12,7 +12,7 @@ use keld_types::{BrokerId, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a topic's partitions obey: its overrides over the node's options.
+/// A topic's partition settings: its overrides applied to the node's defaults.
 pub(crate) fn settings_of(node: &NodeConfig, image: &ClusterImage, topic: &TopicName) -> Settings {
     match image.config(&ConfigResource::topic(topic.as_str())) {
         Some(overrides) => {

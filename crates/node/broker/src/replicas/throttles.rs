@@ -1,8 +1,7 @@
-//! The throttles of replication: what this node sends to followers, what it fetches as one, and
-//! what it copies between its directories.
+//! Replication throttles for leader traffic, follower traffic and moves between log directories.
 //!
-//! Whoever is about to copy asks what is allowed now, and counts afterwards what was copied. A change
-//! of an option takes effect at once: whoever waits for a throttle is woken and asks anew.
+//! A caller checks the allowance before copying and records the bytes afterwards. A config change
+//! takes effect immediately and wakes all waiting callers.
 
 use keld_config::{ReplicationConfig, ThrottleConfig};
 use keld_env::{Clock, Monotonic};
@@ -19,7 +18,7 @@ pub(crate) struct Throttles {
     pub(crate) directories: Throttle,
 }
 
-/// One throttle.
+/// One replication throttle.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     state: Mutex<State>,
@@ -33,13 +32,13 @@ struct State {
     bytes: u64,
 }
 
-/// A throttle's figures.
+/// A throttle's metrics.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct ThrottleFigures {
     pub(crate) kind: &'static str,
-    /// Bytes ever counted.
+    /// Total bytes recorded.
     pub(crate) bytes: u64,
-    /// Bytes a second now.
+    /// The current rate in bytes per second.
     pub(crate) rate: f64,
     pub(crate) limit: Option<u64>,
 }
@@ -53,14 +52,14 @@ impl Throttles {
         }
     }
 
-    /// Takes new limits. The windows are options that need a restart.
+    /// Applies new limits. Changing the windows requires a restart.
     pub(crate) fn configure(&self, config: &ReplicationConfig) {
         self.leader.set_limit(config.leader_throttle.rate);
         self.follower.set_limit(config.follower_throttle.rate);
         self.directories.set_limit(config.directory_throttle.rate);
     }
 
-    /// Other replicas are throttled than before: whoever waits is to look again.
+    /// Wakes the waiting callers after the set of throttled replicas changed.
     pub(crate) fn wake(&self) {
         self.leader.changed.notify_waiters();
         self.follower.changed.notify_waiters();
@@ -92,21 +91,21 @@ impl Throttle {
         let mut state = self.state();
         if state.limit != limit {
             state.limit = limit;
-            // What was copied under another limit neither holds this one back nor makes up for it.
+            // Usage under the old limit must not count for or against the new one.
             state.window.restart();
             drop(state);
             self.changed.notify_waiters();
         }
     }
 
-    /// What may be copied now.
+    /// The amount that may be copied now.
     pub(crate) fn allowance(&self, now: Monotonic) -> Allowance {
         let mut state = self.state();
         let limit = state.limit;
         state.window.allowance(limit, now)
     }
 
-    /// Counts what was copied.
+    /// Records copied bytes.
     pub(crate) fn record(&self, bytes: usize, now: Monotonic) {
         if bytes > 0 {
             let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
@@ -116,7 +115,7 @@ impl Throttle {
         }
     }
 
-    /// Waits until a pause is over or something changed.
+    /// Waits for `pause` or until the configuration changes.
     pub(crate) async fn wait(&self, clock: &dyn Clock, pause: Duration) {
         let until = clock.monotonic() + pause;
         tokio::select! {

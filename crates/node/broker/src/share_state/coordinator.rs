@@ -14,15 +14,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How much is written of a request at once, so that it fits into a batch: each partition counts as
-/// this many state batches, and its own are added.
+/// Bounds one write so that it fits in a record batch. A partition weighs `PARTITION_WEIGHT` plus
+/// its number of state batches.
 const PARTITION_WEIGHT: usize = 8;
 const WEIGHT_MAX: usize = 10_000;
 
-/// What is asked of one partition, with its place in the request.
+/// An operation on one partition, with its index in the request.
 type Placed = (usize, TopicIdPartition, StateCall);
 
-/// See the module.
+/// This node's share coordinator.
 #[derive(Debug)]
 pub(crate) struct ShareStates {
     facts: Arc<Facts>,
@@ -50,12 +50,12 @@ impl ShareStates {
         Self { facts, partitions, shards }
     }
 
-    /// Follows the metadata: which partitions are led here, which topics are gone.
+    /// Applies leadership changes and topic deletions from a metadata update.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         self.shards.follow(loaded, &self.partitions);
     }
 
-    /// Does what is due by itself until the node stops; then nobody is left waiting.
+    /// Runs timers and pruning until the node stops, then fails all waiting requests.
     pub(crate) async fn run(self: Arc<Self>) {
         let timer = run_timer(Arc::clone(&self.shards), self.facts.stop_token());
         tokio::join!(timer, self.prune());
@@ -67,7 +67,7 @@ impl ShareStates {
         self.shards.partition_of(key, &self.facts.image(), partitions_to_be)
     }
 
-    /// Answers a request for share partitions whose coordinator is here.
+    /// Handles a request for share partitions that this node coordinates.
     pub(crate) async fn answer<R: StateApi>(&self, request: R) -> R::Response {
         let (group, asked) = request.take_apart();
         let ids: Vec<TopicIdPartition> = asked.iter().map(|(id, _)| *id).collect();
@@ -76,7 +76,7 @@ impl ShareStates {
         R::respond(ids.into_iter().zip(answers).collect())
     }
 
-    /// The same for what a request says; the answers come in its order.
+    /// Runs the operations and returns the results in the same order.
     pub(super) async fn ask(
         &self,
         group: &GroupId,
@@ -123,7 +123,7 @@ impl ShareStates {
         answers
     }
 
-    /// Deletes, now and then, the records that say nothing any more.
+    /// Periodically deletes redundant records.
     async fn prune(&self) {
         let clock = &self.facts.env.clock;
         let interval = milliseconds(self.facts.config().share.prune_interval_ms);
@@ -147,7 +147,7 @@ impl ShareStates {
     }
 }
 
-/// Cuts what is asked of a shard into what it can write at once.
+/// Splits a shard's operations into groups that each fit in one write.
 fn batches(placed: Vec<Placed>) -> Vec<Vec<Placed>> {
     let mut batches: Vec<Vec<Placed>> = Vec::new();
     let mut room = 0;
@@ -171,7 +171,7 @@ fn batches(placed: Vec<Placed>) -> Vec<Vec<Placed>> {
     batches
 }
 
-/// Kafka's text of the codes that are no fault of the request.
+/// Kafka's message for a coordinator error.
 pub(super) fn why(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::COORDINATOR_NOT_AVAILABLE => "The coordinator is not available.",

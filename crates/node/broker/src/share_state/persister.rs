@@ -1,8 +1,8 @@
-//! The state of share partitions, wherever their coordinators are.
+//! A client for share coordinators, local or remote.
 //!
-//! A request may name any number of partitions of one group. Each goes to its coordinator, here or on
-//! another broker, again and again while that is moving, for up to `request.timeout.ms`. A request
-//! never fails as a whole: the answer has a code for each partition.
+//! A request may name any number of partitions of one group. Each is routed to its coordinator and
+//! retried during a coordinator move, for up to `request.timeout.ms`. A request never fails as a
+//! whole: the response has an error code per partition.
 
 use super::coordinator::{ShareStates, why};
 use super::wire::StateApi;
@@ -23,16 +23,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connections to each other broker: a write is answered when it is committed, and what comes after it
-/// on its connection waits for that.
+/// Connections per broker. A write responds only once committed, which delays later requests on its
+/// connection.
 const CONNECTIONS: usize = 4;
 
-/// The pause before the second try; each next one is twice as long.
+/// The initial backoff. It doubles after each attempt.
 const RETRY_MIN: Duration = Duration::from_millis(20);
-/// The longest one.
+/// The maximum backoff.
 const RETRY_MAX: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// Reads and writes share partition state through its coordinator.
 #[derive(Debug)]
 pub(crate) struct Persister {
     facts: Arc<Facts>,
@@ -47,7 +47,7 @@ impl Persister {
         Self { facts, states, brokers, topics }
     }
 
-    /// The group begins in partitions, or begins anew.
+    /// Initializes or resets the state of share partitions.
     pub(crate) async fn initialize(
         &self,
         request: InitializeShareGroupStateRequest,
@@ -55,7 +55,7 @@ impl Persister {
         self.ask(request).await
     }
 
-    /// Where the group is; asked by the leader of the partition, which fences those before it.
+    /// Reads the state for a partition leader, which fences earlier leaders.
     pub(crate) async fn read(
         &self,
         request: ReadShareGroupStateRequest,
@@ -63,7 +63,7 @@ impl Persister {
         self.ask(request).await
     }
 
-    /// Where the group is, in short.
+    /// Reads a summary of the state.
     pub(crate) async fn read_summary(
         &self,
         request: ReadShareGroupStateSummaryRequest,
@@ -71,7 +71,7 @@ impl Persister {
         self.ask(request).await
     }
 
-    /// What has changed; written by the leader that has read.
+    /// Writes state changes for the leader that read the state.
     pub(crate) async fn write(
         &self,
         request: WriteShareGroupStateRequest,
@@ -79,7 +79,7 @@ impl Persister {
         self.ask(request).await
     }
 
-    /// The group no longer reads these.
+    /// Deletes the state of share partitions.
     pub(crate) async fn delete(
         &self,
         request: DeleteShareGroupStateRequest,
@@ -120,14 +120,14 @@ impl Persister {
         R::respond(asked.into_iter().map(|(id, _)| id).zip(answers).collect())
     }
 
-    /// Whether another try can come to something else.
+    /// Whether the error is retriable.
     fn may_pass(&self, code: ErrorCode, partition: TopicIdPartition) -> bool {
         match code {
             ErrorCode::COORDINATOR_NOT_AVAILABLE
             | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
             | ErrorCode::NOT_COORDINATOR
             | ErrorCode::NETWORK_EXCEPTION => true,
-            // A coordinator elsewhere has not heard of the topic yet.
+            // A remote coordinator may not know the topic yet.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                 let image = self.facts.image_now();
                 let topic = image.topic_by_id(partition.topic_id);
@@ -137,7 +137,7 @@ impl Persister {
         }
     }
 
-    /// Asks each coordinator that the metadata knows for those of `open` that it has.
+    /// Sends the partitions in `open` to their current coordinators once.
     async fn ask_once<R: StateApi>(
         &self,
         group: &Str,
@@ -189,7 +189,7 @@ fn refused(code: ErrorCode, count: usize) -> Vec<StateAnswer> {
     vec![StateAnswer::refused(code, why(code)); count]
 }
 
-/// The answers of another broker, which need not come in the order of the questions.
+/// Reorders another broker's results to match the request.
 fn in_order<A>(
     answers: Vec<(TopicIdPartition, StateAnswer)>,
     asked: impl Iterator<Item = (TopicIdPartition, A)>,

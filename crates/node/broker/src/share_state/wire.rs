@@ -1,4 +1,5 @@
-//! The five APIs of the share coordinator as one: partitions of a group, and what is asked of each.
+//! One interface for the five share coordinator APIs: a group, its partitions and an operation on
+//! each.
 
 use keld_coordinator::{StateAnswer, StateBatch, StateCall};
 use keld_types::{Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid};
@@ -14,26 +15,26 @@ use keld_wire::{Rpc, Str};
 
 /// A request for the state of share partitions.
 pub(crate) trait StateApi: Rpc + Send {
-    /// What the request says of one partition.
+    /// The request data of one partition.
     type Asked: Clone + Send + Sync + 'static;
 
     /// The group, and its partitions in the order of the request.
     fn take_apart(self) -> (Str, Vec<(TopicIdPartition, Self::Asked)>);
 
-    /// A request for some of them.
+    /// Builds a request for these partitions.
     fn put_together(group: &Str, partitions: Vec<(TopicIdPartition, Self::Asked)>) -> Self;
 
-    /// The same for the coordinator.
+    /// Converts a partition's request data to a coordinator operation.
     fn call(asked: Self::Asked) -> StateCall;
 
-    /// The response that has these answers.
+    /// Builds a response from per-partition results.
     fn respond(answers: Vec<(TopicIdPartition, StateAnswer)>) -> Self::Response;
 
-    /// The answers that a response has.
+    /// Extracts the per-partition results of a response.
     fn answers(response: Self::Response) -> Vec<(TopicIdPartition, StateAnswer)>;
 }
 
-/// Puts what follows each other of the same topic together.
+/// Groups consecutive partitions of the same topic.
 fn by_topic<P>(partitions: impl IntoIterator<Item = (TopicIdPartition, P)>) -> Vec<(Uuid, Vec<P>)> {
     let mut topics: Vec<(Uuid, Vec<P>)> = Vec::new();
     for (id, partition) in partitions {
@@ -50,8 +51,8 @@ fn partition(topic_id: Uuid, index: i32) -> TopicIdPartition {
     TopicIdPartition { topic_id: TopicId::new(topic_id), partition: PartitionIndex::new(index) }
 }
 
-/// Implements [`StateApi`]: request, its module and its entry for a topic; the same of the response;
-/// then what differs: the call of a partition, and the fields of its result beside the error.
+/// Implements [`StateApi`] from the request type, its module and topic entry, the same for the
+/// response, the per-partition operation, and the result fields other than the error.
 macro_rules! state_api {
     (
         $request:ident, $asked:ident::$asked_topic:ident;

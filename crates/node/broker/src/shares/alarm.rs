@@ -1,14 +1,14 @@
-//! When the next lock ends, over all share partitions.
+//! A timer for the earliest acquisition lock expiry over all share partitions.
 
 use keld_env::{Clock, Monotonic};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// No time at all.
+/// No deadline.
 const NEVER: u64 = u64::MAX;
 
-/// Whoever locks records sets it; one task waits for it.
+/// The earliest deadline. Acquiring records sets it, and one task waits for it.
 #[derive(Debug)]
 pub(super) struct Alarm {
     /// Nanoseconds of the monotonic clock.
@@ -23,7 +23,7 @@ impl Default for Alarm {
 }
 
 impl Alarm {
-    /// Rings then at the latest.
+    /// Moves the deadline to `at` if that is earlier.
     pub(super) fn set(&self, at: Option<Monotonic>) {
         let Some(at) = at else { return };
         let at = u64::try_from(at.as_nanos()).unwrap_or(NEVER);
@@ -32,12 +32,12 @@ impl Alarm {
         }
     }
 
-    /// Forgets the time: whoever waits looks at all share partitions now.
+    /// Clears the deadline. The caller must then check all share partitions.
     pub(super) fn clear(&self) {
         self.at.store(NEVER, Ordering::Release);
     }
 
-    /// Waits until it rings.
+    /// Waits for the deadline.
     pub(super) async fn ring(&self, clock: &dyn Clock) {
         loop {
             let at = Duration::from_nanos(self.at.load(Ordering::Acquire));

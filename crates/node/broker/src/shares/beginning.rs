@@ -1,4 +1,4 @@
-//! Where a group goes on in a partition, or begins.
+//! Restores a share partition from its stored state, or initializes it at its start offset.
 
 use super::keeper::{Kept, Key};
 use super::settings::ShareSettings;
@@ -11,7 +11,7 @@ use keld_shares::SharePartition;
 use keld_types::{ErrorCode, IsolationLevel, Offset};
 use std::sync::Arc;
 
-/// What is looked at for that.
+/// The inputs for loading a share partition.
 #[derive(Debug)]
 pub(super) struct Beginning<'a> {
     pub(super) facts: &'a Facts,
@@ -21,7 +21,7 @@ pub(super) struct Beginning<'a> {
 }
 
 impl Beginning<'_> {
-    /// The share partition as it was written, or a new one.
+    /// Restores the stored share partition, or creates a new one.
     pub(super) async fn shares(
         &self,
         kept: &Kept,
@@ -38,7 +38,7 @@ impl Beginning<'_> {
         })
     }
 
-    /// Where a new group begins.
+    /// The start offset of a new group.
     async fn first_offset(&self, reset: ShareOffsetReset) -> Result<Offset, ErrorCode> {
         let wall_ms = self.facts.env.clock.wall_ms();
         let query = match reset {
@@ -58,12 +58,12 @@ impl Beginning<'_> {
         };
         let mut found = ask(query);
         while let Err(ColdSpot { file, position, length }) = found {
-            // Whoever looks again meets the error.
+            // The retry reports any I/O error.
             self.cold_reads.warm(file, position, length).await.ok();
             found = ask(query);
         }
         match found {
-            // No record is so young.
+            // No record is recent enough.
             Ok(Ok(Offset::NONE)) => {
                 ask(OffsetQuery::Latest).unwrap_or(Err(ErrorCode::KAFKA_STORAGE_ERROR))
             }

@@ -1,9 +1,8 @@
-//! What members are told when the state of a share partition is refused.
+//! Maps share coordinator errors to the error codes that members receive.
 
 use keld_types::ErrorCode;
 
-/// What a client is told when the state cannot be kept here any more, by codes that it knows how to
-/// take; `None` when trying again may help.
+/// The client-facing code for an error that unloads the share partition. `None` if it is retriable.
 pub(super) fn final_code(code: ErrorCode) -> Option<ErrorCode> {
     match code {
         ErrorCode::FENCED_LEADER_EPOCH
@@ -17,7 +16,7 @@ pub(super) fn final_code(code: ErrorCode) -> Option<ErrorCode> {
     }
 }
 
-/// What Kafka tells a member whose acknowledgement was not written.
+/// Kafka's error code for an acknowledgement whose state write failed.
 pub(super) fn acknowledged_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::NONE | ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {

@@ -1,4 +1,4 @@
-//! Who keeps the state of share partitions, asked for one at a time.
+//! Reads and writes the state of one share partition through the persister.
 
 use crate::share_state::Persister;
 use keld_env::BoxFuture;
@@ -13,15 +13,15 @@ use keld_wire::messages::{
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// Finds the coordinator of a group's partition, wherever it is, and asks it until it answers.
+/// Routes requests to a share partition's coordinator, with retries.
 pub(crate) trait StateKeeper: Send + Sync + Debug {
-    /// What is known of partitions; the leader that reads fences those before it.
+    /// Reads the state, which fences earlier leaders.
     fn read(
         self: Arc<Self>,
         request: ReadShareGroupStateRequest,
     ) -> BoxFuture<ReadShareGroupStateResponse>;
 
-    /// Takes what changed.
+    /// Writes state changes.
     fn write(
         self: Arc<Self>,
         request: WriteShareGroupStateRequest,
@@ -44,7 +44,7 @@ impl StateKeeper for Persister {
     }
 }
 
-/// Which partition of which group, and in which epoch it is led.
+/// A group, a partition and its leader epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Key {
     pub(super) group: GroupId,
@@ -52,11 +52,11 @@ pub(super) struct Key {
     pub(super) leader_epoch: LeaderEpoch,
 }
 
-/// A partition as it was written.
+/// The stored state of a share partition.
 #[derive(Debug)]
 pub(super) struct Kept {
     pub(super) state_epoch: i32,
-    /// `None` when the group has not begun.
+    /// `None` if the group has no start offset yet.
     pub(super) start: Option<Offset>,
     pub(super) batches: Vec<StateBatch>,
 }

@@ -1,7 +1,7 @@
-//! Dead letters: what a group gives up is told of in a topic of its own choice (KIP-1191).
+//! Writes dead-letter records for the records that a share group gives up on (KIP-1191).
 //!
-//! A letter names the record by headers, and has its key, value and headers only where the group asks
-//! for that. The record is given up whether or not the letter could be written.
+//! A dead-letter record identifies the original in its headers. It copies the key, value and
+//! headers only if the group is configured to. The original is archived even if the write fails.
 //!
 //! Batches come from an idempotent producer, so a retry after a timeout adds no duplicate.
 
@@ -34,16 +34,16 @@ const DELIVERIES: &str = "__dlq.errors.delivery.count";
 const MESSAGE: &str = "__dlq.errors.message";
 const OWN: [&str; 6] = [TOPIC, PARTITION, OFFSET, GROUP, DELIVERIES, MESSAGE];
 
-/// Bytes after which the next batch begins.
+/// Batch size at which a new batch is started.
 const BATCH_BYTES: usize = 256 << 10;
-/// Bytes of the log that are looked at together.
+/// Bytes per read of the original records.
 const READ_BYTES: usize = 1 << 20;
-/// How often a write that may pass is tried.
+/// Maximum attempts after retriable errors.
 const TRIES_MAX: u32 = 8;
-/// The pause before the second try; each next one is twice as long.
+/// The initial backoff. It doubles after each attempt.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 
-/// Where a group's dead letters go.
+/// A group's dead-letter queue settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LetterBox {
     pub(crate) topic: TopicName,
@@ -51,7 +51,7 @@ pub(crate) struct LetterBox {
     pub(crate) copies_records: bool,
 }
 
-/// Who writes letters: the records' leader.
+/// Writes dead-letter records on the leader of the source partition.
 #[derive(Debug)]
 pub(super) struct Writer<'a> {
     pub(super) facts: &'a Facts,
@@ -62,7 +62,7 @@ pub(super) struct Writer<'a> {
     pub(super) partition: &'a Partition,
 }
 
-/// The partition that takes letters.
+/// The destination partition.
 struct Target {
     topic_id: TopicId,
     partition: PartitionIndex,
@@ -78,7 +78,7 @@ pub(super) struct Session {
 }
 
 impl Writer<'_> {
-    /// Writes a letter for each record of a run; else why not.
+    /// Writes one dead-letter record per offset in `run`. The error is the reason for the log.
     pub(super) async fn send(
         &self,
         run: &DeadLetter,
@@ -223,7 +223,7 @@ impl Writer<'_> {
         headers
     }
 
-    /// Records as they stand in the log, some of those that are asked for; none when they are gone.
+    /// Reads some of the original records from `first` on. Empty if they were deleted.
     async fn originals(&self, first: Offset, last: Offset) -> BTreeMap<Offset, Record> {
         let request = ReadRequest {
             offset: first,
@@ -237,7 +237,7 @@ impl Writer<'_> {
             match read(self.partition, &request) {
                 Ok(found) => break found,
                 Err(NotRead::Cold(spot)) => {
-                    // Whoever reads again meets the error.
+                    // The retry reports any I/O error.
                     self.cold_reads.warm(spot.file, spot.position, spot.length).await.ok();
                 }
                 Err(NotRead::OutOfRange { .. } | NotRead::Refused(_)) => return BTreeMap::new(),

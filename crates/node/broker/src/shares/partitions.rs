@@ -1,4 +1,4 @@
-//! The share partitions of this node, by group, and what members ask of them.
+//! This node's share partitions by group, and the member operations on them.
 
 use super::alarm::Alarm;
 use super::keeper::{Key, StateKeeper};
@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 type Held = BTreeMap<(GroupId, TopicIdPartition), Arc<Shared>>;
 
-/// See the module.
+/// Manages the share partitions and share sessions of a node.
 #[derive(Debug)]
 pub(crate) struct Shares {
     common: Arc<Common>,
@@ -30,7 +30,7 @@ pub(crate) struct Shares {
     held: Mutex<Held>,
 }
 
-/// What a member asks for.
+/// The parameters of a share fetch.
 #[derive(Debug)]
 pub(crate) struct Fetch {
     pub(crate) group: GroupId,
@@ -38,17 +38,17 @@ pub(crate) struct Fetch {
     pub(crate) settings: ShareSettings,
     pub(crate) partitions: Vec<TopicIdPartition>,
     pub(crate) records_max: i64,
-    /// Not one record more than that.
+    /// Whether `records_max` must never be exceeded.
     pub(crate) is_strict: bool,
-    /// Records that are acknowledged together.
+    /// Records per acquired batch.
     pub(crate) lot_size: i64,
     pub(crate) bytes_min: usize,
     pub(crate) bytes_max: usize,
-    /// Until when it waits for records.
+    /// The end of the wait for records.
     pub(crate) deadline: Monotonic,
 }
 
-/// What came of a partition: which records are the member's now, and batches that have them.
+/// The result for one partition: the acquired offset ranges and the batches that contain them.
 #[derive(Debug)]
 pub(crate) struct Fetched {
     pub(crate) partition: TopicIdPartition,
@@ -77,7 +77,7 @@ impl Shares {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins a session, in which a member reads these partitions.
+    /// Opens a share session for these partitions.
     pub(crate) fn begin_session(
         &self,
         request: &SessionRequest,
@@ -87,7 +87,7 @@ impl Shares {
         self.sessions.begin(request, partitions, usize::try_from(sessions_max).unwrap_or(0))
     }
 
-    /// Goes on with a session; what the member reads now.
+    /// Updates a share session and returns its partitions.
     pub(crate) fn go_on(
         &self,
         request: &SessionRequest,
@@ -97,14 +97,14 @@ impl Shares {
         self.sessions.go_on(request, added, forgotten)
     }
 
-    /// A member ends its session: others can get what it has.
+    /// Closes a member's session and releases its acquired records.
     pub(crate) fn end_session(&self, group: &GroupId, member: &MemberId) {
         if self.sessions.end(group, member) {
             self.release(group, member, Departure::Clean);
         }
     }
 
-    /// A connection has ended, and the sessions on it.
+    /// Closes the sessions of a closed connection.
     pub(crate) fn closed(&self, connection_id: u64) {
         for (group, member) in self.sessions.end_of_connection(connection_id) {
             self.release(&group, &member, Departure::Lost);
@@ -117,7 +117,7 @@ impl Shares {
         for shared in self.of_group(group) {
             shared.release(member, how, &settings);
             if is_last {
-                // While nobody reads, somebody may have the group begin elsewhere.
+                // Unload it, because the start offset can be reset while the group has no members.
                 shared.retire();
             }
         }
@@ -130,7 +130,7 @@ impl Shares {
         own.map(|(_, shared)| Arc::clone(shared)).collect()
     }
 
-    /// The share partition, which is loaded if that is to be done.
+    /// Returns the share partition, and starts loading it if necessary.
     fn get(&self, group: &GroupId, id: TopicIdPartition) -> Result<Arc<Shared>, ErrorCode> {
         let Some(partition) = self.partitions.partition_by_id(id) else {
             let image = self.common.facts.image_now();
@@ -158,7 +158,7 @@ impl Shares {
         Ok(shared)
     }
 
-    /// Takes what a member says became of its records.
+    /// Applies a member's acknowledgements.
     pub(crate) fn acknowledge(
         &self,
         (group, member): (&GroupId, &MemberId),
@@ -170,15 +170,15 @@ impl Shares {
         match known {
             Some(shared) => shared.acknowledge(member, said, settings),
             None => match self.get(group, partition) {
-                // It is led here, and nobody has anything of it.
+                // The partition is led here, but no records are acquired.
                 Ok(_) => Answer::Now(ErrorCode::INVALID_RECORD_STATE),
                 Err(code) => Answer::Now(code),
             },
         }
     }
 
-    /// Gives a member records, and waits for some if there are none. Only partitions of which there is
-    /// something to tell are in the answer.
+    /// Acquires records for a member, waiting if there are none. Returns only partitions with
+    /// records or an error.
     pub(crate) async fn fetch(&self, fetch: Fetch) -> Vec<Fetched> {
         let (facts, clock) = (&self.common.facts, &self.common.facts.env.clock);
         let mut timer = clock.sleep_until(fetch.deadline);
@@ -193,7 +193,7 @@ impl Shares {
                     return round.fetched;
                 }
                 if let Some(spot) = round.cold {
-                    // Whoever reads again meets the error.
+                    // The retry reports any I/O error.
                     let cold_reads = &self.common.cold_reads;
                     cold_reads.warm(spot.file, spot.position, spot.length).await.ok();
                     continue;
@@ -216,7 +216,7 @@ impl Shares {
         }
     }
 
-    /// Asks each partition once.
+    /// Tries each partition once.
     fn round(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> Round {
         let mut round = Round::default();
         let (mut records_left, mut bytes_left) = (fetch.records_max, fetch.bytes_max);
@@ -260,7 +260,7 @@ impl Shares {
         round
     }
 
-    /// How many bytes are to come before an answer is worth it.
+    /// The bytes still missing to reach `bytes_min`.
     fn missing(&self, fetch: &Fetch) -> usize {
         if fetch.bytes_min <= 1 {
             return 0;
@@ -269,12 +269,12 @@ impl Shares {
         self.weigh(fetch, &waiter).map_or(0, |bytes| fetch.bytes_min.saturating_sub(bytes))
     }
 
-    /// Has a waiter hear of more in every partition; false when there is more already.
+    /// Registers the waiter with every partition. Returns `false` if there is already enough data.
     fn watch_all(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> bool {
         self.weigh(fetch, waiter).is_some_and(|bytes| bytes < fetch.bytes_min)
     }
 
-    /// What a member could read now; `None` when waiting would bring no more.
+    /// The bytes available to the member. `None` if waiting would add nothing.
     fn weigh(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> Option<usize> {
         let mut bytes = 0;
         for (place, partition) in (0..).zip(&fetch.partitions) {
@@ -289,7 +289,7 @@ impl Shares {
         Some(bytes)
     }
 
-    /// Follows the metadata: who leads the partitions.
+    /// Unloads the share partitions whose leadership changed.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         let delta = &loaded.delta;
         if delta.changed_partitions.is_empty() && delta.deleted_topics.is_empty() {
@@ -308,7 +308,7 @@ impl Shares {
         });
     }
 
-    /// Takes records back whose locks end, until the node stops.
+    /// Releases records whose locks expire, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let Common { facts, alarm, .. } = &*self.common;
         loop {
@@ -330,12 +330,12 @@ impl Shares {
     }
 }
 
-/// What came of asking each partition once.
+/// The result of one pass over the partitions.
 #[derive(Debug, Default)]
 struct Round {
     fetched: Vec<Fetched>,
     cold: Option<keld_log::ColdSpot>,
-    /// Something came meanwhile.
+    /// A partition changed during the pass.
     must_look_again: bool,
 }
 

@@ -1,7 +1,7 @@
-//! Batches of a partition in memory, with what each holds for members of a share group.
+//! Reads batches into memory for a share fetch.
 //!
-//! A member is sent only batches that have records for it, so the bytes are looked at here instead of
-//! going from the file to the socket.
+//! A member receives only the batches with records acquired for it. So the bytes are inspected here
+//! instead of being sent directly from the file to the socket.
 
 use crate::refusal::error_code;
 use bytes::Bytes;
@@ -20,11 +20,11 @@ pub(super) struct Stored {
     pub(super) records: usize,
 }
 
-/// What stands from an offset on.
+/// The batches read from an offset on.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) batches: Vec<Stored>,
-    /// What may be read, for who waits for more.
+    /// The readable range at the time of the read, for registering a waiter.
     pub(super) seen: Seen,
     pub(super) log_start: Offset,
 }
@@ -32,9 +32,9 @@ pub(super) struct Found {
 /// Why nothing was read.
 #[derive(Debug)]
 pub(super) enum NotRead {
-    /// It has to be read from the disk first.
+    /// The range is not in the page cache.
     Cold(ColdSpot),
-    /// The log begins or ends elsewhere.
+    /// The offset is outside the log.
     OutOfRange {
         start: Offset,
         end: Offset,
@@ -97,7 +97,7 @@ fn bytes_of(data: &FetchData) -> Result<Bytes, NotRead> {
                 let (position, length) = (range.position, range.length);
                 return Err(NotRead::Cold(ColdSpot { file: range.file.clone(), position, length }));
             }
-            // The log has heard of it.
+            // The log has already recorded the I/O error.
             Err(_) => return Err(NotRead::Refused(ErrorCode::KAFKA_STORAGE_ERROR)),
         }
     }
@@ -105,9 +105,9 @@ fn bytes_of(data: &FetchData) -> Result<Bytes, NotRead> {
     Ok(bytes.into())
 }
 
-/// Whose transactions are aborted where the reading is.
+/// Tracks the producers with an aborted transaction at the read position.
 struct Aborting {
-    /// In the order of their first offsets, the last one first.
+    /// Sorted by first offset, descending.
     to_come: Vec<AbortedTransaction>,
     producers: Vec<ProducerId>,
 }
@@ -118,7 +118,7 @@ impl Aborting {
         Self { to_come: transactions, producers: Vec::new() }
     }
 
-    /// Whether a batch belongs to an aborted transaction. Batches come in their order.
+    /// Whether a batch belongs to an aborted transaction. Batches must be passed in order.
     fn has(&mut self, header: &BatchHeader) -> bool {
         while let Some(next) = self.to_come.pop_if(|it| it.first_offset <= header.last_offset()) {
             self.producers.push(next.producer_id);

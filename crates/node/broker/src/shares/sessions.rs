@@ -1,18 +1,18 @@
-//! Share sessions: which partitions a member reads from this broker, and its next request's number.
+//! Share sessions: the partitions that a member reads from this broker, and its session epoch.
 
 use keld_types::{ErrorCode, GroupId, MemberId, TopicIdPartition};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The number of a request that begins a session.
+/// The epoch that opens a session.
 const FIRST: i32 = 0;
-/// That of one that ends it.
+/// The epoch that closes a session.
 const LAST: i32 = -1;
 
 /// A member of a group.
 pub(super) type Member = (GroupId, MemberId);
 
-/// What a request says of its session.
+/// The session fields of a request.
 #[derive(Debug)]
 pub(crate) struct SessionRequest {
     pub(crate) group: GroupId,
@@ -39,10 +39,10 @@ impl SessionRequest {
 
 #[derive(Debug)]
 struct Session {
-    /// That of the next request.
+    /// The epoch expected next.
     epoch: i32,
     connection_id: u64,
-    /// In the order in which they are looked at.
+    /// In read order.
     partitions: Vec<TopicIdPartition>,
 }
 
@@ -57,7 +57,7 @@ impl Sessions {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins a session in the place of the one before.
+    /// Opens a session, replacing the member's previous one.
     pub(super) fn begin(
         &self,
         request: &SessionRequest,
@@ -75,8 +75,8 @@ impl Sessions {
         Ok(())
     }
 
-    /// Goes on with a session, which changes by what the request adds and leaves out. What it reads
-    /// then, beginning with another partition each time.
+    /// Adds and removes partitions and returns the session's partitions, rotated by one on each
+    /// call.
     pub(super) fn go_on(
         &self,
         request: &SessionRequest,
@@ -104,12 +104,12 @@ impl Sessions {
         Ok(session.partitions.clone())
     }
 
-    /// Ends a session; whether there was one.
+    /// Closes a session and returns whether it existed.
     pub(super) fn end(&self, group: &GroupId, member: &MemberId) -> bool {
         self.locked().remove(&(group.clone(), member.clone())).is_some()
     }
 
-    /// Ends the sessions of a connection; whose they were.
+    /// Closes the sessions of a connection and returns their members.
     pub(super) fn end_of_connection(&self, connection_id: u64) -> Vec<Member> {
         let mut sessions = self.locked();
         let mut ended = Vec::new();
@@ -123,7 +123,7 @@ impl Sessions {
         ended
     }
 
-    /// Whether members of a group read from here.
+    /// Whether a group has any session on this broker.
     pub(super) fn has_group(&self, group: &GroupId) -> bool {
         let first = (group.clone(), MemberId::new(""));
         self.locked().range(first..).next().is_some_and(|((other, _), _)| other == group)

@@ -1,4 +1,4 @@
-//! A group's configuration as its share partitions obey it.
+//! Converts a group's configuration into share partition settings.
 
 use super::letters::LetterBox;
 use super::singles::Asks;
@@ -9,22 +9,22 @@ use keld_shares::Rules;
 use keld_types::{GroupId, IsolationLevel};
 use std::time::Duration;
 
-/// The level of `share.version` from which on there are dead letters.
+/// The first `share.version` level that supports dead-letter queues.
 const LETTERS_VERSION: i16 = 2;
 
-/// What holds for a group now.
+/// A share group's current settings.
 #[derive(Clone, Debug)]
 pub(crate) struct ShareSettings {
     pub(crate) rules: Rules,
     pub(crate) isolation: IsolationLevel,
     pub(crate) offset_reset: ShareOffsetReset,
-    /// What records may ask for themselves.
+    /// The per-record delivery features that are enabled.
     pub(crate) asks: Asks,
-    /// Members may keep records for longer.
+    /// Whether members may renew acquisition locks.
     pub(crate) allows_renewal: bool,
-    /// Where it is told of records that are given up.
+    /// The dead-letter queue, if any.
     pub(crate) letters: Option<LetterBox>,
-    /// The lock's duration, as clients are told.
+    /// The acquisition lock duration reported to clients.
     pub(crate) lock_ms: i32,
 }
 
@@ -35,7 +35,7 @@ impl ShareSettings {
         let none = Default::default();
         let overrides = overrides.map_or(&none, |overrides| &**overrides);
         let config = ShareGroupConfig::resolve(&facts.config(), overrides);
-        // The level that knows the state of records whose letters are on their way (KIP-1191).
+        // This level adds the state for records with a pending dead-letter write (KIP-1191).
         let has_letters = image.features.level(Feature::SHARE_VERSION) >= LETTERS_VERSION;
         let letters = config
             .dead_letters

@@ -1,13 +1,13 @@
-//! One partition of one share group, with its mutex, its state's keeper, and who waits.
+//! A loaded share partition: its mutex, its state persistence and its waiting fetches.
 //!
 //! ```text
 //! Loading → Serving → Gone
 //!    └─────────────────↑
 //! ```
 //!
-//! Under the mutex there is memory and page-cache work only. One write of the state is under way at a
-//! time, in a task of its own; what changes meanwhile is the next one. Lock order: this, then the
-//! partition of the log.
+//! Only memory and page-cache work happens under the mutex. One state write is in flight at a time,
+//! in its own task, and changes made meanwhile form the next write. Lock order: this mutex, then
+//! the log's partition.
 
 mod dead_letters;
 
@@ -35,32 +35,32 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The pause before a state is read again; each next one is twice as long.
+/// The initial backoff for loading the state. It doubles after each attempt.
 const RELOAD_MIN: Duration = Duration::from_millis(100);
-/// The longest one.
+/// The maximum backoff.
 const RELOAD_MAX: Duration = Duration::from_secs(5);
-/// Bytes that are read for a member, at least: less is hardly cheaper.
+/// Minimum bytes per read. Smaller reads are hardly cheaper.
 const READ_BYTES_MIN: usize = 16 << 10;
-/// What a record is taken to have before any was seen.
+/// The initial estimate of the record size.
 const RECORD_BYTES: usize = 1 << 10;
-/// So many reads that bring nothing follow each other before others have their turn.
+/// Maximum consecutive reads that acquire nothing before yielding to other work.
 const READS_MAX: usize = 16;
-/// Fewer waiters are never worth a sweep.
+/// List size from which dropped waiters are removed.
 const SWEEP_MIN: usize = 16;
 
-/// What all share partitions of a node work with.
+/// The dependencies shared by all share partitions of a node.
 #[derive(Debug)]
 pub(super) struct Common {
     pub(super) facts: Arc<Facts>,
     pub(super) keeper: Arc<dyn StateKeeper>,
-    /// For dead letters.
+    /// Used to write dead-letter records.
     pub(super) brokers: Brokers,
     pub(super) topics: Arc<NewTopics>,
     pub(super) cold_reads: Arc<ColdReads>,
     pub(super) alarm: Alarm,
 }
 
-/// See the module.
+/// One partition of one share group on its leader.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) key: Key,
@@ -72,9 +72,9 @@ pub(super) struct Shared {
 #[derive(Debug)]
 struct State {
     phase: Phase,
-    /// Who waits for records that are with others now.
+    /// Fetches waiting for records that other members have acquired.
     readers: Vec<Weak<Waiter>>,
-    /// Beyond so many, those that are gone are left out.
+    /// The list size at which dropped waiters are next removed.
     sweep_at: usize,
 }
 
@@ -82,7 +82,7 @@ struct State {
 enum Phase {
     Loading,
     Serving(Box<Serving>),
-    /// Another leader, another epoch, or no group; who asks is told this.
+    /// The leader or epoch changed, or the group is gone. Requests get this error.
     Gone(ErrorCode),
 }
 
@@ -92,24 +92,23 @@ struct Serving {
     state_epoch: i32,
     is_writing: bool,
     dead_letters: Backlog,
-    /// No member reads from here: it goes as soon as everything is written.
+    /// No member is left, so it is unloaded once all writes have finished.
     is_retired: bool,
     waiting: Vec<(Ticket, oneshot::Sender<ErrorCode>)>,
-    /// The mean of what was read last.
+    /// A moving average of the record size.
     record_bytes: usize,
 }
 
-/// What becomes of an acknowledgement.
+/// The result of an acknowledgement.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// It is known.
     Now(ErrorCode),
-    /// It has to be written first.
+    /// Pending until the state is written.
     Later(oneshot::Receiver<ErrorCode>),
 }
 
 impl Answer {
-    /// The code.
+    /// Waits for the error code.
     pub(crate) async fn code(self) -> ErrorCode {
         match self {
             Self::Now(code) => code,
@@ -118,30 +117,30 @@ impl Answer {
     }
 }
 
-/// What a member asks a partition for.
+/// A member's request to one share partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ask<'a> {
     pub(super) wanted: Wanted<'a>,
     pub(super) settings: &'a ShareSettings,
     pub(super) bytes_max: usize,
-    /// The first batch comes though it is larger.
+    /// Whether to return the first batch even if it exceeds `bytes_max`.
     pub(super) min_one_batch: bool,
 }
 
-/// What it gets.
+/// The result of trying to acquire records.
 #[derive(Debug)]
 pub(super) enum Taken {
     Records(Vec<Acquired>, Records),
-    /// Nothing now. Where the log was at, if more of it would help.
+    /// No records now. Holds the log position if new appends would help.
     Nothing(Option<Seen>),
-    /// There may be something: ask again.
+    /// Records may be available, so retry.
     Again,
     Cold(ColdSpot),
     Refused(ErrorCode),
 }
 
 impl Shared {
-    /// A share partition whose state is to be loaded.
+    /// Creates a share partition and starts loading its state.
     pub(super) fn new(key: Key, partition: Arc<Partition>, common: Arc<Common>) -> Arc<Self> {
         let state = State { phase: Phase::Loading, readers: Vec::new(), sweep_at: 0 };
         let shared = Arc::new(Self { key, partition, common, state: Mutex::new(state) });
@@ -170,14 +169,14 @@ impl Shared {
         matches!(self.state().phase, Phase::Gone(_))
     }
 
-    /// Refuses whoever waits, and everybody who comes.
+    /// Unloads the share partition and fails all waiting and future requests.
     pub(super) fn give_up(&self, code: ErrorCode) {
         let mut state = self.state();
         state.phase = Phase::Gone(code);
         state.wake();
     }
 
-    /// Nobody reads from here any more.
+    /// Unloads the share partition once it is idle, because its last member left.
     pub(super) fn retire(&self) {
         let mut state = self.state();
         match &mut state.phase {
@@ -187,14 +186,14 @@ impl Shared {
         }
     }
 
-    /// Somebody does.
+    /// Cancels [`Self::retire`] because a member has returned.
     pub(super) fn employ(&self) {
         if let Phase::Serving(serving) = &mut self.state().phase {
             serving.is_retired = false;
         }
     }
 
-    /// Reads the state, again and again until that comes to something.
+    /// Loads the state, retrying until it succeeds or fails permanently.
     async fn load(self: Arc<Self>) {
         let (mut pause, clock) = (RELOAD_MIN, Arc::clone(&self.common.facts.env.clock));
         loop {
@@ -234,7 +233,7 @@ impl Shared {
         }
     }
 
-    /// Goes on from what was written, within what the log has.
+    /// Restores the stored state, clamped to the log's offset range.
     async fn begin(&self, kept: Kept) -> Result<Serving, ErrorCode> {
         let settings = self.settings();
         let Common { facts, cold_reads, .. } = &*self.common;
@@ -254,7 +253,7 @@ impl Shared {
         })
     }
 
-    /// Gives a member records. Where there are none the waiter hears of those that come back.
+    /// Acquires records for a member. If there are none, `waiter` is woken when some are released.
     pub(super) fn take(self: &Arc<Self>, ask: &Ask<'_>, waiter: &Arc<Waiter>) -> Taken {
         let mut state = self.state();
         let taken = match &mut state.phase {
@@ -272,8 +271,8 @@ impl Shared {
         taken
     }
 
-    /// How many bytes a member could be read now, and whether waiting would bring more; both zero where
-    /// nothing is to be had. The waiter hears of more.
+    /// Returns the bytes available to a member and whether it should stop waiting. Registers
+    /// `waiter` for more.
     pub(super) fn weigh(&self, ask: &Ask<'_>, place: u32, waiter: &Arc<Waiter>) -> (usize, bool) {
         let mut state = self.state();
         state.watch(waiter);
@@ -290,7 +289,7 @@ impl Shared {
             current_leader_epoch: Some(self.key.leader_epoch),
             last_fetched_epoch: None,
         };
-        // What is refused, or cold, is found out when it is read.
+        // The actual read will handle the error or cache miss.
         let Ok(read) = self.partition.read(&request, Waiting::Refused) else { return (0, true) };
         let (length, has_more) = read.data.map_or((0, false), |data| (data.length, data.has_more));
         (length, has_more || !self.partition.watch(waiter, place, from, read.seen))
@@ -344,7 +343,7 @@ impl Shared {
         Taken::Again
     }
 
-    /// Looks at records one by one.
+    /// Extracts the delivery constraints of each record.
     fn singles(
         &self,
         batches: &[Stored],
@@ -359,7 +358,7 @@ impl Shared {
         })
     }
 
-    /// Takes what a member says became of its records.
+    /// Applies a member's acknowledgements.
     pub(super) fn acknowledge(
         self: &Arc<Self>,
         member: &MemberId,
@@ -387,7 +386,7 @@ impl Shared {
         answer
     }
 
-    /// A member goes.
+    /// Releases the records of a member that left.
     pub(super) fn release(
         self: &Arc<Self>,
         member: &MemberId,
@@ -403,7 +402,7 @@ impl Shared {
         }
     }
 
-    /// Does what is due; when something is next.
+    /// Expires the locks that are due and returns the next deadline.
     pub(super) fn fire_due(self: &Arc<Self>) -> Option<Monotonic> {
         let mut state = self.state();
         let Phase::Serving(serving) = &mut state.phase else { return None };
@@ -420,7 +419,7 @@ impl Shared {
         alarm
     }
 
-    /// Begins to write what changed, unless a write is under way.
+    /// Starts writing the state changes, unless a write is in flight.
     fn write(self: &Arc<Self>, state: &mut State) {
         let Phase::Serving(serving) = &mut state.phase else { return };
         if serving.is_writing {
@@ -440,13 +439,13 @@ impl Shared {
             let answered;
             (answered, next) = self.written(code);
             for waiting in answered {
-                // A connection that is gone hears nothing.
+                // The client may have disconnected.
                 waiting.send(acknowledged_code(code)).ok();
             }
         }
     }
 
-    /// Takes what became of a write. Who is to be answered, and what is to be written next.
+    /// Applies the result of a write. Returns the acknowledgements to complete and the next write.
     fn written(
         self: &Arc<Self>,
         code: ErrorCode,
@@ -484,7 +483,7 @@ impl State {
         }
     }
 
-    /// Has a waiter hear of records that come back.
+    /// Registers a waiter for released records.
     fn watch(&mut self, waiter: &Arc<Waiter>) {
         if self.readers.len() >= self.sweep_at.max(SWEEP_MIN) {
             self.readers.retain(|reader| reader.strong_count() > 0);
@@ -493,7 +492,7 @@ impl State {
         self.readers.push(Arc::downgrade(waiter));
     }
 
-    /// Has whoever waits look again.
+    /// Wakes all waiting fetches.
     fn wake(&mut self) {
         for reader in self.readers.drain(..) {
             if let Some(reader) = reader.upgrade() {
@@ -509,7 +508,7 @@ impl Serving {
         self.is_writing || self.dead_letters.is_draining()
     }
 
-    /// Notes how large records are.
+    /// Updates the record size estimate.
     fn learn(&mut self, batches: &[Stored]) {
         let bytes: usize = batches.iter().map(|stored| stored.bytes.len()).sum();
         let records: usize = batches.iter().map(|stored| stored.records).sum();
@@ -519,7 +518,7 @@ impl Serving {
     }
 }
 
-/// The batches that have any of the records.
+/// The batches that contain any of the acquired records.
 fn records_of(batches: Vec<Stored>, got: &[Acquired]) -> Records {
     let mut lots = got.iter().peekable();
     let mut records = Records::new();

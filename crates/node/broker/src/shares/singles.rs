@@ -1,4 +1,4 @@
-//! What records ask for themselves, where their group lets them (`docs/queues.md`).
+//! Per-record delivery constraints: ordering by key and delayed delivery (`docs/queues.md`).
 
 use super::read::Stored;
 use keld_env::Monotonic;
@@ -7,10 +7,10 @@ use keld_shares::{Holds, Single};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-/// The header with the time before which nobody gets a record, in milliseconds since 1970, as text.
+/// The header with a record's earliest delivery time, as decimal milliseconds since the Unix epoch.
 const DELIVER_AT: &[u8] = b"keld-deliver-at";
 
-/// What records of a group may ask for.
+/// The per-record delivery features that a group enables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Asks {
     /// `share.ordering=key`.
@@ -20,13 +20,13 @@ pub(crate) struct Asks {
 }
 
 impl Asks {
-    /// Whether records have to be looked at one by one.
+    /// Whether records must be inspected individually.
     pub(super) const fn any(self) -> bool {
         self.keeps_order || self.knows_times
     }
 }
 
-/// The records of batches that members may get.
+/// The constraints of each deliverable record in the batches.
 pub(super) fn singles(
     batches: &[Stored],
     asks: Asks,
@@ -53,7 +53,7 @@ pub(super) fn singles(
     Ok(singles)
 }
 
-/// When a record is due; what is no time is none.
+/// A record's earliest delivery time. A missing or invalid header means no delay.
 fn time_of(record: &Record) -> i64 {
     let header = record.headers.iter().rfind(|header| header.key == DELIVER_AT);
     let text = header.and_then(|header| std::str::from_utf8(header.value.as_deref()?).ok());

@@ -1,7 +1,7 @@
-//! Who may write to a partition that is led here, in a transaction that another node may coordinate.
+//! Verifies transactional writes to a local partition with the transaction's coordinator.
 //!
-//! The first batch of a transaction in a partition is appended only when the coordinator knows of the
-//! partition, or nobody would end the transaction there (`keld_replication`'s `transactions.rs`).
+//! A transaction's first batch in a partition is appended only once the coordinator knows the
+//! partition. Otherwise no marker would ever end it there (`keld_replication`'s `transactions.rs`).
 
 use super::coordinator::Transactions;
 use super::topics::{by_topic, partition_of};
@@ -18,41 +18,39 @@ use keld_wire::messages::add_partitions_to_txn_request::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How often the coordinator is asked about the same batches: again when a marker has made the
-/// question void, and once more when that marker was written twice.
+/// Maximum verification attempts: a marker can invalidate the first, and a duplicate marker the
+/// second.
 const QUESTIONS_MAX: usize = 3;
 
-/// A producer in its transaction.
+/// A transactional producer.
 #[derive(Clone, Debug)]
 pub(crate) struct Writer {
-    /// Its name.
     pub(crate) transactional_id: TransactionalId,
-    /// Its id and epoch.
     pub(crate) producer: Producer,
-    /// Version 2: partitions join the transaction with their first batch. Before, the producer has
-    /// told the coordinator of them.
+    /// With version 2, the first batch adds the partition to the transaction. With version 1, the
+    /// producer has already added it.
     pub(crate) version: TransactionVersion,
 }
 
-/// How a batch of a transaction is appended.
+/// The mode in which a transactional batch is appended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Admission {
-    /// To the transaction that is open, or as the first of one that the coordinator was asked about.
+    /// To an open transaction, or, with a guard, as the first batch of a verified one.
     Known(Option<VerificationGuard>),
-    /// As any batch: `transaction.partition.verification.enable` is off.
+    /// Unverified, because `transaction.partition.verification.enable` is off.
     Unchecked,
 }
 
-/// Why it is not.
+/// The reason verification failed.
 #[derive(Debug)]
 pub(crate) enum NotAdmitted {
-    /// The partition refuses the producer.
+    /// The partition rejected the producer.
     Partition(PartitionError),
-    /// The coordinator does, or cannot be asked.
+    /// The coordinator rejected the producer or is unreachable.
     Coordinator(ErrorCode),
 }
 
-/// Whether a producer may write to a partition.
+/// The verification result for one partition.
 pub(crate) type Admitted = Result<Admission, NotAdmitted>;
 
 impl Admission {
@@ -69,8 +67,8 @@ impl Admission {
 }
 
 impl Transactions {
-    /// Whether a producer may write to partitions, each given with the sequence of the batch that it
-    /// has for it, in the same order; `None` when the coordinator has to be asked.
+    /// Verifies the partitions, each given with its batch's base sequence, from local state only.
+    /// Returns results in the same order, or `None` if the coordinator must be asked.
     pub(crate) fn admitted_now(
         &self,
         writer: &Writer,
@@ -80,7 +78,7 @@ impl Transactions {
         unknown.is_empty().then_some(begun)
     }
 
-    /// What is known here, and the partitions that the coordinator has to be asked about.
+    /// Returns the local results and the partitions that the coordinator must verify.
     fn begin(
         &self,
         writer: &Writer,
@@ -109,7 +107,7 @@ impl Transactions {
         (begun, unknown)
     }
 
-    /// The same, after the coordinator was asked where it has to be.
+    /// Verifies the partitions, asking the coordinator where necessary.
     pub(crate) async fn admit(
         &self,
         writer: &Writer,
@@ -125,15 +123,15 @@ impl Transactions {
             if verdicts.is_err() || !is_void(&begun, &now) {
                 return judged(begun, partitions, &verdicts);
             }
-            // The coordinator has waited for the markers of the transaction before, and one came
-            // here: only what is asked from here on is about the transaction that is to begin.
+            // A marker of the previous transaction arrived while the coordinator waited for it.
+            // Only a new request verifies the transaction that is about to begin.
             (begun, unknown) = (now, unknown_now);
         }
-        // What is not answered for by now is to be sent again.
+        // The producer must retry whatever is still unverified.
         judged(begun, partitions, &Err(ErrorCode::CONCURRENT_TRANSACTIONS))
     }
 
-    /// Asks the coordinator of the transaction, wherever it is, about partitions that are led here.
+    /// Sends the verification to the transaction's coordinator, local or remote.
     async fn ask_coordinator(
         &self,
         writer: &Writer,
@@ -190,7 +188,7 @@ impl Transactions {
     }
 }
 
-/// Whether a question was made void since it was begun.
+/// Whether a verification guard was invalidated since `begun`.
 fn is_void(begun: &[Admitted], now: &[Admitted]) -> bool {
     let guard = |admitted: &Admitted| match admitted {
         Ok(Admission::Known(guard)) => *guard,
@@ -199,7 +197,7 @@ fn is_void(begun: &[Admitted], now: &[Admitted]) -> bool {
     begun.iter().zip(now).any(|(begun, now)| guard(now).is_some() && guard(begun) != guard(now))
 }
 
-/// What was begun, with what the coordinator says of it.
+/// Combines the local results with the coordinator's.
 fn judged(
     begun: Vec<Admitted>,
     partitions: &[(Arc<Partition>, i32)],

@@ -1,7 +1,7 @@
-//! The transaction coordinator of this node: what clients and other brokers ask of it.
+//! This node's transaction coordinator.
 //!
-//! A request that meets a transaction that is ending waits for a moment, because that is over as soon
-//! as the markers are written; Kafka has the client ask again.
+//! A request that finds a transaction completing waits briefly for its markers to be written. Kafka
+//! makes the client retry instead.
 
 use super::ending::Ending;
 use super::markers::Markers;
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// See the module.
+/// Serves the transactional ids that this node coordinates.
 #[derive(Debug)]
 pub(crate) struct Transactions {
     pub(super) facts: Arc<Facts>,
@@ -32,7 +32,7 @@ pub(crate) struct Transactions {
     shards: Arc<Shards<TransactionShard>>,
     producer_ids: Arc<ProducerIds>,
     markers: Arc<Markers>,
-    /// Told of each transaction that has ended.
+    /// Notified when a transaction completes.
     ended: Arc<Notify>,
 }
 
@@ -65,24 +65,25 @@ impl Transactions {
         Self { facts, brokers, partitions, shards, producer_ids, markers, ended }
     }
 
-    /// What writes markers.
+    /// The marker writer.
     pub(crate) fn markers(&self) -> Arc<Markers> {
         Arc::clone(&self.markers)
     }
 
-    /// Follows the metadata: which partitions are led here, and how transactions are agreed on.
+    /// Applies changes of leadership and of `transaction.version` from a metadata update.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
         self.shards.follow(loaded, &self.partitions);
         let level = loaded.after.features.level(Feature::TRANSACTION_VERSION);
         if level != loaded.before.features.level(Feature::TRANSACTION_VERSION) {
             for shard in self.shards.all() {
-                // One that is being loaded is told when it serves.
+                // A shard that is still loading gets the level when it starts serving.
                 shard.touch(&self.shards.common, |machine, _| machine.set_level(level)).ok();
             }
         }
     }
 
-    /// Does what is due of all transactions until the node stops; then nobody is left waiting.
+    /// Runs timers and completes transactions until the node stops, then fails all waiting
+    /// requests.
     pub(crate) async fn run(self: Arc<Self>) {
         let ending = Arc::new(Ending {
             facts: Arc::clone(&self.facts),
@@ -119,7 +120,7 @@ impl Transactions {
         self.patiently(|| self.with_producer_id(&id, &decide)).await
     }
 
-    /// Partitions join the transaction of a producer.
+    /// Adds partitions to a producer's transaction.
     pub(crate) async fn add_partitions(&self, request: AddPartitions) -> TransactionReply {
         let index = self.partition_of(request.transactional_id.as_str());
         let ask = || {
@@ -132,7 +133,7 @@ impl Transactions {
         self.patiently(ask).await
     }
 
-    /// Says which partitions are part of a producer's transaction.
+    /// Checks which partitions are part of a producer's transaction.
     pub(crate) async fn verify_partitions(
         &self,
         id: &TransactionalId,
@@ -145,13 +146,13 @@ impl Transactions {
         asked.reply().await
     }
 
-    /// What a transactional id is doing, if it is known.
+    /// The state of a transactional id, if it exists.
     pub(crate) fn describe(&self, id: &str) -> Result<Option<TransactionInfo>, ErrorCode> {
         self.shards.look_at(self.partition_of(id), |machine| machine.describe(id))
     }
 
-    /// The transactional ids kept here that `choose` makes something of; a shard that is loading
-    /// spoils the whole.
+    /// Maps and filters the local transactional ids with `choose`. Fails if any shard is still
+    /// loading.
     pub(crate) fn list<T>(
         &self,
         mut choose: impl FnMut(&TransactionalId, TransactionInfo) -> Option<T>,
@@ -163,7 +164,7 @@ impl Transactions {
         Ok(chosen)
     }
 
-    /// Has a shard decide, with a producer id that nobody has if it needs one.
+    /// Runs `decide`, and runs it again with a newly allocated producer id if it needs one.
     async fn with_producer_id<D>(&self, id: &TransactionalId, decide: &D) -> TransactionReply
     where
         D: Fn(&mut TransactionShard, Option<ProducerId>, ReplyToken, Now) -> TransactionStep + Sync,
@@ -183,7 +184,7 @@ impl Transactions {
         asked.reply().await
     }
 
-    /// Asks again when a transaction has ended, as long as one is in the way and time is left.
+    /// Retries on `CONCURRENT_TRANSACTIONS` each time a transaction completes, until the deadline.
     async fn patiently<F: Future<Output = TransactionReply>>(
         &self,
         ask: impl Fn() -> F,
@@ -192,7 +193,7 @@ impl Transactions {
         let patience = self.facts.config().transactions.retry_backoff_max_ms;
         let deadline = clock.monotonic() + milliseconds(patience);
         loop {
-            // Before the question: what ends from here on is heard.
+            // Subscribe before asking, so that no completion is missed.
             let ended = self.ended.notified();
             let reply = ask().await;
             if reply != TransactionReply::Error(ErrorCode::CONCURRENT_TRANSACTIONS) {

@@ -1,7 +1,7 @@
-//! What transactions need once their end is certain: markers, then the word that all are written.
+//! Completes prepared transactions: writes their markers, then the completion record.
 //!
-//! Each shard is asked for such errands as long as it serves here; one that is given up is asked no
-//! more, and its errands are the next leader's.
+//! Each shard is polled for pending markers while this node serves it. After it is unloaded, the
+//! next leader takes over.
 
 use super::markers::Markers;
 use crate::controller::ProducerIds;
@@ -18,17 +18,17 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Between two tries to write that a transaction is complete, while its log refuses that.
+/// Backoff between attempts to write the completion record.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs them.
+/// The task that completes transactions.
 #[derive(Debug)]
 pub(super) struct Ending {
     pub(super) facts: Arc<Facts>,
     pub(super) shards: Arc<Shards<TransactionShard>>,
     pub(super) producer_ids: Arc<ProducerIds>,
     pub(super) markers: Arc<Markers>,
-    /// Told of each transaction that has ended.
+    /// Notified when a transaction completes.
     pub(super) ended: Arc<Notify>,
 }
 
@@ -57,12 +57,12 @@ impl Ending {
 
     async fn serve(self: Arc<Self>, shard: Arc<Shard<TransactionShard>>) {
         let common = &self.shards.common;
-        // It may have changed while the shard was loaded.
+        // The level may have changed while the shard was loading.
         let level = self.facts.image().features.level(Feature::TRANSACTION_VERSION);
         shard.touch(common, |machine, _| machine.set_level(level)).ok();
         loop {
             let asked = shard.ask(common, |machine, token, _| machine.fetch_errands(token));
-            // Anything else: the shard is no longer this node's.
+            // Any other reply means that this node lost the shard.
             let TransactionReply::Errands(errands) = asked.reply().await else { return };
             let Errands { ended, needs_producer_id } = errands;
             let spawn = &self.facts.env.spawn;
@@ -77,7 +77,7 @@ impl Ending {
         }
     }
 
-    /// When there is none the shard asks again at its next look.
+    /// Supplies a new producer id to a shard. On failure the shard asks again at its next check.
     async fn bring_producer_id(self: Arc<Self>, shard: Arc<Shard<TransactionShard>>) {
         if let Ok(id) = self.producer_ids.next().await {
             let common = &self.shards.common;
@@ -104,7 +104,7 @@ impl Ending {
             let asked = shard.ask(&self.shards.common, |machine, token, now| {
                 machine.markers_written(&it.transactional_id, it.producer, token, now)
             });
-            // What waits for this may go on: it is answered behind it.
+            // Waiting requests may retry now. Their replies are ordered after this record.
             self.ended.notify_waiters();
             match asked.reply().await {
                 TransactionReply::Error(ErrorCode::NOT_COORDINATOR) => return,

@@ -1,7 +1,7 @@
-//! Markers on their way to one other broker.
+//! Batches transaction markers for one remote broker.
 //!
-//! That broker handles one request of a connection at a time, and answers when the markers are
-//! committed. So one request is under way, and the next takes along all that came meanwhile.
+//! That broker handles one request per connection at a time and responds once the markers are
+//! committed. So one request is in flight, and the next carries all markers queued meanwhile.
 
 use super::topics::{Written, partition_of};
 use crate::brokers::Brokers;
@@ -12,15 +12,15 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::oneshot;
 
-/// Markers of one request: what it brings is committed together, and a refusal costs no more.
+/// Maximum markers per request, which bounds the cost of a failed request.
 const MARKERS_MAX: usize = 1_000;
 
-/// See the module.
+/// The queue of markers for one broker.
 #[derive(Debug)]
 pub(super) struct Lane {
     broker: BrokerId,
     waiting: Mutex<Vec<Parcel>>,
-    /// Whoever has it sends what waits.
+    /// The holder of this lock sends the queued markers.
     turn: tokio::sync::Mutex<()>,
 }
 
@@ -35,7 +35,7 @@ impl Lane {
         Self { broker, waiting: Mutex::default(), turn: tokio::sync::Mutex::default() }
     }
 
-    /// Sends a marker; nothing comes back of a partition that was not answered for.
+    /// Sends a marker. The result omits the partitions for which there was no response.
     pub(super) async fn send(&self, brokers: &Brokers, marker: WritableTxnMarker) -> Written {
         let (written, mut answer) = oneshot::channel();
         self.waiting
@@ -45,7 +45,7 @@ impl Lane {
         loop {
             let _turn = tokio::select! {
                 biased;
-                // Somebody took it along.
+                // Another task's request carried this marker.
                 written = &mut answer => return written.unwrap_or_default(),
                 turn = self.turn.lock() => turn,
             };
@@ -74,7 +74,7 @@ impl Lane {
             }));
         }
         for Parcel { marker, written } in parcels {
-            // A producer has one transaction at a time. Whoever is gone hears nothing.
+            // A producer has one transaction at a time. The receiver may have been dropped.
             let own = by_producer.remove(&marker.producer_id).unwrap_or_default();
             written.send(own).ok();
         }

@@ -1,4 +1,4 @@
-//! Markers, which end a transaction in each of its partitions.
+//! Writes the commit and abort markers that end a transaction in its partitions.
 
 use super::lane::Lane;
 use super::topics::{Written, by_topic};
@@ -20,15 +20,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The pause after the first try that left partitions without their marker; each next one is twice as
-/// long.
+/// The initial backoff for unwritten markers. It doubles after each attempt.
 const RETRY_MIN: Duration = Duration::from_millis(20);
-/// The longest one. A change of the metadata ends it.
+/// The maximum backoff. A metadata update ends it early.
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// Tries after which the log says that a transaction does not end: half a minute, at most.
+/// Attempts before a warning is logged, which takes at most half a minute.
 const TRIES_QUIET: u32 = 30;
 
-/// Writes them.
+/// Writes markers to local and remote partitions.
 #[derive(Debug)]
 pub(crate) struct Markers {
     facts: Arc<Facts>,
@@ -64,7 +63,7 @@ impl Markers {
             let code = tokio::select! {
                 biased;
                 code = &mut outcome => code,
-                // A timer that fired stays fired: the rest is looked at once more.
+                // After the timeout, poll each remaining result once more.
                 () = &mut timer => {
                     outcome.now_or_never().unwrap_or(ErrorCode::REQUEST_TIMED_OUT)
                 }
@@ -74,7 +73,7 @@ impl Markers {
         written
     }
 
-    /// Appends a marker; the outcome is there when it is committed.
+    /// Appends a marker. The future completes once it is committed.
     fn begin(&self, marker: TransactionMarker, partition: &TopicPartition) -> BoxFuture<ErrorCode> {
         let (topic, index) = (partition.topic.as_str(), partition.partition);
         if topic == OFFSETS_TOPIC {
@@ -96,8 +95,8 @@ impl Markers {
         }
     }
 
-    /// Writes a marker to partitions wherever they are led, again until each has it; those that are
-    /// gone need none. False when that is no longer this node's to do.
+    /// Writes a marker to local and remote partitions, retrying until each has it or is deleted.
+    /// Returns `false` if this node is no longer the coordinator.
     pub(super) async fn write(
         &self,
         marker: TransactionMarker,
@@ -115,8 +114,8 @@ impl Markers {
                 by_leader.into_iter().map(|(leader, theirs)| self.try_at(leader, marker, theirs));
             for (partition, code) in join_all(tried).await.into_iter().flatten() {
                 match code {
-                    // A newer epoch stands there: the marker did before, or the next transaction
-                    // would not have begun.
+                    // A newer producer epoch implies that the marker was written, or the next
+                    // transaction could not have begun.
                     ErrorCode::NONE | ErrorCode::INVALID_PRODUCER_EPOCH => {
                         left.remove(&partition);
                     }
@@ -170,7 +169,7 @@ impl Markers {
     }
 }
 
-/// What the coordinator of a group says of a marker, as any partition would.
+/// Maps the group coordinator's reply to the error codes of an ordinary partition.
 async fn group_code(asked: Asked) -> ErrorCode {
     match asked.reply().await {
         GroupReply::Error(
@@ -183,12 +182,12 @@ async fn group_code(asked: Asked) -> ErrorCode {
     }
 }
 
-/// Who leads a partition that exists; `BrokerId::NONE` while nobody does.
+/// The partition's leader: `None` if it was deleted, `BrokerId::NONE` if it is leaderless.
 fn leader_of(image: &ClusterImage, partition: &TopicPartition) -> Option<BrokerId> {
     image.partition_of(&partition.topic, partition.partition).map(|known| known.leader)
 }
 
-/// Who is to be asked for which partitions; what is gone is left out.
+/// Groups the partitions by leader and removes deleted ones from `left`.
 fn by_leader(
     image: &ClusterImage,
     left: &mut BTreeSet<TopicPartition>,

@@ -1,11 +1,11 @@
-//! Partitions as requests and answers name them.
+//! Converts partition lists to and from the per-topic form of the wire protocol.
 
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
-/// What became of a marker in each partition.
+/// The result of a marker write per partition.
 pub(crate) type Written = Vec<(TopicPartition, ErrorCode)>;
 
-/// Partitions of one topic each, in the order in which the topics come first.
+/// Groups consecutive partitions of the same topic.
 pub(super) fn by_topic(partitions: &[TopicPartition]) -> Vec<(&TopicName, Vec<i32>)> {
     let mut topics: Vec<(&TopicName, Vec<i32>)> = Vec::new();
     for TopicPartition { topic, partition } in partitions {
@@ -17,7 +17,6 @@ pub(super) fn by_topic(partitions: &[TopicPartition]) -> Vec<(&TopicName, Vec<i3
     topics
 }
 
-/// The partition of a topic in an answer.
 pub(super) fn partition_of(topic: &str, index: i32) -> TopicPartition {
     TopicPartition::new(TopicName::new(topic), PartitionIndex::new(index))
 }

@@ -1,24 +1,24 @@
-//! Which partitions the background looks at next, and what for.
+//! Schedules which partitions the maintenance task visits next, and for which checks.
 //!
-//! Invariants: whoever was touched is looked at in the next round, and once at the next check of
-//! every kind; whoever was not is looked at when the time has come that its last look named; nobody
-//! else is, so that a round costs in proportion to what is due.
+//! Invariants: a changed partition is visited in the next round and at the next check of each kind.
+//! An unchanged one is visited at the time that its last visit returned. No other partition is
+//! visited, so the cost of a round is proportional to the work due.
 
 use keld_types::TopicIdPartition;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a look is for, besides what every look is for; each has an interval of its own.
+/// The periodic checks to run in a visit. Each has its own interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Checks {
-    /// Offsets are noted for the checkpoints, files of idle logs closed.
+    /// Records offsets for the checkpoints and closes the files of idle logs.
     pub(crate) checkpoint: bool,
     /// Old segments are deleted.
     pub(crate) retention: bool,
-    /// Idle producers are forgotten.
+    /// Expires idle producers.
     pub(crate) expiry: bool,
 }
 
-/// When the next look is to be although nothing happens until then.
+/// The time of the next visit if the partition does not change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
     Never,
@@ -28,8 +28,7 @@ pub(crate) enum Next {
     At(i64),
 }
 
-/// What a look leaves: when the next one is to be. Of checks that the look was not for it says
-/// nothing.
+/// The next due times after a visit. Those of checks that did not run are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Outlook {
     /// For flushes and the removal of files, which every round does.
@@ -39,7 +38,7 @@ pub(crate) struct Outlook {
     pub(crate) expiry: Next,
 }
 
-/// Who is to be looked at.
+/// The maintenance schedule of all partitions.
 #[derive(Debug, Default)]
 pub(crate) struct Agenda {
     chores: Line,
@@ -48,11 +47,11 @@ pub(crate) struct Agenda {
     expiry: Line,
 }
 
-/// Who waits for one kind of work.
+/// The partitions waiting for one kind of work.
 #[derive(Debug, Default)]
 struct Line {
     soon: BTreeSet<TopicIdPartition>,
-    /// Who waits for a time, in its order, and by partition.
+    /// The timed entries, ordered by due time and indexed by partition.
     order: BTreeSet<(i64, TopicIdPartition)>,
     times: BTreeMap<TopicIdPartition, i64>,
 }
@@ -64,8 +63,8 @@ impl From<Option<i64>> for Next {
 }
 
 impl Agenda {
-    /// Takes out who is to be looked at in a round, and what for. Each is to be given back with
-    /// [`settle`](Self::settle), or to be forgotten.
+    /// Removes and returns the partitions due in this round, with their checks. Each must be passed
+    /// to [`settle`](Self::settle) or [`forget`](Self::forget) afterwards.
     pub(crate) fn round(
         &mut self,
         touched: Vec<TopicIdPartition>,
@@ -99,13 +98,13 @@ impl Agenda {
         looks
     }
 
-    /// Whether a round without any check would look at nobody who was not touched.
+    /// Whether a round without periodic checks would visit only changed partitions.
     pub(crate) fn is_idle(&self, now_ms: i64) -> bool {
         self.chores.soon.is_empty()
             && self.chores.order.first().is_none_or(|(due_ms, _)| *due_ms > now_ms)
     }
 
-    /// Takes what a look left.
+    /// Reschedules a partition after a visit.
     pub(crate) fn settle(&mut self, partition: TopicIdPartition, made: Checks, outlook: Outlook) {
         self.chores.put(partition, outlook.chore);
         if made.checkpoint {
@@ -119,7 +118,7 @@ impl Agenda {
         }
     }
 
-    /// The partition is no longer here, or its log is not: it is looked at when it is touched.
+    /// Unschedules a partition that was removed or has no log, until it next changes.
     pub(crate) fn forget(&mut self, partition: TopicIdPartition) {
         for line in self.lines() {
             line.soon.remove(&partition);
@@ -133,7 +132,7 @@ impl Agenda {
 }
 
 impl Line {
-    /// Who is due.
+    /// Removes and returns the partitions that are due.
     fn take(&mut self, now_ms: i64) -> BTreeSet<TopicIdPartition> {
         let mut due = std::mem::take(&mut self.soon);
         while let Some((due_ms, partition)) = self.order.first().copied()

@@ -1,4 +1,4 @@
-//! AlterClientQuotas: asked of the controller.
+//! AlterClientQuotas: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

@@ -1,4 +1,4 @@
-//! AlterConfigs: asked of the controller.
+//! AlterConfigs: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments: asked of the controller.
+//! AlterPartitionReassignments: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

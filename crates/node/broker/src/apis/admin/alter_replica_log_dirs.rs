@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::sync::Arc;
 
-/// The longest name a directory may have.
+/// Maximum length of a directory name.
 const DIRECTORY_NAME_MAX: usize = 255;
 /// `.`, 32 hexadecimal digits, `-future`.
 const FUTURE_SUFFIX_LENGTH: usize = 1 + 32 + 7;
@@ -29,7 +29,7 @@ pub(crate) fn handle(
     for dir in &request.dirs {
         for topic in &dir.topics {
             for index in &topic.partitions {
-                // Where a partition is named twice the last directory counts.
+                // If a partition is listed twice, the last directory wins.
                 wanted.insert((topic.name.to_string(), *index), dir.path.clone());
             }
         }
@@ -76,7 +76,7 @@ fn alter(api: &Arc<AdminApi>, topic: &str, index: i32, path: &str) -> Result<(),
     }
     let index = PartitionIndex::new(index);
     let Some(partition) = api.partitions.partition(topic, index) else {
-        // When it comes, it is made there.
+        // Remember the directory in case the replica is assigned here later.
         if let Ok(topic) = topic.parse::<TopicName>() {
             api.logs.prefer(TopicPartition::new(topic, index), target.path.clone());
         }

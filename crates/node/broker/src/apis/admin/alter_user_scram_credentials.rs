@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials: asked of the controller.
+//! AlterUserScramCredentials: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

@@ -1,4 +1,4 @@
-//! CreateAcls: asked of the controller.
+//! CreateAcls: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

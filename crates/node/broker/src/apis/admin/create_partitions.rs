@@ -1,4 +1,4 @@
-//! CreatePartitions: asked of the controller.
+//! CreatePartitions: submitted to the controller.
 
 use super::{AdminApi, QUOTA_EXCEEDED};
 use crate::context::RequestContext;

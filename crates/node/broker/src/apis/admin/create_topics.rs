@@ -1,4 +1,4 @@
-//! CreateTopics: asked of the controller.
+//! CreateTopics: submitted to the controller.
 
 use super::{AdminApi, QUOTA_EXCEEDED};
 use crate::context::RequestContext;

@@ -1,6 +1,6 @@
 //! CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken, DescribeDelegationToken.
 //!
-//! Who may ask is decided here: nobody who has shown nothing of himself, and no token.
+//! These APIs reject unauthenticated clients and clients that authenticated with a token.
 
 use super::AdminApi;
 use crate::context::RequestContext;
@@ -23,14 +23,14 @@ use keld_wire::metadata_records::DelegationTokenRecord;
 use keld_wire::{ApiKey, Str};
 use std::sync::Arc;
 
-/// The end of a token that there is not.
+/// The timestamp reported when there is no token.
 const NO_TIME: i64 = -1;
-/// From this version on answers say who asked for a token.
+/// First version whose responses include the token requester.
 const REQUESTER_VERSION: i16 = 3;
-/// The one type of principals that tokens are for.
+/// The only principal type that tokens support.
 const USER: &str = "User";
 
-/// Whether a request about tokens is refused for how its sender has shown who he is.
+/// Whether this is a token request that the client's authentication method does not allow.
 pub(crate) fn is_refused(context: &RequestContext) -> bool {
     let key = context.api_key;
     let is_about_tokens = matches!(
@@ -43,7 +43,7 @@ pub(crate) fn is_refused(context: &RequestContext) -> bool {
     is_about_tokens && context.proof != Proof::Own
 }
 
-/// Type and name of who asked for a token, where the answer has them.
+/// The requester's principal type and name, or empty strings before `REQUESTER_VERSION`.
 fn requester_in(version: i16, (kind, name): (&str, &str)) -> (Str, Str) {
     if version < REQUESTER_VERSION {
         return Default::default();
@@ -51,7 +51,7 @@ fn requester_in(version: i16, (kind, name): (&str, &str)) -> (Str, Str) {
     (kind.into(), name.into())
 }
 
-/// Type and name of a principal that is written as one text.
+/// Splits `type:name`.
 fn parts(principal: &str) -> (&str, &str) {
     principal.split_once(':').unwrap_or((USER, principal))
 }
@@ -126,7 +126,8 @@ pub(crate) fn create(
     })
 }
 
-/// Has the controller change the end of a token, if its sender may ask for it: an error, and the new end.
+/// Asks the controller to change a token's expiry, if the client may. Returns the error code and
+/// the new expiry.
 fn change_end(
     api: &AdminApi,
     context: &RequestContext,
@@ -181,7 +182,7 @@ pub(crate) fn expire(
     })
 }
 
-/// DescribeDelegationToken: of those that are asked for, the ones that its sender may know of.
+/// DescribeDelegationToken: returns the requested tokens that the principal may describe.
 pub(crate) fn describe(
     api: &Arc<AdminApi>,
     context: &RequestContext,

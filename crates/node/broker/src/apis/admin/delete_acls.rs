@@ -1,4 +1,4 @@
-//! DeleteAcls: asked of the controller.
+//! DeleteAcls: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

@@ -1,4 +1,4 @@
-//! DeleteTopics: asked of the controller.
+//! DeleteTopics: submitted to the controller.
 
 use super::{AdminApi, QUOTA_EXCEEDED};
 use crate::context::RequestContext;

@@ -1,4 +1,4 @@
-//! DescribeAcls: the entries of the metadata that a filter chooses.
+//! DescribeAcls: lists the ACLs that match a filter.
 
 use super::AdminApi;
 use crate::context::RequestContext;

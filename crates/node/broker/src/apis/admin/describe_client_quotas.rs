@@ -1,4 +1,4 @@
-//! DescribeClientQuotas: the quotas of the metadata that a filter chooses.
+//! DescribeClientQuotas: lists the quotas that match a filter.
 
 use super::AdminApi;
 use crate::context::RequestContext;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 const KINDS: [&str; 3] = ["user", "client-id", IP];
 const IP: &str = "ip";
 
-/// What a part of an entity must be.
+/// The filter for one component of a quota entity.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Wanted {
     Exactly(String),
@@ -41,7 +41,7 @@ pub(crate) fn handle(
     };
     let image = api.facts.image();
     let chosen = image.client_quotas.iter().filter(|(entity, _)| {
-        // Nothing in particular is nothing, if it is to be nothing else.
+        // An empty strict filter matches nothing.
         let has_all = if request.strict {
             !wanted.is_empty() && entity.pairs().len() == wanted.len()
         } else {

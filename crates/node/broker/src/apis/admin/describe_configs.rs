@@ -17,7 +17,7 @@ use keld_wire::messages::describe_configs_response::{
 use keld_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use std::sync::Arc;
 
-/// A refusal of one resource: code and message.
+/// The error code and message for one resource.
 type Refusal = (ErrorCode, String);
 
 pub(crate) fn handle(
@@ -46,8 +46,7 @@ pub(crate) fn handle(
             ConfigResourceType::Unknown(_)
         )
     });
-    // One resource of an unknown type spoils the whole request, as in Kafka, which then says only
-    // what the code means.
+    // As in Kafka, one unknown resource type fails the whole request with the generic message.
     let spoiled = unexpected.map(|_| (ErrorCode::INVALID_REQUEST, INVALID_REQUEST.to_owned()));
     let results = request.resources.iter().map(|resource| {
         let described = match &spoiled {
@@ -60,7 +59,7 @@ pub(crate) fn handle(
     DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() }.into()
 }
 
-/// The answer takes as long as reading that much of the log.
+/// Computes a log digest. The response waits until the range has been read.
 fn digest(api: Arc<AdminApi>, query: DigestQuery, request: DescribeConfigsRequest) -> Reply {
     Reply::later(async move {
         let name = query.to_string();
@@ -68,7 +67,7 @@ fn digest(api: Arc<AdminApi>, query: DigestQuery, request: DescribeConfigsReques
     })
 }
 
-/// The same for as long as somebody wants it looked at.
+/// Runs a diagnostics query, which may sample for a duration that the client chooses.
 fn figures(api: Arc<AdminApi>, question: Question, request: DescribeConfigsRequest) -> Reply {
     Reply::later(async move {
         let name = question.to_string();
@@ -104,7 +103,8 @@ fn describe_resource(
             if image.topic(&topic).is_none() {
                 return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, String::new()));
             }
-            // Who asks for one option of ten thousand topics is not kept waiting for all of each.
+            // Describe only the requested options: a client may ask for one option of 10,000
+            // topics.
             let names = resource.configuration_keys.as_deref().unwrap_or_default();
             let is_wanted =
                 |option: &str| names.is_empty() || names.iter().any(|name| name.as_str() == option);
@@ -140,19 +140,19 @@ fn describe_resource(
     }
 }
 
-/// How a link does, for who asks for nothing else.
+/// The status of a cluster link, if it is the only key requested.
 fn link_report(api: &AdminApi, resource: &DescribeConfigsResource) -> Option<Vec<ConfigEntry>> {
     let [name] = resource.configuration_keys.as_deref()? else { return None };
     let report = api.links.report(link_of_status(name)?)?;
     Some(lines(name, report.into_iter().map(|line| line.to_string())))
 }
 
-/// What this node's replica adds up to, if that is all that a request is about.
+/// Parses the request as a digest query for a local replica, if it is one.
 fn digest_query(api: &AdminApi, request: &DescribeConfigsRequest) -> Option<DigestQuery> {
     DigestQuery::parse(own_name(api, request)?)
 }
 
-/// The only name that this node is asked for, where a request is about nothing else.
+/// The config key, if the request asks for exactly one key of this broker.
 fn own_name<'a>(api: &AdminApi, request: &'a DescribeConfigsRequest) -> Option<&'a str> {
     let [resource] = &request.resources[..] else { return None };
     let [name] = resource.configuration_keys.as_deref()? else { return None };
@@ -161,7 +161,7 @@ fn own_name<'a>(api: &AdminApi, request: &'a DescribeConfigsRequest) -> Option<&
     is_own.then_some(name.as_str())
 }
 
-/// An entry of the same name for each line.
+/// Returns one config entry named `name` per line.
 fn lines(name: &str, lines: impl Iterator<Item = String>) -> Vec<ConfigEntry> {
     let entry = |line: String| ConfigEntry {
         name: name.to_owned(),
@@ -191,7 +191,7 @@ fn check_own_id(api: &AdminApi, name: &str, or_else: &str) -> Result<(), Refusal
     }
 }
 
-/// The one logger there is; its level is `keld.log.level`.
+/// The only logger. Its level is `keld.log.level`.
 fn root_logger(level: &str) -> ConfigEntry {
     ConfigEntry {
         name: "root".to_owned(),

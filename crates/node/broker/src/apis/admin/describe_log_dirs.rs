@@ -1,4 +1,4 @@
-//! DescribeLogDirs: what lies in each of `log.dirs`, and how full its volume is.
+//! DescribeLogDirs: the replicas in each of `log.dirs` and the usage of its volume.
 
 use super::AdminApi;
 use crate::context::RequestContext;
@@ -15,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The partitions asked for; `None` for all.
+/// The requested partitions, or `None` for all.
 type Wanted = Option<BTreeSet<(String, i32)>>;
 
-/// A partition's log, or the copy of it that is being made in another directory.
+/// A partition's log, or its future replica in another directory.
 struct Held {
     log_dir: PathBuf,
     partition: TopicPartition,
@@ -41,7 +41,7 @@ pub(crate) fn handle(
     });
     let api = Arc::clone(api);
     Reply::later(async move {
-        // Asking a volume for its size may block when it is a network's.
+        // Querying the size of a network volume can block.
         let this = Arc::clone(&api);
         let results = api.facts.env.block("describe log dirs", move || describe(&this, &wanted));
         match results.await {
@@ -70,7 +70,7 @@ fn describe(api: &AdminApi, wanted: &Wanted) -> Vec<DescribeLogDirsResult> {
         describe_dir(dir, space, topics(here), supports_cordons)
     });
     let mut results: Vec<_> = results.collect();
-    // Who asks for all asks how it is.
+    // A request for all partitions is a health check, so include the unhealthy ones.
     if let Some(first) = results.first_mut().filter(|_| wanted.is_none()) {
         let troubled = api.partitions.troubled().into_iter();
         let named = troubled.map(|(partition, reason)| (partition.to_string(), reason));
@@ -82,7 +82,7 @@ fn describe(api: &AdminApi, wanted: &Wanted) -> Vec<DescribeLogDirsResult> {
 fn held(api: &AdminApi, wanted: &Wanted) -> Vec<Held> {
     let is_wanted = |partition: &TopicPartition| {
         wanted.as_ref().is_none_or(|wanted| {
-            // Only a name that is asked for is worth a copy.
+            // Copy the name only if there is a filter.
             wanted.contains(&(partition.topic.as_str().to_owned(), partition.partition.get()))
         })
     };
@@ -104,7 +104,7 @@ fn held(api: &AdminApi, wanted: &Wanted) -> Vec<Held> {
             (current, log.log_end_offset())
         });
         let Some((current, end)) = current else { continue };
-        // A move that is over but for the deletion shows the replica in its new place only.
+        // If only the old log remains to be deleted, report the replica in its new directory only.
         let copy = api.moves.copy_of(name).filter(|copy| copy.log_dir != current.log_dir);
         held.push(current);
         if let Some(copy) = copy {
@@ -162,7 +162,7 @@ fn describe_dir(
     }
 }
 
-/// The path as clients name it.
+/// The absolute path, as clients specify it.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -1,4 +1,4 @@
-//! DescribeUserScramCredentials: who has a password, and how often it was hashed.
+//! DescribeUserScramCredentials: the SCRAM mechanisms and iteration counts of users.
 
 use super::AdminApi;
 use crate::context::RequestContext;
@@ -28,7 +28,7 @@ pub(crate) fn handle(
             ..CredentialInfo::default()
         });
     }
-    // How often each is asked for.
+    // Count the occurrences of each user to detect duplicates.
     let mut asked: BTreeMap<Str, usize> = BTreeMap::new();
     for user in request.users.into_iter().flatten() {
         *asked.entry(user.name).or_default() += 1;

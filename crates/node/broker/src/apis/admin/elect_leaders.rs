@@ -1,4 +1,4 @@
-//! ElectLeaders: asked of the controller.
+//! ElectLeaders: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

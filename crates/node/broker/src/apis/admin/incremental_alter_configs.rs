@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: asked of the controller.
+//! IncrementalAlterConfigs: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

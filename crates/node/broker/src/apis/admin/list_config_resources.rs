@@ -1,4 +1,4 @@
-//! ListConfigResources: whatever has, or can have, configs.
+//! ListConfigResources: lists the resources that have or can have configs.
 
 use super::AdminApi;
 use crate::context::RequestContext;

@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: asked of the controller.
+//! ListPartitionReassignments: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

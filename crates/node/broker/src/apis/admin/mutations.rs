@@ -1,4 +1,4 @@
-//! Changes of topics by those who have a quota for them.
+//! Enforces the controller mutation quota on topic changes.
 
 use super::AdminApi;
 use crate::context::RequestContext;
@@ -6,7 +6,7 @@ use crate::guards::repeated;
 use crate::quotas::Who;
 use std::time::Duration;
 
-/// What of a request is not done, because its sender has changed too much.
+/// The items of a request that were rejected by the mutation quota.
 #[derive(Debug)]
 pub(super) struct HeldBack<T> {
     pub(super) items: Vec<T>,
@@ -14,18 +14,18 @@ pub(super) struct HeldBack<T> {
 }
 
 impl<T> HeldBack<T> {
-    /// Whether the answer is as it would be without a quota.
+    /// Whether the quota left the response unchanged.
     pub(super) fn is_nothing(&self) -> bool {
         self.items.is_empty() && self.throttle_ms == 0
     }
 }
 
 impl AdminApi {
-    /// Takes out what may not be changed now. Before version `strict_since` all is done, and the
-    /// sender is to wait afterwards.
+    /// Removes the items that exceed the quota. Before version `strict_since`, all items are
+    /// applied and the client is throttled afterwards.
     ///
-    /// Items with a repeated `key` all stay. They were not authorized because the controller refuses
-    /// them, and it would accept one that is left alone.
+    /// Items with a duplicate `key` are never removed. They skipped authorization because the
+    /// controller rejects duplicates, but it would accept one that was left alone.
     pub(super) fn hold_back<T, K: Ord>(
         &self,
         context: &RequestContext,
@@ -42,7 +42,7 @@ impl AdminApi {
         let mut longest = Duration::ZERO;
         let repeated = repeated(items.iter().map(&key));
         let held = items.extract_if(.., |item| {
-            // What changes nothing costs nothing.
+            // Items that change nothing do not count against the quota.
             let count = if repeated.contains(&key(item)) { 0 } else { partitions(item) };
             let mutated = match count {
                 0 => Ok(Duration::ZERO),

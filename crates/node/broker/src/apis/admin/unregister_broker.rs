@@ -1,4 +1,4 @@
-//! UnregisterBroker: asked of the controller.
+//! UnregisterBroker: submitted to the controller.
 
 use super::{AdminApi, done};
 use crate::context::RequestContext;

@@ -1,4 +1,4 @@
-//! UnregisterController: asked of the controller.
+//! UnregisterController: submitted to the controller.
 
 use super::{AdminApi, done};
 use crate::context::RequestContext;

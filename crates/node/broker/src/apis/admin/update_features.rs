@@ -1,4 +1,4 @@
-//! UpdateFeatures: asked of the controller.
+//! UpdateFeatures: submitted to the controller.
 
 use super::AdminApi;
 use crate::context::RequestContext;

@@ -1,4 +1,4 @@
-//! ApiVersions: what this node speaks, and which features the cluster has.
+//! ApiVersions: the supported API versions and the cluster's feature levels.
 
 use super::ClusterApi;
 use super::get_telemetry_subscriptions::client;
@@ -15,14 +15,14 @@ use keld_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use keld_wire::{ApiKey, Decode as _, DecodeError, Decoder, VersionRange};
 use std::sync::Arc;
 
-/// From this version on clients may name the cluster and the node that they mean (KIP-1242), so that
-/// one whose addresses lead elsewhere by now asks for them anew.
+/// First version in which a client can name the cluster and node it expects (KIP-1242). On a
+/// mismatch the client bootstraps again.
 const CLUSTER_VERSION: i16 = 5;
-/// The node id of a client that means no node.
+/// The node id sent by a client that expects no particular node.
 const NOBODY: i32 = -1;
 
-/// Serves any version: one that is not known here is answered at version 0 (KIP-511). The client's
-/// name is kept in the session.
+/// Serves any version. An unknown version gets a version 0 response (KIP-511). Stores the client
+/// software name in the session.
 pub(crate) fn serve(
     api: &Arc<ClusterApi>,
     context: &mut RequestContext,
@@ -66,7 +66,7 @@ pub(crate) fn handle(
                 let config = api.facts.config();
                 let is_meant =
                     cluster_id == api.facts.cluster_id.as_str() && node_id == config.node_id.get();
-                // Kafka's controllers do not look.
+                // Kafka's controllers skip this check.
                 if !is_meant && !context.is_controller_listener {
                     return refused(ErrorCode::REBOOTSTRAP_REQUIRED);
                 }
@@ -74,7 +74,7 @@ pub(crate) fn handle(
         }
     }
     let image = api.facts.image_now();
-    // Before version 3 a client does not say what it is, so no subscription can be ruled out.
+    // Before version 3 the client software is unknown, so no subscription can be ruled out.
     let pushes_metrics = context.version < 3 || is_offered(&image, client(context, Uuid::ZERO));
     let mut api_keys = Vec::new();
     for key in api.served.iter().copied() {
@@ -99,7 +99,7 @@ pub(crate) fn handle(
     describe_features(&image, &mut response, context.version);
     let kraft_version = api.quorum.status().map_or(0, |status| status.kraft_version);
     if kraft_version > 0 {
-        // Its level stands in the quorum's control records, not in the image.
+        // This level is stored in the quorum's control records, not in the metadata image.
         response.finalized_features.push(FinalizedFeatureKey {
             name: Feature::KRAFT_VERSION.into(),
             max_version_level: kraft_version,

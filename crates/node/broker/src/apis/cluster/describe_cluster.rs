@@ -1,4 +1,4 @@
-//! DescribeCluster: the brokers, or at a controller's listener the controllers.
+//! DescribeCluster: lists the brokers, or the controllers on a controller listener.
 
 use super::ClusterApi;
 use crate::context::RequestContext;
@@ -47,7 +47,7 @@ pub(crate) fn handle(
     response.into()
 }
 
-/// The refusal of a request for the other kind of endpoints, or for none there is.
+/// The error response if the endpoint type is unknown or not served by this listener.
 fn wrong_endpoint(
     request: &DescribeClusterRequest,
     served: i8,

@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions (KIP-966): topics page by page, with eligible leader replicas.
+//! DescribeTopicPartitions (KIP-966): paginated topic metadata with eligible leader replicas.
 
 use super::ClusterApi;
 use crate::context::RequestContext;
@@ -77,7 +77,7 @@ fn respond(
     response
 }
 
-/// The answer to a request that is wrong as a whole.
+/// The response to a request that is invalid as a whole.
 fn refused(
     request: &DescribeTopicPartitionsRequest,
     error_code: ErrorCode,
@@ -105,7 +105,7 @@ fn unknown(name: &str) -> DescribeTopicPartitionsResponseTopic {
     }
 }
 
-/// Some partitions of a topic, and the index of the first one left out.
+/// One page of a topic's partitions, and the index of the first partition omitted.
 fn describe(
     view: ClusterView<'_>,
     topic: &TopicImage,
@@ -193,10 +193,10 @@ mod tests {
         assert_eq!(shape(&request(&[], 2, None), 2000), "a:0[0, 1] -> c-0");
         assert_eq!(shape(&request(&[], 2, Some(("a", 1))), 2000), "a:0[1] c:0[0] -> c-1");
         assert_eq!(shape(&request(&[], 9, Some(("c", 1))), 2000), "c:0[1, 2]");
-        // The node's own limit counts too, and a senseless one is 1.
+        // The broker's limit also applies, and a limit below 1 becomes 1.
         assert_eq!(shape(&request(&[], 2000, None), 2), "a:0[0, 1] -> c-0");
         assert_eq!(shape(&request(&[], -5, None), 2), "a:0[0] -> a-1");
-        // A cursor of all topics need not exist any more.
+        // When all topics are requested, the cursor's topic need not exist.
         assert_eq!(shape(&request(&[], 9, Some(("b", 7))), 2000), "c:0[0, 1, 2]");
     }
 
@@ -206,7 +206,7 @@ mod tests {
             shape(&request(&["no", "c", "a b", "c"], 9, None), 99),
             "a b:17[] c:0[0, 1, 2] no:3[]"
         );
-        // A cursor that is not among them, or negative, spoils the request.
+        // A cursor that is negative or names an unrequested topic fails the request.
         assert_eq!(shape(&request(&["c"], 9, Some(("a", 0))), 99), "c:42[]");
         assert_eq!(shape(&request(&["c"], 9, Some(("c", -1))), 99), "c:42[]");
     }

@@ -1,4 +1,4 @@
-//! Brokers and topics as Metadata's answers have them.
+//! Builds the broker and topic entries of a Metadata response.
 
 use crate::view::{ClusterView, plain_ids};
 use keld_metadata::{PartitionRegistration, TopicImage};
@@ -9,12 +9,11 @@ use keld_wire::messages::metadata_response::{
 };
 use std::collections::BTreeSet;
 
-/// "There is no controller."
 pub(super) const NO_CONTROLLER: i32 = -1;
-/// Before this version a leader without the listener was "not available".
+/// Earlier versions report a leader without the listener as `LEADER_NOT_AVAILABLE`.
 const LISTENER_NOT_FOUND_SINCE: i16 = 6;
 
-/// Those that are not fenced, and some that are.
+/// The unfenced brokers, plus the recently fenced ones in `departed`.
 pub(super) fn brokers(
     view: ClusterView<'_>,
     departed: &BTreeSet<BrokerId>,
@@ -31,7 +30,6 @@ pub(super) fn brokers(
         .collect()
 }
 
-/// A topic, at a version.
 pub(super) fn describe(
     view: ClusterView<'_>,
     topic: &TopicImage,
@@ -55,7 +53,7 @@ pub(super) fn describe_partition(
     partition: &PartitionRegistration,
     version: i16,
 ) -> MetadataResponsePartition {
-    // Version 0 leaves out replicas that are away, and says so.
+    // Version 0 omits offline replicas and reports an error for them.
     let filtered = |ids: &[BrokerId]| match version {
         0 => ids.iter().filter(|id| view.is_alive(**id)).map(|id| id.get()).collect(),
         _ => plain_ids(ids),

@@ -1,8 +1,8 @@
-//! Topics as they stand in Metadata's answers, encoded once an image.
+//! Caches the encoded topics of Metadata responses.
 //!
-//! Clients ask for the same topics again and again, and nearly always the image has not changed
-//! since. What is kept, the topics and what stands around them, is kept for one image, one version
-//! and one listener; a new image begins anew.
+//! Clients request the same topics repeatedly, and the metadata image rarely changes in between.
+//! The topics and the rest of the response are cached per image, version and listener. A new image
+//! clears the cache.
 
 use super::described::{NO_CONTROLLER, describe};
 use crate::view::{ClusterView, plain_ids};
@@ -15,18 +15,18 @@ use keld_wire::{Encode as _, EncodeError, Encoder};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-/// How many versions and listeners are kept at a time.
+/// Maximum number of cached (version, listener) pairs.
 const KINDS_MAX: usize = 4;
 
-/// Since this version lengths are variable and there are tagged fields.
+/// First version with compact lengths and tagged fields.
 const FLEXIBLE_SINCE: i16 = 9;
 
-/// Bytes of the controller's id, which every version from 1 on has before the topics.
+/// Size of the controller id, which precedes the topics from version 1 on.
 const CONTROLLER_ID: usize = 4;
-/// Bytes of the number of topics, at most.
+/// Maximum size of the encoded topic count.
 const COUNT_MAX: usize = 5;
 
-/// The encoded topics of a node.
+/// The node's cache of encoded topic metadata.
 #[derive(Debug, Default)]
 pub(crate) struct EncodedTopics {
     kinds: Mutex<Vec<Arc<Kind>>>,
@@ -39,11 +39,11 @@ struct Kind {
     version: i16,
     listener: Arc<str>,
     topics: RwLock<HashMap<Box<str>, Encoded>>,
-    /// What stands around the topics; the second with what may be done to the cluster.
+    /// The rest of the response. The second entry includes the cluster's authorized operations.
     frames: [OnceLock<Frame>; 2],
 }
 
-/// A request that the encoded topics may answer.
+/// A Metadata request that the cache may be able to serve.
 #[derive(Debug)]
 pub(super) struct Asking<'a> {
     pub(super) image: &'a Arc<ClusterImage>,
@@ -53,19 +53,19 @@ pub(super) struct Asking<'a> {
     pub(super) version: i16,
 }
 
-/// An answer without topics.
+/// An encoded response without its topics.
 #[derive(Debug)]
 struct Frame {
-    /// Up to the controller's id, behind which the topics come.
+    /// The bytes before the controller id, which the topics follow.
     before: Bytes,
     after: Bytes,
-    /// Those of whom one is named as the controller.
+    /// The live brokers, one of which is reported as the controller.
     alive: Vec<i32>,
 }
 
 #[derive(Clone, Debug)]
 struct Encoded {
-    /// Counts the topics of a kind.
+    /// A dense index within the cache entry, used to skip duplicates.
     number: usize,
     bytes: Bytes,
 }
@@ -92,8 +92,8 @@ impl EncodedTopics {
         kind
     }
 
-    /// The body of an answer with the topics asked for, each once; `None` when one is not known, or
-    /// not asked for by name. `without_topics` makes the rest of it, once an image.
+    /// Builds a response body with each requested topic once. Returns `None` if a topic is unknown
+    /// or requested by id. `without_topics` builds the rest of the response, once per image.
     pub(super) fn answer(
         &self,
         asking: &Asking<'_>,
@@ -117,7 +117,7 @@ impl EncodedTopics {
 }
 
 impl Kind {
-    /// The topics in the order in which they are first asked for.
+    /// The encoded topics, in order of first occurrence in the request.
     fn encoded(&self, asked: &[MetadataRequestTopic]) -> Option<Vec<Bytes>> {
         let mut found = Vec::with_capacity(asked.len());
         let mut seen = Vec::new();
@@ -148,7 +148,7 @@ impl Kind {
             let encoded = Encoded { number: topics.len(), bytes: out.finish_bytes().ok()? };
             topics.insert(name.into(), encoded);
         }
-        // Now all are there.
+        // All topics are cached now.
         (found, seen) = (Vec::with_capacity(asked.len()), Vec::new());
         for topic in asked {
             take(topics.get(topic.name.as_deref()?)?, &mut seen, &mut found);
@@ -157,7 +157,7 @@ impl Kind {
     }
 }
 
-/// Takes a topic unless it was taken before.
+/// Appends a topic unless it is a duplicate.
 fn take(known: &Encoded, seen: &mut Vec<bool>, found: &mut Vec<Bytes>) {
     if seen.len() <= known.number {
         seen.resize(known.number + 1, false);
@@ -169,14 +169,14 @@ fn take(known: &Encoded, seen: &mut Vec<bool>, found: &mut Vec<Bytes>) {
 }
 
 impl Frame {
-    /// Encodes an answer without topics and cuts it where they belong.
+    /// Encodes a response without topics and splits it where they belong.
     fn of(response: &MetadataResponse, alive: Vec<i32>, version: i16) -> Result<Self, EncodeError> {
         let flexible = version >= FLEXIBLE_SINCE;
         let mut out = Encoder::with_capacity(256);
         response.encode(&mut out, version)?;
         let empty = out.finish_bytes()?;
         let count_length = if flexible { 1 } else { 4 };
-        // What follows the topics: what may be done to the cluster, the error code, the tags.
+        // The topics are followed by the authorized operations, the error code and the tags.
         let operations = if (8..=10).contains(&version) { 4 } else { 0 };
         let error_code = if version >= 13 { 2 } else { 0 };
         let rest = operations + error_code + usize::from(flexible);
@@ -185,7 +185,7 @@ impl Frame {
         Ok(Self { before, after, alive })
     }
 
-    /// Puts topics in, and a controller drawn from those who are alive.
+    /// Inserts the topics, and a random live broker as the controller.
     fn around(
         &self,
         topics: &[Bytes],

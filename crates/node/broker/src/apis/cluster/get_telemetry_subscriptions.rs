@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions (KIP-714): which metrics this client is to push, and how often.
+//! GetTelemetrySubscriptions (KIP-714): tells a client which metrics to push and how often.
 
 use super::ClusterApi;
 use super::telemetry::{ACCEPTED_COMPRESSION, Client};
@@ -42,7 +42,7 @@ pub(crate) fn handle(
     .into()
 }
 
-/// What of the connection a subscription can match.
+/// The connection properties that a subscription can match.
 pub(crate) fn client(context: &RequestContext, instance: Uuid) -> Client<'_> {
     let software = context.software.as_ref();
     Client {

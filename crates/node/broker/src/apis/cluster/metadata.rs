@@ -1,4 +1,4 @@
-//! Metadata: brokers, topics and where their partitions are led.
+//! Metadata: brokers, topics and partition leaders.
 
 use super::ClusterApi;
 use super::described::{NO_CONTROLLER, brokers, describe};
@@ -60,7 +60,7 @@ pub(crate) fn handle(
     MetadataResponse { topics, ..without_topics(api, view, &departed, &request) }.into()
 }
 
-/// The answer to the usual request, which asks for topics by their names, all of them known.
+/// Fast path for the common request, which lists existing topics by name.
 fn encoded_answer(
     api: &ClusterApi,
     context: &RequestContext,
@@ -86,7 +86,7 @@ fn encoded_answer(
     })
 }
 
-/// All of an answer but the topics.
+/// Builds the response without its topics.
 fn without_topics(
     api: &ClusterApi,
     view: ClusterView<'_>,
@@ -108,7 +108,7 @@ fn without_topics(
     response
 }
 
-/// The topics of a request.
+/// The requested topics, resolved against the metadata.
 struct Asked {
     known: Vec<Arc<TopicImage>>,
     unknown_ids: Vec<TopicId>,
@@ -139,7 +139,7 @@ impl Asked {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         if topics.iter().any(has_id) {
-            // One id, and names count no more.
+            // If any topic has an id, names are ignored.
             let mut seen = BTreeSet::new();
             for id in topics.iter().map(|topic| TopicId::new(topic.topic_id)) {
                 if id == TopicId::ZERO || !seen.insert(id) {
@@ -154,7 +154,7 @@ impl Asked {
         }
         let mut seen = HashSet::with_capacity(topics.len());
         for topic in topics {
-            // Neither name nor id: Kafka fails on it.
+            // Kafka also fails on a topic with neither name nor id.
             let name = topic.name.as_deref().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
             if !seen.insert(name) {
                 continue;
@@ -168,7 +168,7 @@ impl Asked {
     }
 }
 
-/// The answer to a request that is wrong as a whole.
+/// The response to a request that is invalid as a whole.
 fn refused(request: &MetadataRequest, error_code: ErrorCode) -> MetadataResponse {
     let topics = request.topics.iter().flatten().map(|topic| MetadataResponseTopic {
         error_code,
@@ -201,7 +201,7 @@ fn unknown_name(name: &str, is_valid: bool) -> MetadataResponseTopic {
     }
 }
 
-/// A leader that cannot be reached is none: whoever asks for it is to ask again.
+/// Reports unreachable leaders as unavailable, so that the client retries.
 fn leave_out_leaders(topic: &mut MetadataResponseTopic, unreachable: &BTreeSet<BrokerId>) {
     for partition in &mut topic.partitions {
         if unreachable.contains(&BrokerId::new(partition.leader_id)) {
@@ -323,7 +323,7 @@ mod tests {
         }
         let nobody = fixture::partition(&[9], &[9], -1);
         assert_eq!(at(&nobody, 13), (ErrorCode::LEADER_NOT_AVAILABLE, -1, vec![9], vec![9]));
-        // A fenced replica is left out of version 0 only.
+        // Only version 0 omits a fenced replica.
         let partly = fixture::partition(&[1, 3], &[1], 1);
         assert_eq!(at(&partly, 0), (ErrorCode::REPLICA_NOT_AVAILABLE, 1, vec![1], vec![3]));
         assert_eq!(at(&partly, 1), (ErrorCode::NONE, 1, vec![1, 3], vec![3]));

@@ -1,4 +1,4 @@
-//! PushTelemetry (KIP-714): takes the metrics a client pushes.
+//! PushTelemetry (KIP-714): accepts the metrics that a client pushes.
 
 use super::ClusterApi;
 use super::get_telemetry_subscriptions::client;

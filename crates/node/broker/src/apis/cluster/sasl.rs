@@ -1,5 +1,5 @@
-//! SaslHandshake and SaslAuthenticate of clients that are known already, or that need not be known:
-//! those of a login end in `crate::gates`.
+//! Rejects SaslHandshake and SaslAuthenticate on connections that are already authenticated or need
+//! no authentication. The actual SASL exchange is in `crate::gates`.
 
 use super::ClusterApi;
 use crate::context::RequestContext;

@@ -1,8 +1,8 @@
-//! Client metrics (KIP-714): which client pushes which metrics how often, and its latest push.
+//! Client metrics (KIP-714): subscriptions and the latest push of each client instance.
 //!
-//! Subscriptions are the metadata's client-metrics configs; what a client instance is asked for is
-//! worked out at each request, so nothing here must follow metadata changes. The latest push of an
-//! instance is kept as it came (OTLP, decompressed) within a bound over all instances.
+//! Subscriptions are client-metrics configs in the metadata. They are resolved on each request, so
+//! this module need not track metadata changes. The latest push of each instance is stored as
+//! decompressed OTLP, within a global size limit.
 
 use bytes::Bytes;
 use keld_config::{ClientMetricsConfig, validate_client_metrics};
@@ -12,21 +12,21 @@ use keld_types::{ErrorCode, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-/// Client instances known at a time, as in Kafka.
+/// Maximum number of tracked client instances, as in Kafka.
 const INSTANCES_MAX: usize = 16_384;
-/// How long an idle instance is kept at the least, as in Kafka.
+/// Minimum retention of an idle instance, as in Kafka.
 const EXPIRY_MS: i64 = 60_000;
-/// Bytes of latest pushes kept over all instances; beyond it only counts are kept.
+/// Maximum total size of stored pushes. Beyond it, pushes are only counted.
 const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// How much longer than `telemetry.max.bytes` a push may be once decompressed.
+/// Maximum decompressed size of a push, as a multiple of `telemetry.max.bytes`.
 const EXPANSION_MAX: u64 = 16;
-/// How often a client pushes when no subscription says otherwise.
+/// The default push interval.
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 
-/// The codecs a client may use, the preferred first, by their numbers.
+/// Ids of the accepted compression codecs, in order of preference.
 pub(crate) const ACCEPTED_COMPRESSION: [i8; 4] = [4, 3, 1, 2];
 
-/// What a client is asked for.
+/// The metrics that a client should push, and the push interval.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Subscription {
     pub(crate) id: i32,
@@ -34,7 +34,7 @@ pub(crate) struct Subscription {
     pub(crate) interval_ms: i32,
 }
 
-/// What of a client a subscription's `match` can look at.
+/// The client properties that a subscription's `match` can select.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client<'a> {
     pub(crate) instance: Uuid,
@@ -44,7 +44,7 @@ pub(crate) struct Client<'a> {
     pub(crate) peer: std::net::SocketAddr,
 }
 
-/// A request that is refused: code, and Kafka's words.
+/// A rejected request: the error code and Kafka's message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct Refusal {
@@ -52,13 +52,12 @@ pub(crate) struct Refusal {
     pub(crate) message: String,
 }
 
-/// Java clients ask once and, if they are not offered it, never push again (KIP-714): they are always
-/// offered it, so that a subscription that is made while they run reaches them.
+/// Java clients check once and never push if telemetry was not offered (KIP-714). They are always
+/// offered it, so that subscriptions created later reach them.
 const ASKS_ONCE: &str = "apache-kafka-java";
 
-/// Whether a client is told, when it connects, that it can push metrics. A library that is told asks
-/// what to push, and librdkafka prints a line about that, which people take for an error: so only
-/// those are told that a subscription may match.
+/// Whether ApiVersions advertises the telemetry APIs to a client. librdkafka then logs a line that
+/// users mistake for an error, so the APIs are offered only if a subscription may match.
 pub(crate) fn is_offered(image: &ClusterImage, client: Client<'_>) -> bool {
     client.software_name == ASKS_ONCE
         || subscriptions(image, client).any(|config| !config.metrics.is_empty())
@@ -90,7 +89,6 @@ struct Instance {
     latest: Bytes,
 }
 
-/// A push as it arrived.
 #[derive(Debug)]
 pub(crate) struct Push {
     pub(crate) subscription_id: i32,
@@ -100,7 +98,7 @@ pub(crate) struct Push {
 }
 
 impl Telemetry {
-    /// GetTelemetrySubscriptions: what this client is to push.
+    /// Serves GetTelemetrySubscriptions.
     pub(crate) fn subscribe(
         &self,
         image: &ClusterImage,
@@ -125,7 +123,7 @@ impl Telemetry {
         Ok(subscription)
     }
 
-    /// PushTelemetry: checks and keeps what the client pushed.
+    /// Serves PushTelemetry: validates and stores the push.
     pub(crate) fn push(
         &self,
         image: &ClusterImage,
@@ -177,7 +175,7 @@ impl Telemetry {
         pushed.map(|(id, instance)| (*id, instance.latest.clone())).collect()
     }
 
-    /// Pushes taken, and their bytes as they came.
+    /// The number of accepted pushes and their size on the wire.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         (state.pushes, state.pushed_bytes)
@@ -185,7 +183,7 @@ impl Telemetry {
 }
 
 impl State {
-    /// The instance, new when it is not known or its subscription changed.
+    /// Returns the instance, recreating it if it is unknown or its subscription changed.
     fn instance(&mut self, id: Uuid, subscription: &Subscription, now_ms: i64) -> &mut Instance {
         let known = self.instances.get(&id);
         if known.is_none_or(|instance| instance.subscription_id != subscription.id) {
@@ -207,7 +205,7 @@ impl State {
         instance
     }
 
-    /// Forgets the instances that are overdue, or, if none is, the one seen longest ago.
+    /// Evicts expired instances, or the least recently seen one if none has expired.
     fn make_room(&mut self, now_ms: i64) {
         let overdue = |instance: &Instance| {
             let patience = EXPIRY_MS.max(i64::from(instance.interval_ms) * 3);
@@ -308,14 +306,14 @@ fn subscriptions<'a>(
     let configs = image.configs.range(ConfigResource::new(kind, "")..);
     configs
         .take_while(move |(resource, _)| resource.resource_type == kind)
-        // What another version wrote and this one refuses matches nobody.
+        // An invalid subscription written by another release matches no client.
         .filter_map(|(resource, options)| validate_client_metrics(&resource.name, options).ok())
         .filter(move |config| {
             config.matches.iter().all(|(selector, pattern)| client.matches(selector, pattern))
         })
 }
 
-/// All subscriptions that match the client, in one.
+/// Merges all subscriptions that match the client.
 fn subscription(image: &ClusterImage, client: Client<'_>) -> Subscription {
     let mut metrics = BTreeSet::new();
     let mut interval_ms = INTERVAL_MS_DEFAULT;
@@ -331,7 +329,7 @@ fn subscription(image: &ClusterImage, client: Client<'_>) -> Subscription {
     Subscription { id, metrics, interval_ms }
 }
 
-/// A number that changes whenever what is asked for changes (FNV-1a over it and the instance).
+/// The subscription id: an FNV-1a hash of the metrics, the interval and the instance id.
 fn identify(metrics: &[String], interval_ms: i32, instance: Uuid) -> i32 {
     let text = metrics.join(",");
     let bytes = text.bytes().chain(interval_ms.to_be_bytes()).chain(*instance.as_bytes());
@@ -341,11 +339,10 @@ fn identify(metrics: &[String], interval_ms: i32, instance: Uuid) -> i32 {
 }
 
 impl Client<'_> {
-    /// Whether the whole of the selected property matches; a pattern that is no regular expression
-    /// matches nothing.
+    /// Whether the pattern matches the whole property. An invalid pattern matches nothing.
     fn matches(&self, selector: &str, pattern: &str) -> bool {
         let value = match selector {
-            // It has none yet.
+            // The client has no instance id yet.
             "client_instance_id" if self.instance.is_zero() => return true,
             "client_instance_id" => self.instance.to_string(),
             "client_id" => self.client_id.to_owned(),

@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets: a share group without members begins elsewhere.
+//! AlterShareGroupOffsets: resets the start offsets of an empty share group.
 
 use super::GroupsApi;
 use super::share_states::{begin, confirmed, decide, to_its_end};

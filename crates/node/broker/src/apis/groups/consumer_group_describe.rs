@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: consumer groups with their members and what each is to read.
+//! ConsumerGroupDescribe: consumer groups with their members and assignments.
 
 use super::GroupsApi;
 use super::describe_groups::ALL_OPERATIONS;

@@ -1,4 +1,4 @@
-//! DeleteGroups: groups without members, with their offsets.
+//! DeleteGroups: deletes empty groups and their offsets.
 
 use super::GroupsApi;
 use super::share_states::{delete_group, to_its_end};
@@ -33,7 +33,7 @@ pub(crate) fn handle(
     })
 }
 
-/// Share groups go once the share coordinator has forgotten them.
+/// Deletes a share group only after the share coordinator has deleted its state.
 async fn delete_with_state(
     api: Arc<GroupsApi>,
     shared: Vec<Str>,

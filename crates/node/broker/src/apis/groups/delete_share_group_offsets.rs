@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets: a share group without members forgets topics.
+//! DeleteShareGroupOffsets: deletes an empty share group's state for some topics.
 
 use super::GroupsApi;
 use super::share_states::{confirmed, decide, delete, to_its_end};

@@ -7,8 +7,8 @@ use keld_wire::messages::describe_groups_response::DescribedGroup;
 use keld_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use std::sync::Arc;
 
-/// READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS, as bits by Kafka's numbers: all that
-/// can be done to a group, as long as there is no authorizer.
+/// The bits of READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS: the authorized
+/// operations on a group when there is no authorizer.
 pub(super) const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 pub(crate) fn handle(

@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets: how far share groups have come, and how much is before them.
+//! DescribeShareGroupOffsets: the start offsets and lag of share groups.
 
 use super::GroupsApi;
 use crate::context::RequestContext;
@@ -24,7 +24,7 @@ use keld_wire::messages::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// "The end", as ListOffsets names it.
+/// The ListOffsets timestamp that requests the latest offset.
 const LATEST: i64 = -1;
 
 pub(crate) fn handle(
@@ -69,7 +69,7 @@ async fn describe(
             let known = image.topic(&TopicName::new(&*topic.topic_name)).map(|known| known.id);
             (topic.topic_name, known, topic.partitions)
         })),
-        // Of no group there is nothing.
+        // An unknown group has no topics.
         None => {
             topics.extend(shared.unwrap_or_default().into_iter().map(|(id, name, partitions)| {
                 let partitions = partitions.into_iter().map(PartitionIndex::get);
@@ -153,7 +153,7 @@ async fn summaries(
     ReadShareGroupStateSummaryRequest::answers(response).into_iter().collect()
 }
 
-/// Where partitions end, as far as their leaders can be asked.
+/// The high watermarks of the partitions whose leaders are reachable.
 async fn latest(
     api: &GroupsApi,
     partitions: &[TopicIdPartition],

@@ -1,6 +1,6 @@
-//! FindCoordinator: which node keeps a group, a transactional id, or the state of a share partition.
+//! FindCoordinator: finds the coordinator of a group, transactional id or share partition.
 //!
-//! The topic that keeps them is created when somebody first asks.
+//! The coordinator's internal topic is created on the first request.
 
 use super::GroupsApi;
 use crate::context::RequestContext;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// From this version on a request names several keys.
 const BATCH_VERSION: i16 = 4;
-/// From this version on a share coordinator can be asked for.
+/// First version that supports share coordinators.
 const SHARE_VERSION: i16 = 6;
 
 const GROUP: i8 = 0;

@@ -10,7 +10,7 @@ use keld_wire::Str;
 use keld_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 use std::sync::Arc;
 
-/// From this version on "no protocol" is null, before it is empty.
+/// First version in which a missing protocol is null instead of empty.
 const NULL_PROTOCOL_VERSION: i16 = 7;
 
 pub(crate) fn handle(
@@ -20,7 +20,7 @@ pub(crate) fn handle(
 ) -> Reply {
     let version = context.version;
     if version == 0 {
-        // That version knew one timeout for both.
+        // Version 0 has a single timeout for both.
         request.rebalance_timeout_ms = request.session_timeout_ms;
     }
     let group_context = context_of(&api.facts, context);

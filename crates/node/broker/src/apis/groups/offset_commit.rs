@@ -1,4 +1,4 @@
-//! OffsetCommit: topics by name (to version 9) or by id, which must exist, then the coordinator.
+//! OffsetCommit: resolves topics by name (up to version 9) or id, then calls the coordinator.
 
 use super::GroupsApi;
 use crate::context::RequestContext;
@@ -48,7 +48,7 @@ pub(crate) fn handle(
     }
 }
 
-/// Fills in name and id, and keeps the partitions that exist; the others are refused.
+/// Fills in the topic name and id. Keeps existing partitions and rejects the others.
 fn resolve(
     image: &ClusterImage,
     mut topic: OffsetCommitRequestTopic,
@@ -81,7 +81,7 @@ fn resolve(
     Some(topic).filter(|topic| !topic.partitions.is_empty())
 }
 
-/// The answer in the making: one entry a topic, in the order of the first partition of each.
+/// Builds the response with one entry per topic, in order of first occurrence.
 struct Answer {
     by_id: bool,
     topics: Vec<OffsetCommitResponseTopic>,

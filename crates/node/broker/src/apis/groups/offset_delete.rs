@@ -1,4 +1,4 @@
-//! OffsetDelete: committed offsets of topics that no member reads.
+//! OffsetDelete: deletes committed offsets of topics that no member subscribes to.
 
 use super::GroupsApi;
 use crate::context::RequestContext;
@@ -69,7 +69,7 @@ fn put(topics: &mut Vec<OffsetDeleteResponseTopic>, topic: OffsetDeleteResponseT
     }
 }
 
-/// An error of the group stands alone.
+/// A group-level error replaces the partition results.
 fn response(
     reply: GroupReply,
     mut refused: Vec<OffsetDeleteResponseTopic>,

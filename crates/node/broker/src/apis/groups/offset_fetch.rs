@@ -17,18 +17,18 @@ use keld_wire::messages::offset_fetch_response::{
 use keld_wire::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use std::sync::Arc;
 
-/// From this version on there is an error of the group, and null asks for all topics.
+/// First version with a group-level error, and in which null requests all topics.
 const GROUP_ERROR_VERSION: i16 = 2;
 /// From this version on a request names several groups.
 const BATCH_VERSION: i16 = 8;
 /// From this version on topics are named by their ids.
 const TOPIC_ID_VERSION: i16 = 10;
 
-/// One group, asked.
+/// A pending offset fetch for one group.
 struct GroupFetch {
     asked: Asked,
     request: OffsetFetchRequestGroup,
-    /// Topics that were not passed on.
+    /// Topics rejected before calling the coordinator.
     refused: Vec<OffsetFetchResponseTopics>,
 }
 
@@ -146,7 +146,7 @@ fn answer(
     }
 }
 
-/// Topics that no longer exist have no id to be named by, so they are left out.
+/// Adds topic ids. Deleted topics have no id and are omitted.
 fn add_topic_ids(api: &GroupsApi, group: &mut OffsetFetchResponseGroup) {
     let image = api.facts.image();
     group.topics.retain_mut(|topic| match image.topic(&TopicName::new(&*topic.name)) {
@@ -158,7 +158,7 @@ fn add_topic_ids(api: &GroupsApi, group: &mut OffsetFetchResponseGroup) {
     });
 }
 
-/// The error of a group; in the first versions that of each of its partitions.
+/// A group-level error. Early versions report it on each partition instead.
 fn error(
     request: &OffsetFetchRequestGroup,
     error_code: ErrorCode,

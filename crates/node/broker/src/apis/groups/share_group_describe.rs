@@ -1,4 +1,4 @@
-//! ShareGroupDescribe: share groups with their members and what each reads.
+//! ShareGroupDescribe: share groups with their members and assignments.
 
 use super::GroupsApi;
 use super::describe_groups::ALL_OPERATIONS;

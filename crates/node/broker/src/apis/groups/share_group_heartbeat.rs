@@ -42,7 +42,7 @@ pub(crate) fn handle(
             async move {
                 let reply = asked.reply().await;
                 if confirmed(&reply).is_ok() {
-                    // Nobody waits for this: the member is told with a later report.
+                    // Runs in the background. The member gets the partitions in a later heartbeat.
                     let spawn = Arc::clone(&api.facts.env.spawn);
                     let work = async move { drop(begin(&api, initialize).await) };
                     spawn.spawn("begin share state", Box::pin(work));

@@ -1,6 +1,6 @@
-//! What groups ask of the share coordinator, and tell their shard of it.
+//! Calls the share coordinator on behalf of a group and records the results in the group's shard.
 //!
-//! It goes on though the client that began it hangs up: each runs as a task of its own.
+//! Each operation runs as its own task, so it completes even if the client disconnects.
 
 use super::GroupsApi;
 use crate::coordination::Asked;
@@ -14,10 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// What became of each partition.
+/// The error code of each partition.
 pub(super) type Results = BTreeMap<TopicIdPartition, ErrorCode>;
 
-/// Has a shard decide; what it decided holds once the reply has come. An error if no shard took it.
+/// Runs a request on the group's shard. The result is valid only once the reply has arrived. Fails
+/// if no shard accepted the request.
 pub(super) fn decide<R, Q>(
     api: &GroupsApi,
     group: &str,
@@ -40,7 +41,7 @@ pub(super) fn decide<R, Q>(
     }
 }
 
-/// Whether what was decided is committed.
+/// Checks that the shard committed the change.
 pub(super) fn confirmed(reply: &GroupReply) -> Result<(), ErrorCode> {
     match reply {
         GroupReply::Done => Ok(()),
@@ -49,7 +50,7 @@ pub(super) fn confirmed(reply: &GroupReply) -> Result<(), ErrorCode> {
     }
 }
 
-/// Runs to its end, whoever waits for it.
+/// Runs `work` as its own task, so that dropping the caller does not cancel it.
 pub(super) async fn to_its_end<T: Send + 'static>(
     api: &GroupsApi,
     name: &'static str,
@@ -57,14 +58,14 @@ pub(super) async fn to_its_end<T: Send + 'static>(
 ) -> Result<T, ErrorCode> {
     let (sender, receiver) = oneshot::channel();
     let task = async move {
-        // A client that is gone hears nothing.
+        // The client may have disconnected.
         drop(sender.send(work.await));
     };
     api.facts.env.spawn.spawn(name, Box::pin(task));
     receiver.await.map_err(|_| ErrorCode::NOT_COORDINATOR)
 }
 
-/// Has the share coordinator begin with partitions, and tells the group which it has begun with.
+/// Initializes share state for the partitions and records the results in the group.
 pub(super) async fn begin(
     api: &Arc<GroupsApi>,
     request: InitializeShareGroupStateRequest,
@@ -93,7 +94,7 @@ pub(super) async fn begin(
     results
 }
 
-/// Has the share coordinator forget partitions, and tells the group of the topics that are gone.
+/// Deletes the share state of the partitions and records the fully deleted topics in the group.
 pub(super) async fn delete(api: &Arc<GroupsApi>, request: DeleteShareGroupStateRequest) -> Results {
     let group = request.group_id.clone();
     let response: DeleteShareGroupStateResponse = api.persister.delete(request).await;
@@ -115,7 +116,7 @@ pub(super) async fn delete(api: &Arc<GroupsApi>, request: DeleteShareGroupStateR
     results
 }
 
-/// The state of a share group that is to be deleted.
+/// Deletes the state of a share group before the group itself is deleted.
 pub(super) async fn delete_group(api: &Arc<GroupsApi>, group: &str) -> Result<(), ErrorCode> {
     let decided =
         decide(api, group, |shard, token, now| shard.delete_share_group_state(group, token, now));

@@ -8,7 +8,7 @@ use keld_wire::messages::streams_group_describe_response::DescribedGroup;
 use keld_wire::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use std::sync::Arc;
 
-/// "Nobody has told a description": Kafka has them kept by plugins.
+/// The status for "no topology description is stored". Kafka stores them through plugins.
 const DESCRIPTION_NOT_STORED: i8 = 1;
 
 pub(crate) fn handle(

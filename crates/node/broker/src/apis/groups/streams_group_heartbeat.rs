@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat: members of streams groups join, report and leave (KIP-1071). Internal topics
-//! that their topology needs are made on the way.
+//! StreamsGroupHeartbeat: members of streams groups join, report and leave (KIP-1071). Also creates
+//! the internal topics that their topology needs.
 
 use super::GroupsApi;
 use crate::context::RequestContext;
@@ -15,7 +15,7 @@ use keld_wire::messages::streams_group_heartbeat_request::Topology;
 use keld_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use std::sync::Arc;
 
-/// Kafka's number for a group whose internal topics are missing.
+/// Kafka's status code for missing internal topics.
 const MISSING_INTERNAL_TOPICS: i8 = 3;
 
 pub(crate) fn handle(
@@ -72,7 +72,7 @@ fn response(
     }
 }
 
-/// The topics that the member may not have made, if there are any.
+/// The topics that the member is not authorized to create, if any.
 fn not_allowed(context: &RequestContext, topics: &[CreatableTopic]) -> Option<String> {
     let create = AclOperation::Create;
     if topics.is_empty() || context.might(create, ResourceType::Cluster, CLUSTER_NAME) {
@@ -100,7 +100,7 @@ fn mirror_option(topology: &Topology) -> Option<String> {
     })
 }
 
-/// What is wrong with the names of a topology's topics, in Kafka's words.
+/// Validates the topic names of a topology. Returns Kafka's error message.
 fn misnamed(topology: &Topology) -> Option<String> {
     let names = topology.subtopologies.iter().flat_map(|subtopology| {
         let internal =

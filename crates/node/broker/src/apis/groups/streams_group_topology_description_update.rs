@@ -1,5 +1,5 @@
-//! StreamsGroupTopologyDescriptionUpdate: refused as by Kafka without a plugin that keeps what it tells;
-//! heartbeats ask nobody for it.
+//! StreamsGroupTopologyDescriptionUpdate: always rejected, as in Kafka without a storage plugin.
+//! Heartbeat responses never ask for a description.
 
 use super::GroupsApi;
 use crate::context::RequestContext;

@@ -9,7 +9,7 @@ use keld_types::ErrorCode;
 use keld_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 use std::sync::Arc;
 
-/// From this version on a member says which protocol it thinks is used (KIP-559).
+/// First version in which a member states the protocol it expects (KIP-559).
 const PROTOCOL_VERSION: i16 = 5;
 
 pub(crate) fn handle(

@@ -1,6 +1,6 @@
-//! What brokers and controllers ask of the active controller, on its own listener:
-//! BrokerRegistration, ControllerRegistration, BrokerHeartbeat, AlterPartition, AllocateProducerIds,
-//! AssignReplicasToDirs. Each is a command, and a refusal a code.
+//! Requests from nodes to the active controller: BrokerRegistration, ControllerRegistration,
+//! BrokerHeartbeat, AlterPartition, AllocateProducerIds and AssignReplicasToDirs. Each becomes a
+//! controller command.
 
 use super::QuorumApi;
 use crate::context::RequestContext;
@@ -12,7 +12,7 @@ use keld_wire::metadata_records::RegisterControllerRecord;
 use keld_wire::metadata_records::register_controller_record as record;
 use std::sync::Arc;
 
-/// The code of a reply that is not the expected one.
+/// The error code for an unexpected controller reply.
 fn code_of(reply: &Decided) -> ErrorCode {
     match reply {
         Decided::Refused(error) => error.code,

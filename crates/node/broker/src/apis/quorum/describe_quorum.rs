@@ -44,7 +44,7 @@ pub(crate) fn handle(
 }
 
 fn unknown(request: &DescribeQuorumRequest, version: i16) -> DescribeQuorumResponse {
-    // Messages came with version 2.
+    // Error messages were added in version 2.
     let error_message = (version >= 2).then(|| Str::from(NOT_HOSTED));
     let topics = request.topics.iter().map(|topic| TopicData {
         topic_name: topic.topic_name.clone(),
@@ -101,7 +101,7 @@ fn describe(api: &QuorumApi, status: &QuorumStatus, version: i16) -> DescribeQuo
     }
 }
 
-/// Where a voter is reached: as the log says, or a static quorum's configuration.
+/// A voter's endpoints, from the metadata log or from the static quorum configuration.
 fn voter_node(api: &QuorumApi, status: &QuorumStatus, id: BrokerId) -> VoterNode {
     let from_log = status.voters.iter().flat_map(|record| &record.voters);
     let mut listeners: Vec<Listener> = from_log

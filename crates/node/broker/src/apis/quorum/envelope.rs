@@ -13,8 +13,8 @@ use keld_wire::{Decode as _, DecodeError, Decoder};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// Carries out what a broker forwards, for the client that it names. `serve` answers the request
-/// within.
+/// Executes a forwarded request on behalf of the original client. `serve` handles the inner
+/// request.
 pub(crate) fn handle(
     api: &Arc<QuorumApi>,
     context: &RequestContext,
@@ -59,7 +59,7 @@ pub(crate) fn handle(
             ..EnvelopeResponse::default()
         };
         match outcome {
-            // Whatever was refused because another controller took over is to be sent to that one.
+            // Another controller took over, so the broker must resend the request there.
             _ if api.controller.is_elsewhere() => response(ErrorCode::NOT_CONTROLLER, None),
             Outcome::Reply(frame) => match frame.into_bytes() {
                 Some(bytes) => {
@@ -81,7 +81,7 @@ fn parse_principal(bytes: Bytes) -> Result<(Principal, Proof), DecodeError> {
     let mut input = Decoder::new(bytes);
     let version = input.i16()?;
     let data = DefaultPrincipalData::decode(&mut input, version)?;
-    // Whoever has shown nothing is told so by the broker, where it matters.
+    // The forwarding broker has already rejected unauthenticated token requests.
     let proof = if data.token_authenticated { Proof::Token } else { Proof::Own };
     let principal = Principal::new(data.r#type.as_str(), data.name.as_str());
     Ok((principal.in_groups(data.groups()?), proof))

@@ -1,5 +1,4 @@
-//! What the other nodes of the quorum ask on a controller listener. The quorum answers
-//! (`keld-quorum`); nothing is decided here.
+//! Raft requests on a controller listener. They are passed to `keld-quorum` unchanged.
 
 use super::QuorumApi;
 use crate::context::RequestContext;
@@ -35,7 +34,7 @@ pub(crate) fn end_epoch(
     Reply::later(async move { quorum.end_quorum_epoch(version, request).await })
 }
 
-/// Fetch on a controller listener: of the metadata log.
+/// Fetch of the metadata log.
 pub(crate) fn fetch(
     api: &Arc<QuorumApi>,
     context: &RequestContext,

@@ -1,4 +1,4 @@
-//! AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853): other voters, at the leader.
+//! AddRaftVoter, RemoveRaftVoter and UpdateRaftVoter (KIP-853): voter changes on the leader.
 
 use super::QuorumApi;
 use crate::context::RequestContext;
@@ -12,7 +12,7 @@ use keld_wire::messages as wire;
 use keld_wire::quorum_records::voters_record::{Endpoint, KRaftVersionFeature, Voter};
 use std::sync::Arc;
 
-/// The wrong cluster, in Kafka's words.
+/// Kafka's error if the cluster id does not match.
 fn foreign(api: &QuorumApi, cluster_id: Option<&Str>) -> Option<ApiError> {
     let given = cluster_id.filter(|id| id.as_str() != api.facts.cluster_id.as_str())?;
     let own = &api.facts.cluster_id;
@@ -24,7 +24,7 @@ fn invalid(text: &str) -> ApiError {
     ApiError::new(ErrorCode::INVALID_REQUEST, text)
 }
 
-/// Whether the node is reached by the listener that controllers use among themselves.
+/// Whether `names` includes the listener that controllers use among themselves.
 fn has_listener<'a>(api: &QuorumApi, mut names: impl Iterator<Item = &'a str>) -> bool {
     let config = api.facts.config();
     let listener = config.controller_listener_names.first();
@@ -81,7 +81,7 @@ async fn add_checked(api: &QuorumApi, request: wire::AddRaftVoterRequest) -> Res
     api.quorum.change_voter(VoterEdit::Add(voter), request.ack_when_committed).await
 }
 
-/// Which `kraft.version` a node supports, as it says itself.
+/// Asks a node for its supported `kraft.version` range.
 async fn supported_by(api: &QuorumApi, voter: &Voter) -> Result<KRaftVersionFeature, ApiError> {
     let config = api.facts.config();
     let listener = config.controller_listener_names.first();

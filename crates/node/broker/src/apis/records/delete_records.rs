@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-/// A partition that some replica has not deleted of yet, and its place in the answer.
+/// A partition whose replicas have not all deleted yet, and its position in the response.
 struct Waiting {
     topic: usize,
     partition: usize,
@@ -69,7 +69,7 @@ pub(crate) fn handle(
     Reply::later(wait(Arc::clone(api), response, waiting, timeout))
 }
 
-/// Waits for the replicas, no longer than the request lets.
+/// Waits for the replicas, up to the request timeout.
 async fn wait(
     api: Arc<RecordsApi>,
     mut response: DeleteRecordsResponse,
@@ -82,7 +82,7 @@ async fn wait(
     for Waiting { topic, partition, replica, deleted } in waiting {
         let mut all_deleted = replica.all_deleted(deleted);
         let outcome = if is_late {
-            // The time is up: those that are done are told all the same.
+            // After the timeout, still report the partitions that have finished.
             futures_util::FutureExt::now_or_never(&mut all_deleted)
         } else {
             tokio::select! {

@@ -1,4 +1,4 @@
-//! DescribeProducers: the producers a partition's log knows.
+//! DescribeProducers: the producer state of partitions.
 
 use super::RecordsApi;
 use crate::context::RequestContext;

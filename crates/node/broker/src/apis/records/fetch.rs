@@ -1,8 +1,8 @@
-//! Fetch: reads what there is, and waits for more if that is not enough.
+//! Fetch: reads the available records and waits for more if they are fewer than `min_bytes`.
 //!
-//! The answer names ranges of files, or holds the few bytes of the tail that a reader who keeps up
-//! wants. A fetch that waits is one waiter, watched by its partitions; when it wakes it reads those
-//! anew to which something came.
+//! The response refers to file ranges, or holds bytes from the tail cache for a caught-up consumer.
+//! A delayed fetch registers one waiter with all its partitions. When woken, it rereads only the
+//! partitions that changed.
 
 mod round;
 
@@ -35,30 +35,30 @@ use std::time::Duration;
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
-/// How often what a look-up missed is read beside the worker before the look-up waits after all.
+/// Maximum off-worker reads after cache misses before the lookup blocks on the disk.
 const WARM_TRIES_MAX: usize = 64;
-/// From this version on consumers read from followers too, and may be sent to one (KIP-392).
+/// First version that supports fetching from followers (KIP-392).
 const FOLLOWERS_SERVE_SINCE: i16 = 11;
 
-/// So often a follower's partitions that rest are read within `replica.lag.time.max.ms`.
+/// How often a follower's idle partitions are read per `replica.lag.time.max.ms`.
 const SWEEPS: u32 = 10;
 
-/// A fetch whose session is settled.
+/// A fetch whose session has been resolved.
 struct Fetch {
     api: Arc<RecordsApi>,
     context: RequestContext,
     session: FetchContext,
     from: ReadFrom,
     served_by: ServedBy,
-    /// The rack of a consumer that is to be sent to a replica in it.
+    /// The consumer's rack, if it should be redirected to a replica in that rack.
     rack: Option<Str>,
-    /// The replica that fetches, if one does.
+    /// Set if a follower is fetching.
     follower: Option<FollowerFetch>,
-    /// Rung by partitions of its session that rest, where some may.
+    /// Notified when an idle partition of the session changes. `None` if none can be idle.
     alarm: Option<Arc<Alarm>>,
     bytes_min: usize,
     bytes_max: usize,
-    /// When it began to look for records.
+    /// When reading began.
     since: Monotonic,
     deadline: Monotonic,
     may_wait: bool,
@@ -76,7 +76,7 @@ pub(crate) fn handle(
     let isolation = match IsolationLevel::from_i8(request.isolation_level) {
         Some(isolation) => isolation,
         None if request.topics.is_empty() => IsolationLevel::ReadUncommitted,
-        // Kafka fails on it.
+        // Kafka also fails on an unknown isolation level.
         None => return failed(&request, version, ErrorCode::UNKNOWN_SERVER_ERROR).into(),
     };
     let session_request = SessionRequest {
@@ -97,7 +97,7 @@ pub(crate) fn handle(
     let config = api.facts.config();
     let bytes_max = bound(request.max_bytes.min(config.limits.fetch_max_bytes));
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    // Ids below that of consumers are tools that compare replicas.
+    // Replica ids below -1 belong to tools that compare replicas.
     let only_leader =
         replica_id >= 0 || (replica_id == CONSUMER && version < FOLLOWERS_SERVE_SINCE);
     let is_sent_to_its_rack = !only_leader && config.replication.selects_replica_by_rack;
@@ -141,7 +141,7 @@ pub(crate) fn handle(
     Reply::Eventually(Box::pin(async move { Reply::Ranged(fetch.wait(round).await) }))
 }
 
-/// The answer to a request that is wrong as a whole: before version 13 each partition is told.
+/// The response to an invalid request. Before version 13 each partition carries the error.
 fn failed(request: &FetchRequest, version: i16, error_code: ErrorCode) -> FetchResponse {
     let told = request.topics.iter().filter(|_| version < 13);
     let topics = told.map(|topic| FetchableTopicResponse {
@@ -168,7 +168,7 @@ fn failed(request: &FetchRequest, version: i16, error_code: ErrorCode) -> FetchR
     }
 }
 
-/// The partitions a request names, with the names of their topics where they are known.
+/// Parses the requested and forgotten partitions, resolving topic names where possible.
 fn parse(
     api: &RecordsApi,
     version: i16,
@@ -179,7 +179,7 @@ fn parse(
         if version >= 13 {
             image.topic_by_id(id).map(|topic| topic.name.clone())
         } else {
-            // The table's name is shared; a name that is not in it is copied.
+            // Share the name from the partition table to avoid an allocation.
             let known = api.partitions.topic(topic).map(|entry| entry.name.clone());
             Some(known.unwrap_or_else(|| TopicName::new(topic.as_str())))
         }
@@ -245,33 +245,33 @@ impl Fetch {
             let place = round.results.len() - 1;
             self.read_place(round, place, Waiting::Refused);
         }
-        // Kafka answers at once only when nothing is left to wait for.
+        // As in Kafka, respond immediately if there is no partition to wait for.
         round.must_answer |= round.results.is_empty() && self.alarm.is_none();
         round.results.extend(missing);
     }
 
-    /// Reads the partition at a place of the round, within what the others leave.
+    /// Reads the partition at index `place`, within the byte budget that the others leave.
     fn read_place(&self, round: &mut Round, place: usize, waiting: Waiting) {
         let room = round.room(place, self.bytes_max);
         let Some(outcome) = round.results.get(place) else { return };
         let found = match &outcome.partition {
             Some(partition) => self.read_one(partition, &outcome.interest, room, waiting),
-            // It exists, and is not here.
+            // The partition exists but has no replica on this broker.
             None => Ok((Err(ErrorCode::NOT_LEADER_OR_FOLLOWER), None)),
         };
         round.put(place, found);
     }
 
-    /// Has what was looked up in vain read beside the worker, and looks again.
+    /// Loads the ranges that missed the page cache on another thread, then retries the reads.
     async fn warm_up(&self, round: &mut Round) {
         let mut tries = 0;
         while !round.cold.is_empty() {
             tries += 1;
             for (place, spot) in std::mem::take(&mut round.cold) {
                 let ColdSpot { file, position, length } = spot;
-                // Whoever looks again meets the error.
+                // The retry reports any I/O error.
                 self.api.cold_reads.warm(file, position, length).await.ok();
-                // Memory is so short that what was read is gone before it is looked at.
+                // Under memory pressure, pages can be evicted before the retry reads them.
                 let is_hopeless = tries > WARM_TRIES_MAX;
                 let waiting = if is_hopeless { Waiting::Allowed } else { Waiting::Refused };
                 self.read_place(round, place, waiting);
@@ -279,7 +279,7 @@ impl Fetch {
         }
     }
 
-    /// Reads what changed of a round anew, and leaves the rest as it was read.
+    /// Rereads only the partitions that changed.
     fn read_changed(&self, round: Round, changes: Changes) -> Round {
         if changes.all {
             let interests = round.results.into_iter().map(|outcome| outcome.interest).collect();
@@ -310,7 +310,7 @@ impl Fetch {
         }
     }
 
-    /// Partitions of a session are in no request: whoever fetches is asked for his rights here.
+    /// Authorizes each partition here, because incremental fetches do not list them.
     #[cold]
     fn may_read(&self, topic: &TopicName) -> bool {
         if self.follower.is_some() {
@@ -366,7 +366,7 @@ impl Fetch {
         if let Some(data) = &mut read.data
             && data.is_first_batch_incomplete
         {
-            // A piece of a batch helps nobody: the reader asks again when it is first.
+            // A partial batch is useless. The client gets it once this partition comes first.
             data.ranges.clear();
             data.bytes = None;
             data.length = 0;
@@ -374,13 +374,13 @@ impl Fetch {
         Ok((Ok(read), None))
     }
 
-    /// What a follower may get of what is throttled.
+    /// The replication throttle's remaining budget, if a follower is fetching.
     fn allowance(&self) -> Option<Allowance> {
         self.follower?;
         Some(self.api.throttles.leader.allowance(self.api.facts.env.clock.monotonic()))
     }
 
-    /// Whether a broker is reachable for this client, and in a rack.
+    /// Whether a broker is in `rack` and reachable on this client's listener.
     fn is_in_rack(&self, id: BrokerId, rack: &Str) -> bool {
         let image = self.api.facts.image_now();
         image.broker(id).is_some_and(|broker| {
@@ -395,11 +395,11 @@ impl Fetch {
             || round.must_answer
             || round.bytes >= self.bytes_min
             || round.has_more()
-            // What is read has used the throttle up: waiting would bring nothing.
+            // The throttle budget is used up, so waiting would add nothing.
             || (round.throttled_bytes > 0 && !round.held_back().is_empty())
     }
 
-    /// Waits until there is enough, or the time is up.
+    /// Waits until there is enough data or the deadline passes.
     async fn wait(mut self, round: Round) -> Ranged {
         let clock = Arc::clone(&self.api.facts.env.clock);
         let mut timer = clock.sleep_until(self.deadline);
@@ -411,7 +411,7 @@ impl Fetch {
         }
         self.waited = Waited::Records { since, read, until: read };
         if let Some(follower) = &mut self.follower {
-            // Where the replica is was noted; from here on it is only read again.
+            // The follower's position has been recorded. Rereads must not record it again.
             follower.arrived_ms = None;
         }
         if self.is_enough(&round) {
@@ -434,7 +434,7 @@ impl Fetch {
             let is_late = until >= self.deadline;
             let mut changes = waiter.take_changes();
             changes.places.extend(held_back);
-            // The last answer tells of log starts too, which move without a word to anybody.
+            // Reread everything at the deadline: log start offsets change without notification.
             changes.all |= is_late;
             round = self.read_changed(round, changes);
             if self.alarm.is_some() {
@@ -457,7 +457,7 @@ impl Fetch {
         }
     }
 
-    /// Lets the partitions rest of which the follower has all.
+    /// Marks the partitions on which the follower is fully caught up as idle.
     fn let_rest(&self, round: &Round) {
         let Some(follower) = self.follower.filter(|_| self.alarm.is_some()) else { return };
         self.session.let_rest(round.results.iter().filter_map(|outcome| {
@@ -472,7 +472,7 @@ impl Fetch {
         }));
     }
 
-    /// Waits until what is held back may be sent; for ever where nothing is.
+    /// Waits until the throttle allows sending. Never completes if nothing is throttled.
     async fn until_allowed(&self, held_back: &[u32]) {
         let clock = self.api.facts.env.clock.as_ref();
         let throttle = &self.api.throttles.leader;
@@ -483,11 +483,11 @@ impl Fetch {
         }
     }
 
-    /// Has all partitions watch; false when something came already.
+    /// Registers the waiter with all partitions. Returns `false` if one has already changed.
     fn watch(&self, round: &Round, waiter: &Arc<Waiter>) -> bool {
         (0..).zip(&round.results).all(|(place, outcome)| {
             match (&outcome.partition, &outcome.read) {
-                // Looked at again when the throttle allows it.
+                // Reread when the throttle allows it.
                 _ if outcome.is_held_back() => true,
                 (Some(partition), Ok(read)) => {
                     let watches =
@@ -497,7 +497,7 @@ impl Fetch {
                     }
                     watches
                 }
-                // Not there: only the time is waited for.
+                // Nothing to watch for a missing or failed partition.
                 (None, _) | (_, Err(_)) => true,
             }
         })

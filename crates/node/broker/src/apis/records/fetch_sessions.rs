@@ -1,10 +1,10 @@
-//! Incremental fetch sessions (KIP-227, with topic ids of KIP-516): a consumer names its partitions
-//! once, then only what changes; the answers leave out partitions with nothing new.
+//! Incremental fetch sessions (KIP-227, with the topic ids of KIP-516). A client lists its
+//! partitions once and then sends only changes. Responses omit unchanged partitions.
 //!
-//! Invariants: a session answers only the epoch it expects next; a partition is known by topic id
-//! when the session was opened at version 13 or later, by name before; a partition that had records
-//! goes to the end of the order, so that none starves. At most `slots` sessions exist; a new one may
-//! replace one that was silent for two minutes, or an older and smaller one.
+//! Invariants: a session accepts only its next epoch. Partitions are keyed by topic id if the
+//! session was opened at version 13 or later, otherwise by name. A partition that returned records
+//! moves to the end of the order, so that none starves. At most `slots` sessions exist. A new
+//! session may evict one that was unused for two minutes, or an older and smaller one.
 
 mod rest;
 
@@ -17,14 +17,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// No session.
 pub(crate) const NO_SESSION: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
-/// A session that was silent this long may be replaced by any other.
+/// A session unused for this long may be evicted by any new session.
 const EVICTION_MS: i64 = 120_000;
 
-/// What a fetcher wants of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Interest {
     /// The topic's name; `None` while its id is not known here.
@@ -39,7 +38,7 @@ pub(crate) struct Interest {
     pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
 }
 
-/// A partition whose interest is withdrawn.
+/// A partition to remove from the session.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Forgotten {
     pub(crate) topic: Option<TopicName>,
@@ -47,14 +46,14 @@ pub(crate) struct Forgotten {
     pub(crate) partition: PartitionIndex,
 }
 
-/// Which partition of a session: by id, or by name where there are no ids.
+/// Identifies a partition in a session, by topic id or, without ids, by name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Key {
     Id(TopicId, PartitionIndex),
     Name(Option<TopicName>, PartitionIndex),
 }
 
-/// The session part of a request.
+/// The session fields of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionRequest {
     pub(crate) session_id: i32,
@@ -65,27 +64,27 @@ pub(crate) struct SessionRequest {
     pub(crate) now_ms: i64,
 }
 
-/// How one request relates to sessions, once it is accepted.
+/// The session mode of an accepted request.
 #[derive(Debug)]
 pub(crate) enum FetchContext {
     /// No session is kept.
     Sessionless(Vec<Interest>),
-    /// All partitions are named; a session is opened with the answer if there is room.
+    /// A full fetch. The response opens a session if the cache has space.
     Full { request: SessionRequest, interests: Vec<Interest> },
-    /// The partitions are those of the session.
+    /// An incremental fetch of the session's partitions.
     Incremental { request: SessionRequest, session: Arc<Mutex<Session>> },
 }
 
-/// The answer's session part.
+/// The session fields of a response.
 #[derive(Debug)]
 pub(crate) struct SessionAnswer {
     pub(crate) error_code: ErrorCode,
     pub(crate) session_id: i32,
-    /// What goes into the answer, in order.
+    /// The partitions to include, in order.
     pub(crate) partitions: Vec<(Interest, PartitionData)>,
 }
 
-/// The sessions of a node.
+/// The node's fetch session cache.
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
     cache: Mutex<Cache>,
@@ -96,7 +95,7 @@ pub(crate) struct FetchSessions {
 struct Cache {
     sessions: HashMap<i32, Entry>,
     last_used: BTreeSet<(i64, i32)>,
-    /// Followers' last, then by size: the first is the least valuable.
+    /// Eviction order: consumers before followers, then by size.
     by_value: BTreeSet<(bool, usize, i32)>,
     evictions: u64,
 }
@@ -110,7 +109,6 @@ struct Entry {
     size: usize,
 }
 
-/// One session.
 #[derive(Debug)]
 pub(crate) struct Session {
     id: i32,
@@ -120,7 +118,7 @@ pub(crate) struct Session {
     partitions: BTreeMap<u64, Cached>,
     places: HashMap<Key, u64>,
     next_place: u64,
-    /// `None` where all of them are read each time.
+    /// Idle partition tracking. `None` if every fetch reads all partitions.
     rest: Option<Rest>,
 }
 
@@ -158,7 +156,7 @@ fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
 }
 
 impl FetchSessions {
-    /// Room for `slots` sessions.
+    /// Creates a cache for `slots` sessions.
     pub(crate) fn new(slots: usize) -> Self {
         Self { cache: Mutex::new(Cache::default()), slots }
     }
@@ -167,7 +165,7 @@ impl FetchSessions {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Relates a request to its session. The error is the whole answer's.
+    /// Resolves a request's session. An error applies to the whole response.
     pub(crate) fn open(
         &self,
         request: SessionRequest,
@@ -214,8 +212,8 @@ impl FetchSessions {
         Ok(FetchContext::Incremental { request, session })
     }
 
-    /// Decides what of the partitions' results goes into the answer, and keeps what the session
-    /// must remember. `draw` gives random numbers for a new session's id.
+    /// Selects the partitions to include in the response and updates the session. `draw` supplies
+    /// random numbers for a new session id.
     pub(crate) fn finish(
         &self,
         context: FetchContext,
@@ -305,7 +303,7 @@ impl FetchSessions {
     }
 }
 
-/// A partition named twice counts once: at its first place, with its last parameters.
+/// Removes duplicate partitions, keeping the first position and the last parameters.
 fn without_duplicates(interests: Vec<Interest>) -> Vec<Interest> {
     if interests.len() < 2 {
         return interests;
@@ -323,14 +321,14 @@ fn without_duplicates(interests: Vec<Interest>) -> Vec<Interest> {
 }
 
 impl FetchContext {
-    /// The session, while this is its newest request.
+    /// The session, unless a newer request has superseded this one.
     fn session(&self) -> Option<MutexGuard<'_, Session>> {
         let Self::Incremental { request, session } = self else { return None };
         Some(lock(session)).filter(|session| session.epoch == next_epoch(request.epoch))
     }
 
-    /// Lets partitions of a follower rest from now on, if they are many, and wakes those that have
-    /// rung or whose turn it is in a sweep that takes `period`. Gives the alarm that the others ring.
+    /// Enables idle tracking for a large follower session. Wakes the partitions that changed or are
+    /// due in a sweep that takes `period`. Returns the notifier for the remaining idle partitions.
     pub(crate) fn sweep(&self, now: Monotonic, period: Duration) -> Option<Arc<Alarm>> {
         let mut session = self.session()?;
         let Session { rest, partitions, .. } = &mut *session;
@@ -343,7 +341,8 @@ impl FetchContext {
         Some(Arc::clone(&rest.alarm))
     }
 
-    /// Wakes those that have rung while this request waits; `None` when a later one has come.
+    /// Wakes the partitions that changed while this request waited. Returns `None` if a newer
+    /// request has arrived.
     pub(crate) fn take_woken(&self) -> Option<Vec<Interest>> {
         let mut session = self.session()?;
         let Session { rest, partitions, .. } = &mut *session;
@@ -351,7 +350,7 @@ impl FetchContext {
         Some(woken.map(|cached| cached.interest.clone()).collect())
     }
 
-    /// Lets those rest that can be left with the alarm under their places.
+    /// Marks each partition as idle if its callback registers the notifier successfully.
     pub(crate) fn let_rest<'a, L: FnOnce(&Arc<Alarm>, u64) -> bool>(
         &self,
         calm: impl Iterator<Item = (&'a Interest, L)>,
@@ -367,8 +366,8 @@ impl FetchContext {
         }
     }
 
-    /// The partitions to read, in order, without those that rest; those of one request are given away
-    /// once. Names that were not known when the session learnt of them are looked up again.
+    /// Returns the non-idle partitions in read order. A full or sessionless fetch yields them only
+    /// once. Topic names that were unknown earlier are resolved again.
     pub(crate) fn take_interests(
         &mut self,
         resolve: impl Fn(TopicId) -> Option<TopicName>,
@@ -394,13 +393,13 @@ impl FetchContext {
     }
 }
 
-/// Whether the fetcher is told where to cut its log.
+/// Whether the response tells the fetcher to truncate its log.
 fn is_diverging(data: &PartitionData) -> bool {
     data.diverging_epoch.epoch != -1
 }
 
-/// The high watermark that the fetcher knows after this answer. Whoever is told of an error or of
-/// where to cut takes nothing else: it is told again, whatever the offsets are.
+/// The high watermark that the fetcher knows after this response. A fetcher ignores it on an error
+/// or a divergence, so it must be sent again even if unchanged.
 fn told_high_watermark(data: &PartitionData) -> i64 {
     if !data.error_code.is_none() || is_diverging(data) { -1 } else { data.high_watermark }
 }
@@ -448,7 +447,7 @@ impl Session {
         }
     }
 
-    /// Whether the answer must have the partition; remembers what was told.
+    /// Whether the response must include the partition. Records the offsets that were sent.
     fn must_answer(&mut self, interest: &Interest, data: &PartitionData) -> bool {
         let key = interest.key();
         let Some(&place) = self.places.get(&key) else { return false };
@@ -489,11 +488,11 @@ impl Cache {
         }
     }
 
-    /// Makes room for a new session of `size` partitions, if one of less worth may go.
+    /// Evicts a lower-priority session for a new one with `size` partitions, if possible.
     fn evict(&mut self, is_follower: bool, size: usize, now_ms: i64) -> bool {
         let stale = self.last_used.first().filter(|(used_ms, _)| now_ms - used_ms > EVICTION_MS);
         let victim = stale.map(|(_, id)| *id).or_else(|| {
-            // A follower's session may replace any consumer's; others only what is not recent.
+            // A follower may evict any consumer session. Otherwise only old sessions are evicted.
             let may_go = |id: &i32| {
                 self.sessions.get(id).is_some_and(|entry| {
                     now_ms - entry.created_ms > EVICTION_MS || (is_follower && !entry.is_follower)

@@ -1,4 +1,4 @@
-//! Where the leader of a partition is, for clients that came to the wrong broker (KIP-951).
+//! Leader hints for clients that contacted the wrong broker (KIP-951).
 
 use super::RecordsApi;
 use crate::facts::Facts;
@@ -9,16 +9,15 @@ use keld_wire::messages::{
 };
 use std::collections::BTreeMap;
 
-/// Where a client should go instead.
+/// The current leader of a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LeaderHint {
     pub(crate) leader: BrokerId,
     pub(crate) epoch: LeaderEpoch,
-    /// Its address for this client's listener, if it is alive there.
+    /// The leader's endpoint on the client's listener, if it is live and has one.
     pub(crate) endpoint: Option<LeaderEndpoint>,
 }
 
-/// How to reach a leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct LeaderEndpoint {
     leader: BrokerId,
@@ -27,12 +26,12 @@ pub(crate) struct LeaderEndpoint {
     rack: Option<String>,
 }
 
-/// The addresses that an answer names, each once.
+/// The distinct leader endpoints of one response.
 #[derive(Default)]
 pub(crate) struct LeaderEndpoints(BTreeMap<BrokerId, LeaderEndpoint>);
 
 impl LeaderEndpoints {
-    /// Names the address that a hint has, and gives the leader as the partition's answer tells it.
+    /// Records the hint's endpoint and returns the leader field for the partition's response.
     pub(crate) fn tell<L: for<'a> From<&'a LeaderHint>>(&mut self, hint: LeaderHint) -> L {
         let leader = L::from(&hint);
         if let Some(endpoint) = hint.endpoint {
@@ -41,13 +40,13 @@ impl LeaderEndpoints {
         leader
     }
 
-    /// In the order of the nodes' ids.
+    /// The endpoints, sorted by node id.
     pub(crate) fn named<E: From<LeaderEndpoint>>(self) -> Vec<E> {
         self.0.into_values().map(E::from).collect()
     }
 }
 
-/// Answers have the same two structs, each under types of its own.
+/// Implements the conversions for each response, which has its own copy of the two structs.
 macro_rules! told_in {
     ($($response:ident),+) => {$(
         impl From<&LeaderHint> for $response::LeaderIdAndEpoch {
@@ -87,7 +86,7 @@ impl LeaderHint {
         Self::find(&api.facts, &api.partitions, listener, (topic, partition))
     }
 
-    /// The same for APIs of another family.
+    /// Like [`Self::of`], for handlers without a [`RecordsApi`].
     pub(crate) fn find(
         facts: &Facts,
         partitions: &PartitionTable,

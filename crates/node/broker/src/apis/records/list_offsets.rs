@@ -20,18 +20,18 @@ use std::time::Duration;
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
-/// How often what a look-up missed is read beside the worker before the look-up waits after all.
+/// Maximum off-worker reads after cache misses before the lookup blocks on the disk.
 const WARM_TRIES_MAX: usize = 64;
 
-/// What a timestamp asks for.
+/// The meaning of a requested timestamp.
 enum Asked {
     Log(OffsetQuery),
-    /// Something of tiered storage, which no topic has here.
+    /// A tiered storage offset. Keld has no tiered topics.
     Tiered,
 }
 
-/// How long a look-up waits for a new leader to know what is committed. That takes a fetch of its
-/// followers, and some clients do not ask again; it is less than any of them waits for an answer.
+/// How long a lookup waits for a new leader to learn its high watermark. That takes one follower
+/// fetch, and some clients do not retry. The limit is below every client's request timeout.
 const CATCHING_UP_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) fn handle(
@@ -50,7 +50,7 @@ pub(crate) fn handle(
     }
 }
 
-/// Answers when every partition knows its answer, or when it has waited long enough.
+/// Responds once every partition has a result or `CATCHING_UP_MAX` has passed.
 async fn patiently(
     api: &RecordsApi,
     version: i16,
@@ -65,7 +65,7 @@ async fn patiently(
             return response;
         }
         let waiter = Waiter::new(1);
-        // One that has caught up since is looked at again at once.
+        // If a partition has caught up meanwhile, retry immediately.
         if behind.iter().all(|partition| partition.watch_catching_up(&waiter)) {
             tokio::select! {
                 biased;
@@ -77,7 +77,7 @@ async fn patiently(
     }
 }
 
-/// Reads what a look-up missed, beside the worker, and looks again.
+/// Loads the ranges that missed the page cache on another thread, then retries the lookup.
 async fn warmed(
     api: &RecordsApi,
     version: i16,
@@ -89,23 +89,23 @@ async fn warmed(
             Ok(found) => return found,
             Err(spot) => spot,
         };
-        // Whoever looks again meets the error.
+        // The retry reports any I/O error.
         api.cold_reads.warm(spot.file, spot.position, spot.length).await.ok();
         found = LookUp::of(api, version, request, Waiting::Refused);
     }
-    // Memory is so short that what was read is gone before it is looked at.
+    // Under memory pressure, pages can be evicted before the retry reads them.
     LookUp::of(api, version, request, Waiting::Allowed).unwrap_or_default()
 }
 
-/// What a look-up found.
+/// The result of one lookup pass.
 #[derive(Default)]
 struct Found {
     response: ListOffsetsResponse,
-    /// Partitions whose new leader does not know yet what is committed.
+    /// Partitions whose new leader does not know its high watermark yet.
     behind: Vec<Arc<Partition>>,
 }
 
-/// One look at everything that a request asks.
+/// One pass over all partitions of a request.
 struct LookUp<'a> {
     api: &'a RecordsApi,
     version: i16,
@@ -115,7 +115,7 @@ struct LookUp<'a> {
 }
 
 impl<'a> LookUp<'a> {
-    /// Answers the request; the error is what must be read from the disk first.
+    /// Runs the pass. The error is a range that must first be read from disk.
     fn of(
         api: &'a RecordsApi,
         version: i16,
@@ -142,7 +142,7 @@ impl<'a> LookUp<'a> {
                 let index = asked.partition_index;
                 let is_duplicate = times_named.get(&(&*topic.name, index)).is_some_and(|n| *n > 1);
                 let answer = if known.is_none() {
-                    // Kafka fails on it.
+                    // Kafka also fails on an unknown isolation level.
                     Err(ErrorCode::UNKNOWN_SERVER_ERROR)
                 } else if is_duplicate {
                     Err(ErrorCode::INVALID_REQUEST)
@@ -178,7 +178,7 @@ impl<'a> LookUp<'a> {
         let epoch = epoch.map(LeaderEpoch::new);
         let found = match query {
             Asked::Log(query) => partition.query_offset(query, from, epoch, waiting),
-            // Asked all the same, for the checks of leadership and epoch.
+            // Query anyway, to validate leadership and the leader epoch.
             Asked::Tiered => partition
                 .query_offset(OffsetQuery::Earliest, from, epoch, waiting)
                 .map(|_| OffsetAnswer::NONE),
@@ -225,14 +225,14 @@ fn response_of(
     }
 }
 
-/// The special timestamps, each from a version on; `None` for what the version does not know.
+/// Decodes a timestamp. Returns `None` for a special value that `version` does not support.
 fn query_of(timestamp: i64, version: i16) -> Option<Asked> {
     let (asked, since) = match timestamp {
         0.. => (Asked::Log(OffsetQuery::Timestamp(timestamp)), 0),
         -1 => (Asked::Log(OffsetQuery::Latest), 1),
         -2 => (Asked::Log(OffsetQuery::Earliest), 1),
         -3 => (Asked::Log(OffsetQuery::MaxTimestamp), 7),
-        // The start of what is local is the start of all: nothing is tiered.
+        // Without tiered storage, the local log start is the log start.
         -4 => (Asked::Log(OffsetQuery::Earliest), 8),
         -5 => (Asked::Tiered, 9),
         -6 => (Asked::Tiered, 11),

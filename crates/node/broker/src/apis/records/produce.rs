@@ -1,5 +1,5 @@
-//! Produce: each partition's batch is appended on this thread, in the order of the request; the
-//! answer comes at once unless something must first be durable or replicated.
+//! Produce: appends each partition's batch on this thread, in request order. The response is
+//! immediate unless a batch must first be flushed or replicated.
 
 pub(crate) mod line;
 mod producer;

@@ -1,9 +1,9 @@
-//! A Fetch whose reader says what he seeks (`keld_wire::Sought`): the log is looked through here, and
-//! batches that have nothing of it are not sent.
+//! Fetch with a server-side filter (`keld_wire::Sought`): the broker scans the log and omits
+//! batches without a match.
 //!
-//! It is an ordinary fetch of a longer stretch, with its rights and bounds, of whose file range parts are
-//! left out. That is done in time that the machine has to spare; where there is none, or anything else is
-//! in the way, the reader gets the ordinary answer and looks himself.
+//! It runs as an ordinary fetch of a longer range, with the same authorization and limits, and then
+//! drops parts of the file range. The scan uses idle CPU time only. If there is none, or anything
+//! else fails, the client gets an unfiltered response and filters it itself.
 
 use super::{RecordsApi, fetch};
 use crate::context::RequestContext;
@@ -16,19 +16,19 @@ use keld_wire::{RecordsPart, Response, Sifted, Sought};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What one fetch looks through.
+/// Bytes scanned per fetch.
 const STRETCH_BYTES: i32 = 32 << 20;
 
-/// What is read at once: it stays in the processor's cache while it is looked through.
+/// Bytes per read, small enough to stay in the CPU cache during the scan.
 const READ_BYTES: usize = 256 * 1024;
 
-/// Pieces of one answer.
+/// Maximum file ranges per response.
 const KEPT_MAX: usize = 1024;
 
-/// After so long a fetch is answered with what it has come to, so that others have their turn.
+/// Time slice of one scan. The fetch then returns its results so far, so that others can run.
 const TURN: Duration = Duration::from_millis(50);
 
-/// After so long it is answered unsifted.
+/// Time after which the fetch is served unfiltered.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 pub(crate) fn handle(
@@ -54,7 +54,7 @@ async fn sifted(
     mut request: FetchRequest,
 ) -> Option<Ranged> {
     let (Sought { patterns, conditions, ignore_case }, until) = request.sought()?;
-    // Asking twice must change nothing: no session, no follower.
+    // The fallback repeats the fetch, so it must be idempotent: no session, no follower.
     let is_alone = (request.session_id, request.session_epoch, request.replica_id) == (0, -1, -1);
     let [topic] = &mut request.topics[..] else { return None };
     let [wanted] = &mut topic.partitions[..] else { return None };
@@ -102,8 +102,8 @@ async fn sifted(
     Some(answer)
 }
 
-/// What of a stretch the reader gets, some `bytes_max` at most, and what was left out. None where not even
-/// its first batch can be read.
+/// Returns the ranges to send, about `bytes_max` at most, and a summary of the skipped records.
+/// Returns `None` if the first batch is unreadable.
 fn sift(
     mut sieve: Sieve,
     stretch: &FileRange,
@@ -146,26 +146,26 @@ fn sift(
     (at > 0).then_some((kept, sifted))
 }
 
-/// The part of a stretch that is in memory; it only moves on.
+/// A forward-only read buffer over a file range.
 struct Window<'a> {
     stretch: &'a FileRange,
     bytes: Vec<u8>,
-    /// Where in the stretch they begin, and how many of them were read.
+    /// The offset of `bytes` in the range, and how many of them are filled.
     start: usize,
     filled: usize,
 }
 
 impl Window<'_> {
-    /// So many bytes from a place on, if the stretch has them and they can be read.
+    /// Returns `length` bytes at `at`, if they are within the range and readable.
     fn get(&mut self, at: usize, length: usize) -> Option<&[u8]> {
         if at + length > self.start + self.filled {
-            // Once it has a processor, even a thread of no priority keeps it until the system's next
-            // tick, which is milliseconds away.
+            // Even an idle-priority thread keeps its CPU until the next scheduler tick, which is
+            // milliseconds away.
             std::thread::yield_now();
             let passed = (at - self.start).min(self.filled);
             self.bytes.copy_within(passed..self.filled, 0);
             (self.start, self.filled) = (at, self.filled - passed);
-            // With the header of the next batch.
+            // Include the header of the next batch.
             let wanted = (length + HEADER_LENGTH).max(READ_BYTES).min(self.stretch.length - at);
             self.bytes.resize(wanted.max(self.bytes.len()), 0);
             let position = self.stretch.position + (at + self.filled) as u64;

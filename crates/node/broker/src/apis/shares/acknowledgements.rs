@@ -1,23 +1,23 @@
-//! What members say became of their records, as it stands in ShareFetch and ShareAcknowledge.
+//! Parses the acknowledgements in ShareFetch and ShareAcknowledge.
 
 use super::SharesApi;
 use crate::shares::{Answer, ShareSettings};
 use keld_shares::{AcknowledgeType, Acknowledged};
 use keld_types::{ErrorCode, GroupId, MemberId, Offset, TopicIdPartition};
 
-/// A run of records as a request names it: the first, the last, and the types.
+/// An acknowledgement batch: first offset, last offset and acknowledge types.
 pub(super) type Named<'a> = (i64, i64, &'a [i8]);
 
-/// Whether members may keep records for longer by a request.
+/// Whether a request may renew acquisition locks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Renewal {
-    /// Its version knows nothing of that, or it does not say that it does so.
+    /// The request does not set `is_renew_ack`, or its version lacks the field.
     Unannounced,
-    /// It says so.
+    /// The request sets `is_renew_ack`.
     Announced,
 }
 
-/// Hands what a request says of one partition on.
+/// Validates and applies the acknowledgements for one partition.
 pub(super) fn acknowledge(
     api: &SharesApi,
     (group, member): (&GroupId, &MemberId),
@@ -43,7 +43,7 @@ pub(super) fn acknowledge(
     api.shares.acknowledge((group, member), partition, &said, settings)
 }
 
-/// The types of each run; `None` when one of them is none, or does not say what became of its records.
+/// Decodes the types of each batch. Returns `None` for an invalid range or type.
 fn types(named: &[Named<'_>], may_renew: bool) -> Option<Vec<Vec<AcknowledgeType>>> {
     let mut behind = 0;
     let mut all = Vec::with_capacity(named.len());

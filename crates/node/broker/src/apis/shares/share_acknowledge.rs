@@ -1,4 +1,4 @@
-//! ShareAcknowledge: members say what became of their records (KIP-932, KIP-1222).
+//! ShareAcknowledge: members acknowledge the records they acquired (KIP-932, KIP-1222).
 
 use super::SharesApi;
 use super::acknowledgements::{Named, Renewal, acknowledge};

@@ -1,5 +1,5 @@
-//! ShareFetch: gives members of a share group records, and takes what became of those before
-//! (KIP-932, KIP-1206, KIP-1222).
+//! ShareFetch: acquires records for a share group member and applies its acknowledgements (KIP-932,
+//! KIP-1206, KIP-1222).
 
 use super::SharesApi;
 use super::acknowledgements::{Named, Renewal, acknowledge};
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// "Not one record more than asked for", among the modes of a request.
+/// The acquire mode that never exceeds `max_records`.
 const STRICT: i8 = 1;
 
 pub(crate) fn handle(
@@ -31,7 +31,7 @@ pub(crate) fn handle(
         Ok(found) => found,
         Err(error_code) => return refused(error_code).into(),
     };
-    // Who only keeps records for longer wants no others.
+    // A lock renewal must not also fetch records.
     let asks_for_records =
         request.max_bytes | request.min_bytes | request.max_records | request.max_wait_ms != 0;
     if request.is_renew_ack && asks_for_records {
@@ -48,7 +48,7 @@ pub(crate) fn handle(
     let mut partitions = match open_session(api, &session, &request) {
         Ok(partitions) => partitions,
         Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED) => {
-            // Clients ask again at once.
+            // Delay the error, because clients retry immediately.
             let clock = Arc::clone(&api.facts.env.clock);
             return Reply::later(async move {
                 clock.sleep_until(deadline).await;
@@ -77,7 +77,7 @@ pub(crate) fn handle(
     if wants_none {
         partitions.clear();
     }
-    // They stay in the session: the right to them may come.
+    // Unauthorized partitions stay in the session, because an ACL may be granted later.
     let hidden: Vec<_> = partitions.extract_if(.., |id| !api.may_read(context, *id)).collect();
     let fetch = (!partitions.is_empty()).then(|| Fetch {
         group,
@@ -107,7 +107,7 @@ pub(crate) fn handle(
     })
 }
 
-/// What the member reads, after what the request changes of that.
+/// Opens or updates the share session and returns its partitions.
 fn open_session(
     api: &SharesApi,
     session: &SessionRequest,
@@ -116,7 +116,7 @@ fn open_session(
     let named = named_of(&request.topics).map(|(id, _)| id).collect::<Vec<_>>();
     if session.is_first() {
         if named_of(&request.topics).any(|(_, named)| !named.is_empty()) {
-            // Nobody can have anything yet.
+            // A new session has nothing to acknowledge.
             return Err(ErrorCode::INVALID_REQUEST);
         }
         api.shares.begin_session(session, named.clone())?;
@@ -133,7 +133,7 @@ fn open_session(
     api.shares.go_on(session, named, &forgotten)
 }
 
-/// The partitions that a request names, each with what it says of records.
+/// The request's partitions with their acknowledgement batches.
 fn named_of(topics: &[FetchTopic]) -> impl Iterator<Item = (TopicIdPartition, Vec<Named<'_>>)> {
     topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {

@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn: the partition that keeps a group's offsets joins a transaction.
+//! AddOffsetsToTxn: adds a group's offsets partition to a transaction.
 
 use super::{TransactionsApi, fenced_as};
 use crate::context::RequestContext;

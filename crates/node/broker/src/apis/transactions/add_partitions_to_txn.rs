@@ -1,7 +1,7 @@
-//! AddPartitionsToTxn: partitions join a transaction, or are asked about.
+//! AddPartitionsToTxn: adds partitions to a transaction, or verifies that they are in it.
 //!
-//! To version 3 a client asks for its own transaction; from version 4 on the leaders of partitions
-//! ask, for several at once. All partitions of a transaction join it, or none.
+//! Up to version 3 a client sends it for its own transaction. From version 4 on partition leaders
+//! send it, for several transactions at once. A transaction's partitions are added atomically.
 
 use super::{TransactionsApi, fenced_as};
 use crate::context::RequestContext;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// From this version on a request has several transactions.
 const BATCH_VERSION: i16 = 4;
-/// From this version on the partitions are those of producers with an epoch a transaction (KIP-890).
+/// First version for producers that bump their epoch on each transaction (KIP-890).
 const OWN_EPOCH_VERSION: i16 = 5;
 /// From this version on clients know PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
@@ -110,7 +110,7 @@ fn partitions_of(topic: &AddPartitionsToTxnTopic) -> impl Iterator<Item = TopicP
     partitions.map(move |index| TopicPartition::new(name.clone(), PartitionIndex::new(*index)))
 }
 
-/// The answer about one transaction, with a code for each partition.
+/// The result of one transaction, with an error code per partition.
 fn result(
     transactional_id: &keld_wire::Str,
     topics: &[AddPartitionsToTxnTopic],

@@ -1,4 +1,4 @@
-//! DescribeTransactions: what transactional ids are doing.
+//! DescribeTransactions: the current state of transactional ids.
 
 use super::TransactionsApi;
 use crate::context::RequestContext;

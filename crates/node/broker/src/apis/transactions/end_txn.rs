@@ -1,4 +1,4 @@
-//! EndTxn: a producer commits or aborts. From version 5 on the answer says who it is from here on.
+//! EndTxn: commits or aborts. From version 5 on it returns the next producer id and epoch.
 
 use super::{TransactionsApi, fenced_as};
 use crate::context::RequestContext;

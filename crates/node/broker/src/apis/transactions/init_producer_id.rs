@@ -1,5 +1,4 @@
-//! InitProducerId: a producer id for an idempotent producer, or for a transactional one, which fences
-//! those of its name that were before it.
+//! InitProducerId: assigns a producer id. For a transactional id, it also fences earlier producers.
 
 use super::{TransactionsApi, fenced_as};
 use crate::context::RequestContext;
@@ -66,7 +65,7 @@ fn check(
         Some(_) if request.enable2_pc && !two_phase => {
             Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
         }
-        // Kafka 4.4 has the words for it, and refuses it too.
+        // Kafka 4.4 defines this field and also rejects it.
         Some(_) if request.keep_prepared_txn => Err(ErrorCode::UNSUPPORTED_VERSION),
         Some(_) if request.enable2_pc => Ok(()),
         Some(_) if !(1..=max_timeout_ms).contains(&request.transaction_timeout_ms) => {

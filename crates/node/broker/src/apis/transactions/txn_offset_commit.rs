@@ -1,7 +1,7 @@
-//! TxnOffsetCommit: offsets of a group that count once the producer's transaction is committed.
+//! TxnOffsetCommit: commits group offsets that become visible when the transaction commits.
 //!
-//! From version 5 on the partition that keeps them joins the transaction by itself; before, the
-//! producer has said so with AddOffsetsToTxn. From version 6 on topics are named by their ids.
+//! From version 5 on the offsets partition is added to the transaction implicitly. Older producers
+//! send AddOffsetsToTxn first. From version 6 on topics are identified by id.
 
 use super::TransactionsApi;
 use crate::context::RequestContext;
@@ -26,9 +26,9 @@ const TOPIC_ID_VERSION: i16 = 6;
 const OWN_EPOCH_VERSION: i16 = 5;
 /// From this version on clients know TRANSACTION_ABORTABLE.
 const ABORTABLE_VERSION: i16 = 4;
-/// From this version on clients can be told that a coordinator is loading (KAFKA-7296).
+/// First version that accepts `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
 const LOADING_VERSION: i16 = 2;
-/// No sequences are checked where offsets are kept.
+/// Sequence numbers are not checked in the offsets topic.
 const NO_SEQUENCE: i32 = -1;
 
 pub(crate) fn handle(
@@ -93,10 +93,10 @@ async fn commit(
     }
 }
 
-/// The code as clients of a version understand it.
+/// Maps an error to a code that clients of `version` understand.
 fn told_as(code: ErrorCode, version: i16) -> ErrorCode {
     let code = match code {
-        // The coordinator of the transaction is not ready: the client is to ask again here.
+        // The transaction coordinator is not ready, so the client should retry on this broker.
         ErrorCode::NETWORK_EXCEPTION | ErrorCode::CONCURRENT_TRANSACTIONS => {
             ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         }
@@ -115,14 +115,14 @@ fn told_as(code: ErrorCode, version: i16) -> ErrorCode {
     }
 }
 
-/// The answer in the making: what is refused before the coordinator is asked.
+/// Builds the response, starting with the partitions rejected before calling the coordinator.
 struct Refused {
     by_id: bool,
     topics: Vec<TxnOffsetCommitResponseTopic>,
 }
 
 impl Refused {
-    /// Fills in a topic's name and id, and keeps the partitions that exist; the others are refused.
+    /// Fills in the topic name and id. Keeps existing partitions and rejects the others.
     fn sift(
         &mut self,
         image: &ClusterImage,
@@ -157,7 +157,7 @@ impl Refused {
         Some(topic).filter(|topic| !topic.partitions.is_empty())
     }
 
-    /// One entry a topic: clients take the last one they find.
+    /// Keeps one entry per topic, because clients use only the last one.
     fn add(&mut self, topic: TxnOffsetCommitResponseTopic) {
         let by_id = self.by_id;
         let is_same = |known: &&mut TxnOffsetCommitResponseTopic| {

@@ -1,5 +1,5 @@
-//! WriteTxnMarkers: the coordinator of transactions, or an administrator, ends them in partitions that
-//! are led here.
+//! WriteTxnMarkers: writes commit or abort markers to partitions led by this broker, for a
+//! transaction coordinator or an administrator.
 
 use super::TransactionsApi;
 use crate::context::RequestContext;
@@ -45,7 +45,7 @@ async fn write(api: &TransactionsApi, asked: WritableTxnMarker) -> WritableTxnMa
         let partitions = topic.partition_indexes.iter();
         partitions.map(move |index| TopicPartition::new(name.clone(), PartitionIndex::new(*index)))
     });
-    // In the order in which they were asked for.
+    // The results are in request order.
     let written = api.markers.write_here(marker, partitions.collect()).await;
     let mut written = written.into_iter();
     let topics = asked.topics.into_iter().map(|topic| {

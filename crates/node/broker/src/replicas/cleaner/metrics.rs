@@ -1,4 +1,4 @@
-//! What the cleaner counts, for Prometheus.
+//! The log cleaner's Prometheus metrics.
 
 use keld_log::CompactStats;
 use prometheus_client::metrics::counter::Counter;
@@ -7,7 +7,7 @@ use prometheus_client::registry::{Registry, Unit};
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-/// The figures of all compactions of a node.
+/// Metrics over all of a node's compactions.
 #[derive(Debug, Default)]
 pub(crate) struct CleanerMetrics {
     compactions: Counter,
@@ -22,7 +22,6 @@ pub(crate) struct CleanerMetrics {
 }
 
 impl CleanerMetrics {
-    /// Declares them.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         let mut counter = |name: &str, help: &str, counter: &Counter| {
@@ -64,13 +63,13 @@ impl CleanerMetrics {
         metrics
     }
 
-    /// All logs were looked at.
+    /// Records the result of a scan over all logs.
     pub(crate) fn looked(&self, max_ratio: f64, max_delay_ms: i64) {
         self.max_dirty_percent.set(percent(max_ratio));
         self.max_delay_seconds.set(max_delay_ms / 1000);
     }
 
-    /// A compaction was finished.
+    /// Records a completed compaction.
     pub(crate) fn compacted(&self, stats: &CompactStats, took: Duration) {
         self.compactions.inc();
         self.read.inc_by(stats.bytes_read);
@@ -80,14 +79,13 @@ impl CleanerMetrics {
         self.buffer_percent.set(percent(stats.map_utilization));
     }
 
-    /// So many logs are left alone.
     pub(crate) fn set_uncleanable(&self, partitions: usize) {
         self.uncleanable.set(i64::try_from(partitions).unwrap_or(i64::MAX));
     }
 }
 
 fn percent(ratio: f64) -> i64 {
-    // A share: 0 to 100 after this.
+    // Converts through `Duration` to avoid a lossy cast.
     let hundredths = Duration::try_from_secs_f64((ratio * 100.0).clamp(0.0, 100.0));
     hundredths.map_or(0, |share| i64::try_from(share.as_secs()).unwrap_or(0))
 }

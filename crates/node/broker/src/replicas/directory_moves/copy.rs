@@ -1,7 +1,7 @@
-//! The work of a move on the disk: open the copy, copy some, change places. All of it blocks.
+//! The blocking disk work of a replica move: open the copy, copy a chunk, swap the logs.
 //!
-//! Invariant: at every moment the copy is a prefix of the replica, and nothing that was durable in
-//! the replica is not durable in the copy when they change places.
+//! Invariants: the copy is always a prefix of the replica. At the swap, everything that was durable
+//! in the replica is durable in the copy.
 
 use keld_env::Env;
 use keld_log::{
@@ -13,28 +13,28 @@ use keld_replication::Partition;
 use keld_types::{ErrorCode, LeaderEpoch, Offset};
 use std::sync::Arc;
 
-/// How much is copied at once.
+/// Maximum bytes copied per step.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Why a replica did not move.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MoveError {
-    /// Another directory was asked for, or the node stops.
+    /// Another directory was requested, or the node is shutting down.
     #[error("the move was cancelled")]
     Cancelled,
     /// The partition was deleted, or its directory failed.
     #[error("the replica is no longer online")]
     Gone,
-    /// The controller does not take the new directory.
+    /// The controller rejected the new directory.
     #[error("the controller refused the new directory: {0}")]
     NotAssigned(ErrorCode),
-    /// A part of the work panicked.
+    /// A step panicked.
     #[error("a part of the move failed: {0}")]
     Failed(&'static str),
     /// A log failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The copy does not take a batch.
+    /// The copy rejected a batch.
     #[error(transparent)]
     Append(#[from] AppendError),
     /// The replica cannot be read.
@@ -42,11 +42,11 @@ pub(crate) enum MoveError {
     Read(#[from] std::io::Error),
 }
 
-/// What a step did.
+/// The result of a copy step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Copied {
     pub(crate) bytes: usize,
-    /// The copy had all there was.
+    /// The copy has caught up.
     pub(crate) is_at_end: bool,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Copying {
 }
 
 impl Copying {
-    /// A new, empty copy. What an earlier move left is removed.
+    /// Creates an empty copy and removes any left by an earlier move.
     pub(crate) fn open(&self) -> Result<PartitionLog, MoveError> {
         let name = self.partition.topic_partition();
         let is_left = |kind| kind == DirectoryKind::Future;
@@ -78,7 +78,7 @@ impl Copying {
         Ok(self.target.open_log(open)?)
     }
 
-    /// As the topic says, but nothing is flushed or deleted by itself.
+    /// The topic's log config with automatic flushing disabled.
     fn config(&self) -> LogConfig {
         let log = self.partition.settings().log.clone();
         LogConfig { flush_messages: i64::MAX, flush_ms: i64::MAX, ..log }
@@ -91,7 +91,8 @@ impl Copying {
         self.partition.with_log(work).unwrap_or(Err(MoveError::Gone))
     }
 
-    /// Copies one chunk of at most so many bytes, or one batch; at the end makes the copy durable.
+    /// Copies up to `bytes_max` bytes, but at least one batch. Flushes the copy once it has caught
+    /// up.
     pub(crate) fn step(
         &self,
         copy: &mut PartitionLog,
@@ -124,7 +125,7 @@ impl Copying {
             Err(error) => return Err(MoveError::Read(std::io::Error::other(error))),
         };
         if copy.log_end_offset() < log_start {
-            // New, or behind what was deleted meanwhile. The first batch may begin below the start.
+            // The copy is new or behind the log start. The first batch may begin below it.
             let start = first.map_or(log_start, |first| first.min(log_start));
             copy.truncate_fully_and_start_at(start, now_ms)?;
         }
@@ -133,7 +134,7 @@ impl Copying {
         }
         let is_large = bytes.len() as u64 > copy.config().segment_bytes;
         if is_large {
-            // `segment.bytes` was made smaller than a batch that is there.
+            // `segment.bytes` was reduced below the size of an existing batch.
             let segment_bytes = bytes.len() as u64;
             copy.set_config(LogConfig { segment_bytes, ..self.config() });
         }
@@ -144,8 +145,8 @@ impl Copying {
         Ok(appended?.bytes)
     }
 
-    /// Has the copy change places with the replica; false when it is too far behind to do it under
-    /// the lock. Afterwards `copy` is the log that was served before.
+    /// Swaps the copy with the replica, leaving the old log in `copy`. Returns `false` if the copy
+    /// is too far behind to finish under the lock.
     pub(crate) fn exchange(
         &self,
         copy: &mut PartitionLog,
@@ -170,7 +171,7 @@ impl Copying {
                     return Ok(false);
                 }
             }
-            // A leader's epoch without records yet.
+            // Copy leader epochs that have no records yet.
             let latest = copy.latest_epoch();
             for (epoch, start) in log.epoch_entries() {
                 if *epoch > latest {
@@ -180,7 +181,7 @@ impl Copying {
             copy.set_config(log.config().clone());
             copy.set_high_watermark(log.high_watermark());
             copy.increment_log_start_offset(log.log_start_offset())?;
-            // What was durable stays so. Most of it was flushed before the lock was taken.
+            // Preserve durability. Most data was flushed before the lock was taken.
             if flushes_each_append || log.durable_offset() > copy.durable_offset() {
                 copy.flush(now_ms)?;
             }
@@ -192,7 +193,7 @@ impl Copying {
     }
 }
 
-/// Cuts off what the replica has lost, and says from where to go on.
+/// Truncates the copy to match the replica and returns the next offset to copy.
 fn agree(log: &PartitionLog, copy: &mut PartitionLog, now_ms: i64) -> Result<Offset, MoveError> {
     let epoch = copy.latest_epoch();
     if epoch != LeaderEpoch::NONE

@@ -1,4 +1,4 @@
-//! The other brokers, as partitions ask for them.
+//! Gives partitions access to broker state, the lease and ISR changes.
 
 use super::isr_changes::IsrChanges;
 use crate::controller::ControllerClient;
@@ -7,7 +7,7 @@ use keld_replication::{BrokerStatus, IsrChange, Lease, OtherBrokers, Partition};
 use keld_types::{BrokerEpoch, BrokerId};
 use std::sync::Arc;
 
-/// See [`OtherBrokers`].
+/// The node's implementation of [`OtherBrokers`].
 #[derive(Debug)]
 pub(super) struct Brokers {
     facts: Arc<Facts>,

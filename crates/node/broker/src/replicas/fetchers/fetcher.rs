@@ -1,10 +1,9 @@
-//! One fetcher: asks one broker for what is new in the partitions it leads, one request at a time.
+//! A replica fetcher: fetches from one leader with one request in flight.
 //!
-//! A partition is asked for unless it backs off after an error. Before a request is sent everything
-//! it tells of is durable where only that counts, so that a fetch offset means "flushed" then. An
-//! answer that is late, or corrupt, changes nothing. A partition that comes in while the leader
-//! holds a request back ends that request: nobody waits for another partition's long poll. Between two
-//! requests only those partitions are looked at that something has happened to.
+//! Every partition is fetched unless it is backing off after an error. For topics that require
+//! fsync, the log is flushed before each request, so the fetch offset means "flushed". A stale or
+//! corrupt response changes nothing. Adding a partition interrupts a pending long poll, so it need
+//! not wait for other partitions. Between requests, only partitions that changed are examined.
 
 use super::request::{self, Terms};
 use super::session::{self, Session, Wish};
@@ -26,24 +25,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// How long a partition backs off after its first failure, and twice as long after each that
-/// follows, up to `replica.fetch.backoff.ms`: a leader that has not heard of its leadership yet, or
-/// of a replica that came back, will have in a moment.
+/// A partition's first backoff. It doubles up to `replica.fetch.backoff.ms`. It starts short
+/// because a leader soon learns of its leadership or of a returning replica.
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-/// A held request is not ended more often than this.
+/// Minimum interval between interruptions of a long poll.
 const INTERRUPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A fetcher, as the node has it.
+/// The node's handle to a fetcher task.
 #[derive(Debug)]
 pub(super) struct Fetcher {
     leader: BrokerId,
     inbox: Mutex<Vec<Move>>,
     has_moves: Notify,
-    /// Most records that one of its partitions lacked of what was committed, at the last answers.
+    /// The largest lag of its partitions at the last fetch, in committed records.
     lag_max: AtomicI64,
 }
 
-/// A partition comes or goes.
+/// A change to the fetcher's partition set.
 #[derive(Debug)]
 enum Move {
     Add(Arc<Partition>),
@@ -68,7 +66,7 @@ impl Fetcher {
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether partitions came that are not fetched yet.
+    /// Whether added partitions are waiting to be fetched.
     fn has_new(&self) -> bool {
         self.inbox().iter().any(|moved| matches!(moved, Move::Add(_)))
     }
@@ -88,35 +86,35 @@ impl Fetcher {
 struct Tracked {
     partition: Arc<Partition>,
     position: FollowerPosition,
-    /// Not asked for before.
+    /// The end of its backoff.
     until: Monotonic,
-    /// It had all that was committed at the last answer: it is not throttled.
+    /// Whether it had all committed records at the last response, which exempts it from throttling.
     is_in_sync: bool,
-    /// How many of those records it lacked then.
+    /// The committed records it lacked at the last response.
     lag: i64,
-    /// How often it failed in a row.
+    /// Consecutive failures.
     failures: u32,
 }
 
 impl Tracked {
-    /// Whether it is asked for as it was, whatever the time and the throttle.
+    /// Whether its fetch parameters stay the same regardless of time and throttle.
     fn is_settled(&self, now: Monotonic) -> bool {
         self.until <= now && self.is_in_sync && !self.position.awaits_durability
     }
 }
 
-/// What is asked for in one request.
+/// The plan for one fetch request.
 #[derive(Default)]
 struct Wanted {
-    /// Of those that are unsettled; `None` for one that is not asked for.
+    /// The positions of the unsettled partitions. `None` omits a partition.
     positions: Vec<(Key, Option<FollowerPosition>)>,
-    /// Those that are fetched, but not now.
+    /// Tracked partitions that this request omits.
     left_out: BTreeSet<Key>,
-    /// Most bytes of the throttled ones.
+    /// The byte limits of the throttled partitions.
     throttled: BTreeMap<Key, i32>,
-    /// Others are left out because of the throttle for so long.
+    /// How long the throttle excludes partitions.
     pause: Option<Duration>,
-    /// The largest lag of all, asked for or not.
+    /// The largest lag, including omitted partitions.
     lag_max: i64,
 }
 
@@ -127,7 +125,7 @@ impl Wanted {
     }
 }
 
-/// What a fetcher's task has.
+/// The state of a fetcher task.
 struct Task {
     facts: Arc<Facts>,
     shared: Arc<Shared>,
@@ -135,18 +133,18 @@ struct Task {
     peer: Option<Peer>,
     session: Session<Key, FollowerPosition>,
     tracked: BTreeMap<Key, Tracked>,
-    /// All that came, changed or went since the last request, or are not settled.
+    /// Partitions added, changed or removed since the last request, or not yet settled.
     unsettled: BTreeSet<Key>,
     interrupted_at: Monotonic,
-    /// Nobody listened when it was asked last.
+    /// Whether the last connection attempt was refused.
     is_refused: bool,
 }
 
-/// What became of a request.
+/// The result of a fetch request.
 enum Outcome {
     Answered(Box<FetchResponse>),
     Failed(PeerError),
-    /// Partitions came meanwhile, and the request was given up.
+    /// The request was abandoned because partitions were added.
     Interrupted,
     Stopping,
 }
@@ -174,7 +172,7 @@ impl Task {
         self.facts.env.clock.monotonic()
     }
 
-    /// `replica.socket.timeout.ms`: how long a leader may take beyond what it may wait.
+    /// `replica.socket.timeout.ms`: the timeout in addition to the fetch's maximum wait.
     fn answer_timeout(&self) -> Duration {
         let timeout = self.facts.config().replication.replica_socket_timeout_ms;
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
@@ -186,7 +184,7 @@ impl Task {
         BACKOFF_FIRST.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(longest)
     }
 
-    /// One request, or one wait. False when the node stops.
+    /// Sends one request or waits once. Returns `false` on shutdown.
     async fn step(&mut self) -> bool {
         if self.facts.is_stopping() {
             return false;
@@ -234,7 +232,7 @@ impl Task {
         true
     }
 
-    /// Clients are not sent to a leader that nobody listens for.
+    /// Records a refused connection, so that clients are not sent to that leader.
     fn note_refusal(&mut self, error: &PeerError) {
         let leader = self.fetcher.leader;
         if !matches!(error, PeerError::Connect { is_refused: true, .. }) {
@@ -246,8 +244,8 @@ impl Task {
         }
     }
 
-    /// What is to be asked for now. To keep the ISR whole only those are throttled that are not in
-    /// sync: they share what is allowed, or are left out.
+    /// Plans the next request. To keep the ISR intact, only out-of-sync partitions are throttled.
+    /// They share the allowance or are omitted.
     fn wanted(&self, now: Monotonic) -> Wanted {
         let mut wanted = Wanted::default();
         let allowance = self.shared.throttles.follower.allowance(now);
@@ -285,7 +283,7 @@ impl Task {
         for moved in moves {
             match moved {
                 Move::Add(partition) => {
-                    // It begins anew, whatever failed before.
+                    // Discard any earlier backoff.
                     self.tracked.remove(&key_of(&partition));
                     self.track(partition, Duration::ZERO);
                 }
@@ -297,7 +295,7 @@ impl Task {
         }
     }
 
-    /// Has a partition fetched from where it is, unless it follows somebody else by now.
+    /// Fetches a partition from its current position, unless its leader has changed.
     fn track(&mut self, partition: Arc<Partition>, until: Monotonic) {
         let key = key_of(&partition);
         self.unsettled.insert(key);
@@ -321,7 +319,7 @@ impl Task {
         }
     }
 
-    /// Looks anew where a partition is.
+    /// Reloads a partition's position.
     fn refresh(&mut self, key: &Key, until: Monotonic) {
         if let Some(tracked) = self.tracked.get(key) {
             let partition = Arc::clone(&tracked.partition);
@@ -343,7 +341,7 @@ impl Task {
         keys.iter().for_each(|key| self.delay(key));
     }
 
-    /// Has durable what the next request tells of, where only that counts.
+    /// Flushes the partitions whose next fetch offset must be durable.
     async fn flush(&mut self) {
         let waiting = self.unsettled.iter().filter_map(|key| {
             let Tracked { partition, position, .. } = self.tracked.get(key)?;
@@ -364,7 +362,7 @@ impl Task {
         }
     }
 
-    /// Waits for partitions, or for the end of a back-off or of a throttle's pause.
+    /// Waits for new partitions, or for a backoff or throttle to end.
     async fn idle(&mut self, now: Monotonic, pause: Option<Duration>) -> bool {
         // Those that are ready are throttled.
         let waiting = self.tracked.values().filter(|tracked| tracked.until > now);
@@ -393,7 +391,7 @@ impl Task {
         }
     }
 
-    /// The leader's broker, where the metadata says it is now.
+    /// A connection to the leader's current address.
     fn peer(&mut self) -> Option<Peer> {
         let config = self.facts.config();
         let image = self.facts.image_now();
@@ -411,7 +409,7 @@ impl Task {
     fn terms(&self, wanted: &Wanted) -> Terms {
         let config = self.facts.config();
         let replication = &config.replication;
-        // Those that are left out come in when their pause is over.
+        // End the long poll when the throttled partitions become eligible again.
         let pause = wanted.pause.and_then(|pause| i32::try_from(pause.as_millis()).ok());
         Terms {
             replica: config.node_id,
@@ -445,11 +443,11 @@ impl Task {
         let may_interrupt = self.interrupted_at + INTERRUPT_PAUSE;
         let fetcher = Arc::clone(&self.fetcher);
         let interrupted = async {
-            // What is signalled may have been taken already.
+            // A notification may be for partitions that were already added.
             while !fetcher.has_new() {
                 fetcher.has_moves.notified().await;
             }
-            // More may come with it.
+            // Wait briefly, because more partitions may follow.
             clock.sleep_until(may_interrupt.max(clock.monotonic())).await;
         };
         tokio::select! {
@@ -476,7 +474,7 @@ impl Task {
             return;
         }
         for (key, data) in request::partitions(response) {
-            // Only what was asked for, as it was asked.
+            // Ignore partitions that were not requested.
             let Some(asked) = self.session.told(&key).copied() else { continue };
             let Some(tracked) = self.tracked.get(&key) else { continue };
             let partition = Arc::clone(&tracked.partition);
@@ -514,7 +512,8 @@ impl Task {
         match partition.append_fetched(asked, &fetched) {
             Ok(Some(appended)) => {
                 if appended.is_throttled {
-                    // Those in sync count too: the limit is for all that is fetched.
+                    // In-sync partitions count too, because the limit covers all throttled
+                    // replicas.
                     self.shared.throttles.follower.record(appended.bytes, self.now());
                 }
                 self.unsettled.insert(*key);
@@ -531,7 +530,7 @@ impl Task {
         }
     }
 
-    /// What cannot be taken: the partition backs off, and is asked for again from where it is.
+    /// Logs a response that could not be applied and backs the partition off.
     fn refused(&mut self, key: &Key, partition: &Partition, error: &PartitionError) {
         tracing::error!(
             partition = %partition.topic_partition(), leader = %self.fetcher.leader, %error,
@@ -560,7 +559,7 @@ impl Task {
         self.was_cut(key, &partition, cut);
     }
 
-    /// The leader has nothing at our offset.
+    /// Handles `OFFSET_OUT_OF_RANGE` by resetting the log to the leader's range.
     async fn reset(
         &mut self,
         key: &Key,
@@ -596,7 +595,7 @@ impl Task {
         let is_as_before = matches!(&cut, Some(Ok(Some(cut))) if cut.log_end == asked.fetch_offset);
         self.was_cut(key, &partition, cut);
         if is_as_before {
-            // Asked again at once it would be out of range again.
+            // An immediate retry would be out of range again.
             self.delay(key);
         }
     }
@@ -619,7 +618,7 @@ impl Task {
         }
     }
 
-    /// The leader is in a newer epoch than this node knows of: only the metadata helps.
+    /// Stops fetching until the metadata brings the leader's newer epoch.
     fn park(&mut self, key: &Key, asked: &FollowerPosition) {
         self.refresh(key, Duration::ZERO);
         if self

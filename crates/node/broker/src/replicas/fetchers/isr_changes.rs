@@ -1,4 +1,4 @@
-//! Changes of ISRs on their way to the controller: one request in flight, with all that waits.
+//! Sends ISR changes to the controller, with one request in flight that batches all pending ones.
 
 use crate::controller::ControllerClient;
 use crate::facts::Facts;
@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// After a refusal that may pass.
+/// Backoff after a retriable error.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// A change and whose it is.
+/// A partition and its proposed ISR change.
 type Item = (Arc<Partition>, Arc<IsrChange>);
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct Queue {
     is_running: bool,
 }
 
-/// Whether the partition still wants the change: the metadata may have been faster.
+/// Whether the change is still pending. A metadata update may have superseded it.
 fn is_wanted((partition, change): &Item) -> bool {
     partition.pending_isr_change().is_some_and(|held| Arc::ptr_eq(&held, change))
 }
@@ -56,7 +56,7 @@ impl IsrChanges {
         self.facts.env.spawn.spawn("isr changes", Box::pin(task));
     }
 
-    /// Sends until nothing waits.
+    /// Sends changes until the queue is empty.
     async fn run(self: Arc<Self>) {
         loop {
             let items = {
@@ -83,7 +83,7 @@ impl IsrChanges {
         }
     }
 
-    /// Sends changes; what is to be sent again comes back.
+    /// Sends the changes and returns those to retry.
     async fn send(&self, items: Vec<Item>) -> Vec<Item> {
         let request = self.request_for(&items);
         let version = AlterPartitionRequest::LATEST_STABLE_VERSION;
@@ -103,7 +103,7 @@ impl IsrChanges {
         let mut results = results_of(response);
         let take = |(partition, change): Item| {
             let result = results.remove(&(change.topic_id, change.partition.get()));
-            // What the answer leaves out is asked for again.
+            // Retry partitions that the response omits.
             let outcome = result
                 .map_or(IsrOutcome::Retry, |result| partition.finish_isr_change(&change, result));
             (outcome == IsrOutcome::Retry).then_some((partition, change))

@@ -1,4 +1,4 @@
-//! A follower's requests, and what is in the answers.
+//! Builds a follower's requests and parses the responses.
 
 use super::session::{Wish, by_topic};
 use super::shared::Key;
@@ -14,14 +14,14 @@ use std::collections::BTreeMap;
 
 /// From this version of Fetch on partitions are named by topic id.
 pub(super) const FETCH_VERSION_MIN: i16 = 13;
-/// From this version on a replica tells its broker's epoch.
+/// First version in which a follower sends its broker epoch.
 const REPLICA_STATE_SINCE: i16 = 15;
 
-/// ListOffsets' timestamps of the ends of a log.
+/// The ListOffsets timestamps for the log end and the log start.
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 
-/// How much, and for how long.
+/// The replica identity, size limits and wait time of a fetch.
 #[derive(Clone, Debug)]
 pub(super) struct Terms {
     pub(super) replica: BrokerId,
@@ -30,11 +30,11 @@ pub(super) struct Terms {
     pub(super) min_bytes: i32,
     pub(super) max_bytes: i32,
     pub(super) partition_max_bytes: i32,
-    /// Less of these, which are throttled.
+    /// Lower byte limits for throttled partitions.
     pub(super) throttled: BTreeMap<Key, i32>,
 }
 
-/// The request for a session's wish, at a version.
+/// Builds a Fetch request from a session update.
 pub(super) fn fetch(
     terms: &Terms,
     wish: &Wish<Key, FollowerPosition>,
@@ -91,7 +91,7 @@ pub(super) fn fetch(
     request
 }
 
-/// What an answer has of each partition.
+/// The partitions of a Fetch response.
 pub(super) fn partitions(
     response: FetchResponse,
 ) -> impl Iterator<Item = (Key, keld_wire::messages::fetch_response::PartitionData)> {
@@ -102,7 +102,7 @@ pub(super) fn partitions(
     })
 }
 
-/// Asks for one end of a leader's log.
+/// Builds a request for the leader's log start or end offset.
 pub(super) fn list_offsets(
     replica: BrokerId,
     partition: &TopicPartition,
@@ -127,7 +127,7 @@ pub(super) fn list_offsets(
     }
 }
 
-/// The offset in the answer.
+/// The offset in a single-partition ListOffsets response.
 pub(super) fn listed_offset(response: &ListOffsetsResponse) -> Result<Offset, ErrorCode> {
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;

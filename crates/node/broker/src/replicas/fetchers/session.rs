@@ -1,21 +1,21 @@
-//! The fetching side of an incremental fetch session (KIP-227): what the leader knows of our wishes.
+//! The client side of an incremental fetch session (KIP-227).
 
 use keld_types::ErrorCode;
 use std::collections::BTreeMap;
 
-/// The epoch of a request that names everything.
+/// The epoch of a full fetch.
 const INITIAL_EPOCH: i32 = 0;
 
-/// A session with one leader, which knows partitions by `K` and wants each from a position `P` on.
+/// A fetch session with one leader. `K` identifies a partition and `P` is its fetch position.
 #[derive(Debug)]
 pub(crate) struct Session<K, P> {
     id: i32,
     epoch: i32,
-    /// What the leader was told of each partition.
+    /// The last position sent for each partition.
     told: BTreeMap<K, P>,
 }
 
-/// What a request says.
+/// The session fields and partition changes of one request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Wish<K, P> {
     pub(crate) session_id: i32,
@@ -33,20 +33,20 @@ impl<K, P> Default for Session<K, P> {
 }
 
 impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
-    /// The next request, for all that is wanted now.
+    /// The next request, given the complete set of wanted partitions.
     pub(crate) fn next(&mut self, wanted: &BTreeMap<K, P>) -> Wish<K, P> {
         let gone = self.told.keys().filter(|key| !wanted.contains_key(*key));
         let gone: Vec<_> = gone.map(|key| (key.clone(), None)).collect();
         self.next_of(wanted.iter().map(|(key, at)| (key.clone(), Some(at.clone()))).chain(gone))
     }
 
-    /// Whether the next request names everything.
+    /// Whether the next request is a full fetch.
     pub(crate) fn is_new(&self) -> bool {
         self.epoch == INITIAL_EPOCH
     }
 
-    /// The next request, where all but these are wanted as before; `None` for one that is not wanted.
-    /// While the session [`is_new`](Self::is_new), these are all.
+    /// The next request, given only the changed partitions. `None` removes a partition. While the
+    /// session [`is_new`](Self::is_new), all partitions must be passed.
     pub(crate) fn next_of(
         &mut self,
         wishes: impl IntoIterator<Item = (K, Option<P>)>,
@@ -69,8 +69,8 @@ impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
         wish
     }
 
-    /// Takes an answer's session part. False when the leader knows the session no more: what the
-    /// answer has of partitions counts for nothing, and the next request names everything.
+    /// Applies a response's session fields. Returns `false` on an error: the response's partitions
+    /// must then be ignored, and the next request is a full fetch.
     pub(crate) fn take(&mut self, error_code: ErrorCode, session_id: i32) -> bool {
         if !error_code.is_none() {
             self.restart();
@@ -80,7 +80,7 @@ impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
             return false;
         }
         self.epoch = match (session_id, self.epoch) {
-            // The leader keeps none.
+            // The leader did not create a session.
             (0, _) => INITIAL_EPOCH,
             (_, i32::MAX) => 1,
             (_, epoch) => epoch + 1,
@@ -89,19 +89,19 @@ impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
         true
     }
 
-    /// The next request names everything; it ends the session it names.
+    /// Makes the next request a full fetch, which closes the old session.
     pub(crate) fn restart(&mut self) {
         self.epoch = INITIAL_EPOCH;
         self.told.clear();
     }
 
-    /// What the leader was told of a partition.
+    /// The last position sent for a partition.
     pub(crate) fn told(&self, key: &K) -> Option<&P> {
         self.told.get(key)
     }
 }
 
-/// Whether a leader has only lost the session: the next request, which names everything, begins another.
+/// Whether the error only means that the session is lost, so a full fetch recovers.
 pub(crate) fn is_lost(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -111,7 +111,7 @@ pub(crate) fn is_lost(code: ErrorCode) -> bool {
     )
 }
 
-/// What a request says of each topic.
+/// Groups items by topic.
 pub(crate) fn by_topic<K: Ord, T>(
     items: impl IntoIterator<Item = (K, T)>,
 ) -> impl Iterator<Item = (K, Vec<T>)> {

@@ -1,4 +1,4 @@
-//! What the fetchers of a node have in common, and how they name partitions.
+//! State shared by a node's replica fetchers.
 
 use super::unreachable::Unreachable;
 use crate::facts::Facts;
@@ -8,14 +8,13 @@ use keld_types::{PartitionIndex, TopicId};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-/// Which partition.
+/// Identifies a fetched partition.
 pub(super) type Key = (TopicId, PartitionIndex);
 
 pub(super) fn key_of(partition: &Partition) -> Key {
     (partition.topic_id(), partition.topic_partition().partition)
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) facts: Arc<Facts>,

@@ -1,13 +1,12 @@
-//! Leaders that nobody listens for, as the fetchers of this node found.
+//! Tracks leaders that refuse this node's replica fetch connections.
 //!
-//! A process that dies loses its sockets at once, so a follower knows some 20 ms later, before the
-//! controller has fenced the broker. Clients that lost their leader ask in just that time: told of
-//! the same leader again, librdkafka comes back after a second; told that there is none now, after
-//! 100 ms.
+//! A dead process loses its sockets immediately, so a follower notices within about 20 ms, before
+//! the controller fences the broker. Clients refresh their metadata in that window. Given the same
+//! leader again, librdkafka retries after a second. Given no leader, it retries after 100 ms.
 //!
-//! Only a refusal counts, in the registration in which it came: whoever is slow or cut off is
-//! reachable here. And not for long: a broker that the controller has not fenced by then is there for
-//! others, whatever refuses between it and this node.
+//! Only a refused connection counts, and only for the broker epoch in which it occurred. A slow or
+//! partitioned broker counts as reachable. The effect is limited in time: a broker that the
+//! controller has not fenced by then must be reachable for others.
 
 use keld_env::Monotonic;
 use keld_metadata::ClusterImage;
@@ -16,14 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long a refusal is believed. Fetchers try again within `replica.fetch.backoff.ms`, a second by
-/// default.
+/// How long one refusal counts. Fetchers retry within `replica.fetch.backoff.ms`, 1 s by default.
 const BELIEVED: Duration = Duration::from_secs(2);
 
-/// How long refusals are believed in all: somewhat longer than a session by default.
+/// How long a series of refusals counts. Slightly longer than the default broker session.
 const BELIEVED_MAX: Duration = Duration::from_secs(10);
 
-/// At most one entry a broker that is or was registered.
+/// Recent refusals, at most one entry per current or former broker.
 #[derive(Debug, Default)]
 pub(super) struct Unreachable {
     refused: Mutex<BTreeMap<BrokerId, Refused>>,
@@ -41,7 +39,7 @@ impl Unreachable {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Nobody listens where a broker was.
+    /// Records a refused connection.
     pub(super) fn note_refused(&self, id: BrokerId, epoch: BrokerEpoch, now: Monotonic) {
         let mut refused = self.refused();
         match refused.get_mut(&id).filter(|known| known.epoch == epoch) {
@@ -52,7 +50,7 @@ impl Unreachable {
         }
     }
 
-    /// It answered.
+    /// Clears a broker's refusals after a response.
     pub(super) fn note_answered(&self, id: BrokerId) {
         self.refused().remove(&id);
     }
@@ -78,7 +76,7 @@ mod tests {
     use crate::view::fixture;
 
     const ID: BrokerId = BrokerId::new(1);
-    /// That of the fixture.
+    /// The fixture's broker epoch.
     const EPOCH: BrokerEpoch = BrokerEpoch::new(10);
     const EARLY: Monotonic = Duration::from_secs(5);
 

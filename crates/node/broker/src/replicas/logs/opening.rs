@@ -1,4 +1,4 @@
-//! Opening the log directories: whose they are, and their ids.
+//! Opens the log directories and validates their cluster, node and directory ids.
 
 use keld_config::NodeConfig;
 use keld_env::Env;
@@ -30,7 +30,7 @@ pub enum LogsError {
         path: PathBuf,
         /// The cluster of the other directories.
         expected: ClusterId,
-        /// What the file says.
+        /// The cluster id in the file.
         found: ClusterId,
     },
     /// A directory belongs to another node.
@@ -43,7 +43,7 @@ pub enum LogsError {
         path: PathBuf,
         /// `node.id`.
         expected: BrokerId,
-        /// What the file says.
+        /// The node id in the file.
         found: BrokerId,
     },
     /// Two directories have one id, or one that is reserved.
@@ -68,7 +68,7 @@ pub enum LogsError {
     MetadataDirectory {
         /// The directory.
         path: PathBuf,
-        /// What went wrong.
+        /// The cause.
         error: LogError,
     },
     /// The metadata log is not where it belongs.
@@ -79,7 +79,7 @@ pub enum LogsError {
         "Shutdown broker because none of the specified log dirs from {dirs} can be created or validated"
     )]
     NoDirectory {
-        /// All of them.
+        /// The configured directories.
         dirs: String,
     },
 }
@@ -92,10 +92,10 @@ pub(super) enum OpenError {
     Failed(LogError),
 }
 
-/// What `meta.properties` of each directory says, or why it cannot be read; and the cluster.
+/// The cluster id, and each directory's `meta.properties` or read error.
 pub(super) type Checked = (Option<ClusterId>, Vec<(PathBuf, Result<MetaProperties, LogError>)>);
 
-/// Reads whose the directories are. Writes nothing.
+/// Reads and cross-checks `meta.properties` of all directories. Writes nothing.
 pub(super) fn check_all(
     config: &NodeConfig,
     env: &Env,
@@ -140,10 +140,10 @@ pub(super) fn check_all(
     Ok((cluster_id, checked))
 }
 
-/// Takes a directory into use: its id, and whether this process is the first to use it.
+/// Opens a directory. Also returns its id and whether this process is the first to use it.
 ///
-/// A new directory gets an id of its own then: people copy `meta.properties` from the disk before, and
-/// what the cluster knows by the id in it is not here. `is_voter`: the quorum knows it by that id.
+/// A new directory gets a new id, because operators copy `meta.properties` from a replaced disk,
+/// whose replicas are not here. If `is_voter`, the id is kept, because the quorum uses it.
 pub(super) fn open_directory(
     env: &Env,
     path: &Path,
@@ -153,13 +153,13 @@ pub(super) fn open_directory(
     let failed = |action| {
         move |source| OpenError::Failed(LogError::Io { action, path: path.to_owned(), source })
     };
-    // Whoever uses a directory leaves the file there, and whoever copies one may forget it.
+    // A used directory has a `.lock` file, unless it was copied without it.
     let is_new = env.disk.stat(&path.join(".lock")).map_err(failed("stat"))?.is_none()
         && metadata_place::partition_in(env.disk.as_ref(), path).is_none();
     let id = match meta.directory_id {
         Some(id) if !is_new || is_voter => id,
         stored => {
-            // What is stored is random: with the time it is another that nobody has.
+            // The stored id is random, so adding the time gives another unique id.
             let after = |id: DirectoryId| {
                 let (high, low) = (id.uuid().most_significant(), id.uuid().least_significant());
                 Uuid::from_parts(high, low.wrapping_add(env.clock.wall_ms().unsigned_abs()))

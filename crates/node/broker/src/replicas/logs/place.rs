@@ -1,17 +1,16 @@
-//! In which directory a replica's log is opened, or begun.
+//! Chooses the directory in which a replica's log is opened or created.
 //!
-//! The metadata names the directory of each replica by its id, so that an empty directory is never
-//! taken for the one that has the records: not a new disk for a lost one, not the folder under the
-//! mount point of a disk that is missing.
+//! The metadata records each replica's directory id. So an empty directory, such as a replacement
+//! disk or an unmounted mount point, is never mistaken for the one with the records.
 //!
-//! | directory named | log found | outcome |
+//! | assigned directory | log found | outcome |
 //! |---|---|---|
-//! | is here | there or in another | opened |
-//! | is here | nowhere | begun there |
-//! | not known yet | anywhere | opened |
-//! | not known yet | nowhere | begun, unless a directory is offline |
-//! | is not here | in another | opened if no directory is offline, and others lead or the last stop was clean: somebody moved it |
-//! | is not here | nowhere | begun if no directory is offline and others lead |
+//! | present | there or in another | opened |
+//! | present | nowhere | created there |
+//! | not assigned yet | anywhere | opened |
+//! | not assigned yet | nowhere | created, unless a directory is offline |
+//! | missing | in another | opened as moved by an operator, if no directory is offline and either another broker leads or the last shutdown was clean |
+//! | missing | nowhere | created if no directory is offline and another broker leads |
 //!
 //! In all other cases the replica is offline.
 
@@ -23,38 +22,38 @@ use keld_types::{
 };
 use std::path::PathBuf;
 
-/// How many of the partitions that nobody claims are named.
+/// Maximum unclaimed partitions listed in the log message.
 const NAMED_MAX: usize = 10;
 
-/// A log that is to be opened.
+/// A request to open a replica's log.
 #[derive(Clone, Debug)]
 pub(crate) struct Wanted {
     pub(crate) partition: TopicPartition,
     pub(crate) topic_id: TopicId,
-    /// The directory that the metadata names.
+    /// The directory assigned in the metadata.
     pub(crate) assigned: Option<DirectoryId>,
     pub(crate) standing: Standing,
     pub(crate) config: LogConfig,
 }
 
-/// What an empty log would be in the place of a replica's own.
+/// Determines whether an empty log can safely replace a replica's missing log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Standing {
-    /// All there ever was: the replica is new.
+    /// Safe: the replica is new and never had records.
     New,
-    /// A follower that has everything to fetch, from another that leads.
+    /// Safe: an out-of-sync follower fetches everything from another leader.
     Follower,
-    /// Maybe the loss of all records: others may have fewer, or none.
+    /// Unsafe: other replicas may have fewer records, or none.
     Complete,
 }
 
 /// A log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlaceError {
-    /// It lies in a directory that is not here.
+    /// Its log directory is missing.
     #[error("its log directory {0} is missing, or was replaced by an empty one")]
     Away(DirectoryId),
-    /// So it does, and there is a copy elsewhere.
+    /// Its log directory is missing, and another directory has a copy of unknown age.
     #[error(
         "its log directory {directory} is missing; the copy in {} may be older, and is served only \
          after an unclean election", copy.display()
@@ -65,10 +64,10 @@ pub(crate) enum PlaceError {
         /// Where the copy is.
         copy: PathBuf,
     },
-    /// It may lie in a directory that is offline: the metadata does not name one.
+    /// It has no assigned directory and may be in one that is offline.
     #[error("it may lie in a log directory that is offline")]
     Unknown,
-    /// It would begin here, and nowhere is room for it.
+    /// No directory accepts a new log.
     #[error("no log directory takes it: each is offline or cordoned")]
     NoDirectory,
     /// The log or its directory fails.
@@ -84,8 +83,7 @@ impl PlaceError {
 }
 
 impl Standing {
-    /// What a registration makes of the replica of `local`; `is_older`: it may be older than this
-    /// process.
+    /// Classifies the replica on `local`. `is_older` means that it may predate this process.
     pub(crate) fn of(
         registration: &PartitionRegistration,
         local: BrokerId,
@@ -95,22 +93,22 @@ impl Standing {
         if leader != BrokerId::NONE && leader != local && !registration.isr.contains(&local) {
             return Self::Follower;
         }
-        // The restart of a broker that could have led it is a change of the partition.
+        // Restarting a broker that could have led the partition bumps the partition epoch.
         let is_untouched = registration.partition_epoch == PartitionEpoch::new(0);
         if is_older && !is_untouched { Self::Complete } else { Self::New }
     }
 }
 
-/// Where a log is.
+/// The index of the directory in which a log was found or will be created.
 enum Place {
     Found(usize),
     Nowhere(usize),
 }
 
 impl LogDirectories {
-    /// Opens the log of a partition where it was found, or creates it: in the directory that was
-    /// asked for, else in the one the metadata names, else in the one with the fewest partitions.
-    /// A directory of that name with another topic's id is set aside as stray. Blocks.
+    /// Opens a partition's log where it was found. Otherwise creates it in the requested directory,
+    /// the assigned one, or the one with the fewest partitions, in that order. A directory with the
+    /// same name but another topic id is renamed as stray. Blocks.
     pub(crate) fn open_partition(&self, wanted: &Wanted) -> Result<PartitionLog, PlaceError> {
         let key = (wanted.topic_id, wanted.partition.partition);
         let place = self.place_of(wanted).inspect_err(|error| {
@@ -146,7 +144,7 @@ impl LogDirectories {
         Ok(log)
     }
 
-    /// The metadata has this process, and before it had one of this epoch.
+    /// Records the previous process's broker epoch once this process is in the metadata.
     pub(crate) fn note_previous(&self, epoch: Option<BrokerEpoch>) {
         let was_clean = epoch.is_some() && self.previous_broker_epoch() == epoch;
         let mut state = self.state();
@@ -154,12 +152,12 @@ impl LogDirectories {
         state.is_settled = true;
     }
 
-    /// Whether a replica lies in a directory that is not here.
+    /// Whether a replica's log directory is missing.
     pub(crate) fn is_away(&self, topic_id: TopicId, partition: PartitionIndex) -> bool {
         self.state().away.contains(&(topic_id, partition))
     }
 
-    /// The directory at a place of [`Self::dirs`].
+    /// The directory at `index` in [`Self::dirs`].
     fn directory_at(&self, index: usize) -> Result<&LogDirectory, LogError> {
         let dir = &self.dirs[index];
         dir.directory.as_deref().ok_or_else(|| LogError::Offline { path: dir.path.clone() })
@@ -178,11 +176,11 @@ impl LogDirectories {
         let is_own = |topic_id: &Option<TopicId>| topic_id.is_none_or(|id| id == wanted.topic_id);
         let own = found.iter().filter(|(_, topic_id)| is_own(topic_id)).map(|(index, _)| *index);
         let own: Vec<usize> = own.collect();
-        // A replica that moved was assigned to its new directory before it was served from there.
+        // A moved replica was assigned to its new directory before it was served from there.
         let kept = own.iter().find(|index| Some(**index) == here).or(own.first());
         let is_complete = wanted.standing == Standing::Complete;
         if let Some(id) = away {
-            // A copy that is here may be of any age: what a move left, or a disk that was away.
+            // A local copy may be stale: left by a move, or on a disk that was offline.
             let is_doubtful = kept.is_none() || own.len() > 1 || !state.was_clean;
             if some_offline || (is_complete && is_doubtful) {
                 let copy = kept.and_then(|index| self.dirs.get(*index));
@@ -213,11 +211,10 @@ impl LogDirectories {
         index.map(Place::Nowhere).ok_or(PlaceError::NoDirectory)
     }
 
-    /// What becomes of partitions that were found at the start and that no replica of this broker
-    /// claims. One that the cluster has on other brokers left this one while it was away, and is set
-    /// aside. Of the others the topics were deleted, or the metadata that knew them was lost: they
-    /// stay as they are, are told of and not served; one whose name a new topic needs is set aside
-    /// then.
+    /// Handles partition directories found at startup that no local replica claims. One that was
+    /// reassigned while this broker was down is renamed as stray. The others belong to deleted
+    /// topics or lost metadata. They are logged and kept but not served, until a new topic needs
+    /// the name.
     pub(crate) fn settle_unclaimed(&self, is_elsewhere: impl Fn(TopicId, PartitionIndex) -> bool) {
         let mut gone = Vec::new();
         self.state().found.retain(|partition, places| {

@@ -1,4 +1,4 @@
-//! Tests of the agenda: who is looked at in a round, and who is not.
+//! Tests of which partitions a maintenance round visits.
 
 use super::*;
 use keld_types::{PartitionIndex, TopicId, Uuid};
@@ -51,7 +51,7 @@ fn who_named_a_time_is_looked_at_at_the_first_check_from_then_on_and_not_before(
     assert_eq!(looks(&mut agenda, &[], ALL, 49), []);
     assert_eq!(looks(&mut agenda, &[], NONE, 150), [], "no check is due");
     assert_eq!(looks(&mut agenda, &[], RETENTION, 150), [(1, RETENTION), (2, RETENTION)]);
-    // What a later look names takes the place of what an earlier one did.
+    // A later visit's due time replaces the earlier one.
     agenda.settle(partition(1), RETENTION, Outlook { retention: Next::At(400), ..NOTHING });
     agenda.settle(partition(2), RETENTION, Outlook { retention: Next::Soon, ..NOTHING });
     assert_eq!(looks(&mut agenda, &[3], RETENTION, 160), [(2, RETENTION), (3, RETENTION)]);

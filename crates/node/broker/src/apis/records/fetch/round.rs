@@ -1,4 +1,4 @@
-//! What a fetch has read so far, and what that leaves for the rest.
+//! The results of a fetch so far and its remaining byte budget.
 
 use crate::apis::records::fetch_sessions::Interest;
 use keld_log::{ColdSpot, FetchData};
@@ -6,46 +6,46 @@ use keld_replication::{Allowance, Partition, Read, Throttled};
 use keld_types::{BrokerId, ErrorCode};
 use std::sync::Arc;
 
-/// What was read of all partitions in one round.
+/// The results of one pass over all partitions.
 #[derive(Default)]
 pub(super) struct Round {
     pub(super) results: Vec<Outcome>,
-    /// Places of results whose look-up would have had to wait for the disk, and for what.
+    /// Indexes of the results whose lookup missed the page cache, with the missing range.
     pub(super) cold: Vec<(usize, ColdSpot)>,
     pub(super) bytes: usize,
-    /// Those of them that count for the throttle of replication.
+    /// The part of `bytes` that counts against the replication throttle.
     pub(super) throttled_bytes: usize,
-    /// What it allowed when the round began, where a follower reads.
+    /// The throttle budget at the start of the pass, if a follower is fetching.
     pub(super) allowance: Option<Allowance>,
-    /// An error, a divergence or a nearer replica: no waiting.
+    /// Set by an error, a divergence or a preferred read replica, which must not be delayed.
     pub(super) must_answer: bool,
 }
 
-/// What was read of one partition.
+/// The read result of one partition.
 pub(super) struct Outcome {
     pub(super) interest: Interest,
     pub(super) partition: Option<Arc<Partition>>,
     pub(super) read: Result<Read, ErrorCode>,
-    /// Whom to read from instead.
+    /// The preferred read replica.
     pub(super) nearer: Option<BrokerId>,
 }
 
-/// What a read found, or whom to read from instead.
+/// A read result and the preferred read replica, if any.
 pub(super) type Found = (Result<Read, ErrorCode>, Option<BrokerId>);
 
-/// What a read of one partition may take.
+/// The limits for reading one partition.
 #[derive(Clone, Copy)]
 pub(super) struct Room {
-    /// Bytes that the others leave.
+    /// Bytes left by the other partitions.
     pub(super) left: usize,
-    /// None of the others has any.
+    /// No other partition has returned data.
     pub(super) is_first: bool,
-    /// What may be sent of what is throttled.
+    /// The remaining throttle budget.
     pub(super) allowance: Allowance,
 }
 
 impl Round {
-    /// What the other places leave for the one that is read next.
+    /// The limits for reading the partition at index `place`.
     pub(super) fn room(&self, place: usize, bytes_max: usize) -> Room {
         let own = self.results.get(place);
         let others = self.bytes.saturating_sub(own.map_or(0, Outcome::bytes));
@@ -59,7 +59,7 @@ impl Round {
         }
     }
 
-    /// Takes what was found at a place, anew or for the first time.
+    /// Stores or replaces the result at index `place`.
     pub(super) fn put(&mut self, place: usize, found: Result<Found, ColdSpot>) {
         let Some(outcome) = self.results.get_mut(place) else { return };
         self.bytes = self.bytes.saturating_sub(outcome.bytes());
@@ -78,15 +78,15 @@ impl Round {
         }
     }
 
-    /// Whether the answer would be no larger for waiting: a partition has more than it may send at a
-    /// time, or than stands in the segment that is read. A reader who wants more bytes than that
-    /// would wait for each answer until his time is up.
+    /// Whether waiting cannot enlarge the response, because a partition hit its byte limit or the
+    /// end of a segment. Otherwise a consumer with a larger `min_bytes` would always wait until its
+    /// deadline.
     pub(super) fn has_more(&self) -> bool {
         let has_more = |outcome: &Outcome| outcome.data().is_some_and(|data| data.has_more);
         self.bytes > 0 && self.results.iter().any(has_more)
     }
 
-    /// Places of what the throttle holds back.
+    /// Indexes of the throttled partitions.
     pub(super) fn held_back(&self) -> Vec<u32> {
         if self.allowance.is_none_or(|allowance| allowance == Allowance::Unlimited) {
             return Vec::new();
@@ -101,24 +101,24 @@ impl Outcome {
         self.read.as_ref().ok().and_then(|read| read.data.as_ref())
     }
 
-    /// What a read counts for: with what was left out, which no other partition needs to look for.
+    /// Bytes charged to this partition, including omitted bytes, which other partitions need not
+    /// fill.
     fn bytes(&self) -> usize {
         self.data().map_or(0, |data| data.length + data.left_out)
     }
 
-    /// Those that count for the throttle of replication.
+    /// Bytes that count against the replication throttle.
     fn throttled_bytes(&self) -> usize {
         let counts = self.read.as_ref().is_ok_and(|read| read.throttled != Throttled::No);
         if counts { self.data().map_or(0, |data| data.length) } else { 0 }
     }
 
-    /// The throttle left its records out.
+    /// Whether the throttle withheld this partition's records.
     pub(super) fn is_held_back(&self) -> bool {
         self.read.as_ref().is_ok_and(|read| read.throttled == Throttled::HeldBack)
     }
 
-    /// An error, that the reader diverged, or that it is to read elsewhere: there is no waiting
-    /// with that.
+    /// Whether the result is an error, a divergence or a redirect, which must not be delayed.
     fn must_be_told(&self) -> bool {
         self.read.as_ref().map_or(true, |read| read.data.is_none())
     }

@@ -1,10 +1,10 @@
-//! Partitions of a follower's large session that nothing happens to are not read by each of its fetches:
-//! else a record would wait for thousands of them on its way to the followers.
+//! Skips idle partitions in large follower fetch sessions. Otherwise every replicated record would
+//! wait for thousands of empty reads.
 //!
-//! A partition rests when a fetch found the follower in sync and at its end. It is woken when the
-//! follower names it, when it rings the session's alarm, and by a sweep over all, of which each fetch
-//! does as much as time has passed. So the leader goes on knowing when the follower was last caught up,
-//! and what rings no alarm is late by one sweep at most.
+//! A partition becomes idle when a fetch finds the follower in sync and at the log end. It is woken
+//! when the follower lists it, when it notifies the session, or by a sweep that each fetch advances
+//! in proportion to the elapsed time. The sweep keeps the follower's last caught-up time current,
+//! and delays a change without notification by at most one period.
 
 use keld_env::Monotonic;
 use keld_replication::Alarm;
@@ -13,22 +13,22 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// All partitions of a smaller session are read each time.
+/// Smaller sessions read all partitions on every fetch.
 const PARTITIONS_MIN: usize = 64;
 
-/// Which partitions of a session rest. It knows them by their places.
+/// Tracks the idle partitions of a session by their positions.
 #[derive(Debug)]
 pub(super) struct Rest {
     pub(super) alarm: Arc<Alarm>,
-    /// The others.
+    /// The partitions that are not idle.
     pub(super) awake: BTreeSet<u64>,
-    /// What the sweep has still to go over, and when it last went on.
+    /// The positions left in the current sweep, and when it last advanced.
     sweep: Range<u64>,
     swept: Monotonic,
 }
 
 impl Rest {
-    /// With all awake; `None` where they are too few.
+    /// Starts with no idle partitions. Returns `None` if the session is too small.
     pub(super) fn of<T>(partitions: &BTreeMap<u64, T>, now: Monotonic) -> Option<Self> {
         (partitions.len() >= PARTITIONS_MIN).then(|| {
             let awake = partitions.keys().copied().collect();
@@ -36,14 +36,14 @@ impl Rest {
         })
     }
 
-    /// Wakes those that have rung, and gives those of them that rested.
+    /// Wakes the partitions that sent a notification and returns those that were idle.
     pub(super) fn wake_rung<'a, T>(&mut self, partitions: &'a BTreeMap<u64, T>) -> Vec<&'a T> {
         let rung = self.alarm.take().into_iter();
         rung.filter_map(|place| partitions.get(&place).filter(|_| self.awake.insert(place)))
             .collect()
     }
 
-    /// Wakes those whose turn it is in a sweep that takes `period`.
+    /// Wakes the partitions that are due in a sweep that takes `period`.
     pub(super) fn sweep<T>(
         &mut self,
         partitions: &BTreeMap<u64, T>,
@@ -64,7 +64,7 @@ impl Rest {
                     self.sweep.start = place + 1;
                     left -= 1;
                 }
-                // Those that get a later place meanwhile were read for that.
+                // A partition that moves to a later position meanwhile has just been read.
                 None => self.sweep = 0..last + 1,
             }
         }

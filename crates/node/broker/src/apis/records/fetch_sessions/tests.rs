@@ -122,7 +122,7 @@ fn sessions_check_id_epoch_and_topic_ids() {
     assert_eq!(error(request(id, 2, 0)), ErrorCode::INVALID_FETCH_SESSION_EPOCH);
     let with_ids = SessionRequest { uses_topic_ids: true, ..request(id, 1, 0) };
     assert_eq!(error(with_ids), ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
-    // A duplicate of an answered request is told that the epoch moved on.
+    // A superseded request gets an invalid-epoch error.
     let first = sessions.open(request(id, 1, 0), Vec::new(), &[]).unwrap();
     let second = sessions.open(request(id, 2, 0), Vec::new(), &[]).unwrap();
     let late = sessions.finish(first, Vec::new(), &mut counter());
@@ -183,7 +183,7 @@ fn a_full_cache_keeps_recent_sessions_and_gives_up_stale_ones() {
     assert_ne!(newer, NO_SESSION);
     let gone = sessions.open(request(small, 2, 0), Vec::new(), &[]).unwrap_err();
     assert_eq!(gone, ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
-    // Silent for two minutes: replaced by anyone.
+    // Any new session can evict one that was unused for two minutes.
     assert_ne!(open(&sessions, 1, 130_002 + EVICTION_MS, &mut draw), NO_SESSION);
     assert_eq!(sessions.counts(), (2, 2));
 }

@@ -1,8 +1,8 @@
-//! The order of a connection's requests when one of them has to wait before it takes effect.
+//! Keeps a connection's requests in order when one must wait before it is applied.
 //!
-//! A connection polls only the answer that is due next. So what came behind a request that waits is
-//! done by that one, as soon as it has taken effect itself; only the answers wait for their turn. All
-//! of this runs where the connection does, one after the other.
+//! A connection polls only its next response. So a waiting request, once applied, also applies the
+//! requests queued behind it, and only their responses wait for their turn. All of this runs
+//! sequentially on the connection's task.
 
 use crate::reply::Reply;
 use keld_env::BoxFuture;
@@ -12,20 +12,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A request that may have to wait.
 pub(super) trait Waits: Send {
-    /// Takes effect, if it can now.
+    /// Applies the request if it does not need to wait.
     fn now(&mut self) -> Option<Reply>;
 
-    /// Takes effect as soon as it can.
+    /// Applies the request as soon as possible.
     fn later(self: Box<Self>) -> BoxFuture<Reply>;
 }
 
-/// The lines of all connections that have had one.
+/// The ordering queues, by connection id.
 #[derive(Debug, Default)]
 pub(crate) struct Lines {
     by_connection: Mutex<HashMap<u64, Arc<Line>>>,
 }
 
-/// The line of one connection.
+/// The ordering queue of one connection.
 #[derive(Default)]
 pub(super) struct Line {
     places: Mutex<Places>,
@@ -38,15 +38,15 @@ struct Places {
 }
 
 enum Place {
-    /// Its turn is to come.
+    /// Not applied yet.
     Waits(Box<dyn Waits>),
-    /// It is being done; nothing may overtake it.
+    /// Being applied. No later request may overtake it.
     Begun,
-    /// It has taken effect, and its answer waits.
+    /// Applied. The response is waiting to be sent.
     Done(Box<Reply>),
 }
 
-/// A request's place, which it loses with its answer or with its connection.
+/// A request's slot in the queue, released when it responds or the connection closes.
 struct Turn {
     line: Arc<Line>,
     number: u64,
@@ -67,7 +67,7 @@ impl Lines {
         Arc::clone(self.lines().entry(connection_id).or_default())
     }
 
-    /// A connection has ended.
+    /// Removes the queue of a closed connection.
     pub(crate) fn forget(&self, connection_id: u64) {
         self.lines().remove(&connection_id);
     }
@@ -78,7 +78,7 @@ impl Line {
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has a request take effect after all that came before it.
+    /// Applies a request after all earlier ones.
     pub(super) fn handle(self: &Arc<Self>, mut request: Box<dyn Waits>) -> Reply {
         let mut places = self.places();
         let has_waiting = places.by_number.values().any(|place| !matches!(place, Place::Done(_)));
@@ -92,7 +92,7 @@ impl Line {
         Reply::Eventually(Box::pin(turn.answer()))
     }
 
-    /// Does what can be done now of those behind one that has taken effect.
+    /// Applies the requests queued behind `done`, up to the first that must wait.
     fn advance(&self, done: u64) {
         let mut places = self.places();
         places.by_number.remove(&done);
@@ -106,7 +106,7 @@ impl Line {
 }
 
 impl Turn {
-    /// Polled when the answer is the next one: everything before it has taken effect.
+    /// Polled when this response is next, so all earlier requests have been applied.
     async fn answer(self) -> Reply {
         let place = {
             let mut places = self.line.places();
@@ -120,7 +120,7 @@ impl Turn {
                 self.line.advance(self.number);
                 reply
             }
-            // Nobody else takes it out.
+            // Unreachable: only this ticket takes the slot.
             Some(Place::Begun) | None => Reply::Close,
         }
     }

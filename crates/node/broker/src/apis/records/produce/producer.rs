@@ -1,5 +1,4 @@
-//! A producer's request: what holds for all of it, each partition's batch, and the answer in the
-//! making.
+//! Validates and appends the batches of a produce request and builds its response.
 
 use crate::answered::Waited;
 use crate::apis::records::RecordsApi;
@@ -25,7 +24,7 @@ use std::time::Duration;
 /// The client id that may write to internal topics, as in Kafka.
 const ADMIN_CLIENT: &str = "__admin_client";
 
-/// The answer in the making.
+/// A produce response under construction.
 pub(super) struct Answer {
     pub(super) response: ProduceResponse,
     waiting: Vec<Waiting>,
@@ -33,21 +32,21 @@ pub(super) struct Answer {
     endpoints: LeaderEndpoints,
 }
 
-/// A partition whose append is not yet committed, by its place in the answer.
+/// An uncommitted append and its position in the response.
 struct Waiting {
     topic: usize,
     partition: usize,
     committed: Committed,
 }
 
-/// A batch that its partition may be asked to append.
+/// A validated batch that is ready to append.
 pub(super) struct Ready {
     pub(super) held: Arc<Partition>,
     pub(super) batch: RecordBatch,
     pub(super) acks: RequiredAcks,
 }
 
-/// Tells clients that know of hints where a leader is.
+/// Builds leader hints for clients that support them.
 struct Hints {
     api: Arc<RecordsApi>,
     listener: Arc<str>,
@@ -70,7 +69,7 @@ fn topic_name(api: &RecordsApi, name: &str, topic_id: TopicId) -> Option<TopicNa
     }
 }
 
-/// What holds for the whole request.
+/// The parameters shared by all partitions of a request.
 pub(super) struct Producer<'a> {
     pub(super) api: &'a Arc<RecordsApi>,
     pub(super) context: &'a RequestContext,
@@ -89,10 +88,10 @@ impl<'a> Producer<'a> {
         Self { api, context, acks, has_transactional_id }
     }
 
-    /// What is answered when every partition has an outcome.
+    /// Builds the reply once every partition has a result.
     pub(super) fn reply(&self, answer: Answer, timeout_ms: i32) -> Reply {
         if self.acks == Some(RequiredAcks::None) {
-            // Nobody reads an answer: an error is told by ending the connection.
+            // With `acks=0` there is no response, so closing the connection signals the error.
             return if answer.has_errors {
                 let client_id = self.context.client_id();
                 tracing::info!(peer = %self.context.peer, client_id, "closing connection due to error during produce request with acks=0");
@@ -141,7 +140,7 @@ impl<'a> Producer<'a> {
         answer.response.responses.push(entry);
     }
 
-    /// One partition's part of the answer, which is the next of `entry`.
+    /// Builds the result of the next partition in `entry`.
     pub(super) fn respond(
         &self,
         entry: &TopicProduceResponse,
@@ -185,7 +184,7 @@ impl<'a> Producer<'a> {
         topic_name(self.api, name, topic_id)
     }
 
-    /// Everything that is checked before the partition is asked.
+    /// Runs the checks that precede the append.
     pub(super) fn prepare(
         &self,
         name: &str,
@@ -267,8 +266,8 @@ impl<'a> Producer<'a> {
     }
 }
 
-/// The message of a refusal before the log is asked: Kafka has one only for frames that cannot be
-/// of any magic.
+/// The message for a batch rejected before the append. Kafka sends one only for an invalid magic or
+/// size.
 fn corrupt_message(error: &ValidateError) -> Option<String> {
     match error {
         ValidateError::Corrupt {
@@ -292,8 +291,8 @@ impl Refused {
         Self { code, message: None, record_errors: Vec::new(), log_start_offset: -1 }
     }
 
-    /// As Kafka tells it: a message only where single records are named; the log start offset only
-    /// where the refusal is not an everyday one.
+    /// Converts an append error as Kafka does: a message only for per-record errors, and the log
+    /// start offset only for uncommon errors.
     pub(super) fn by(partition: &Partition, error: PartitionError) -> Self {
         let mut refused = Self::code(error_code(&error));
         let everyday = matches!(
@@ -362,8 +361,8 @@ impl Answer {
         self.response
     }
 
-    /// Waits for all, at most until the timer; what is not committed by then is told so. With the last
-    /// that was waited for.
+    /// Waits for all appends until `timer` fires. Uncommitted ones then time out. Also returns the
+    /// last commit that caused a wait.
     async fn wait(
         mut self,
         timer: impl Future<Output = ()> + Send,
@@ -374,7 +373,7 @@ impl Answer {
             let outcome = tokio::select! {
                 biased;
                 outcome = &mut committed => Some(outcome),
-                // A timer that fired stays fired: the rest is looked at once more.
+                // After the timeout, poll each remaining commit once more.
                 () = &mut timer => (&mut committed).now_or_never(),
             };
             if last.is_none() || committed.held_up_by() != HeldUpBy::Nobody {

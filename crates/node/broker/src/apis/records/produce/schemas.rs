@@ -1,8 +1,9 @@
-//! Batches of topics that ask for the schemas of their records.
+//! Schema validation of produced batches.
 //!
-//! A schema that this node has not heard of may have been registered elsewhere a moment ago: then the
-//! request waits (`line.rs`) until the node knows what was registered before, and no thread with it.
-//! What is unknown even then is refused; where nobody can say, the producer is told to try again.
+//! An unknown schema may have just been registered through another node. The request then waits
+//! (`line.rs`), without blocking a thread, until this node has caught up with the registry. A
+//! schema that is still unknown is rejected. If the registry is unavailable, the producer gets a
+//! retriable error.
 
 use super::producer::{Ready, Refused};
 use crate::apis::records::RecordsApi;
@@ -14,25 +15,25 @@ use keld_types::{ErrorCode, TopicId};
 use keld_wire::messages::ProduceRequest;
 use std::time::Duration;
 
-/// How long a request waits for schemas: less than clients wait for an answer.
+/// How long a request waits for the registry. Shorter than client request timeouts.
 const WAIT: Duration = Duration::from_secs(10);
 
-/// Each record that is told of costs a text.
+/// Maximum record errors per batch. Each one allocates a message.
 const ERRORS_MAX: usize = 1000;
 
 /// The headers in which serializers may name schemas.
 const KEY_HEADER: &[u8] = b"__key_schema_id";
 const VALUE_HEADER: &[u8] = b"__value_schema_id";
 
-/// What was found in a batch.
+/// The validation result of a batch.
 #[derive(Default)]
 struct Found {
     errors: Vec<RecordIndexError>,
-    /// One of them may be right once more schemas are known.
+    /// Whether an error may disappear once the registry has caught up.
     may_change: bool,
 }
 
-/// Whether a topic of a request asks for schemas.
+/// Whether any topic in the request requires schema validation.
 pub(super) fn is_asked(api: &RecordsApi, request: &ProduceRequest) -> bool {
     let asks = |name: &str| api.schemas.of(name).is_some();
     api.schemas.is_any()
@@ -45,8 +46,8 @@ pub(super) fn is_asked(api: &RecordsApi, request: &ProduceRequest) -> bool {
         })
 }
 
-/// Puts a refusal in the place of a batch that is not as its topic asks. False if that is not known
-/// yet.
+/// Replaces an invalid batch with its error. Returns `false` if the result depends on a schema that
+/// is not known yet.
 pub(super) fn check_now(api: &RecordsApi, batch: &mut Result<Ready, Refused>) -> bool {
     let Ok(ready) = batch else { return true };
     let checked = look(api, ready).and_then(|found| match found.may_change {
@@ -62,7 +63,7 @@ pub(super) fn check_now(api: &RecordsApi, batch: &mut Result<Ready, Refused>) ->
     }
 }
 
-/// The same, after waiting for what is not known.
+/// Like [`check_now`], but waits for the registry to catch up.
 pub(super) async fn check(api: &RecordsApi, batch: &mut Result<Ready, Refused>) {
     if check_now(api, batch) {
         return;
@@ -90,7 +91,7 @@ impl Found {
     }
 }
 
-/// Some clients know no better code to try again at without asking for the metadata.
+/// For some clients, this is the only code that causes a retry without a metadata refresh.
 fn not_known_yet() -> Refused {
     Refused {
         message: Some("the schemas of the records cannot be looked up now".to_owned()),
@@ -98,8 +99,8 @@ fn not_known_yet() -> Refused {
     }
 }
 
-/// Looks at every record, if the topic asks for that. What is no batch at all finds nothing here: the
-/// log says what it is.
+/// Validates every record if the topic requires it. A corrupt batch passes here, so that the log
+/// reports the corruption.
 fn look(api: &RecordsApi, ready: &Ready) -> Result<Found, Refused> {
     let topic = ready.held.topic_partition().topic.as_str();
     let Some(asked) = api.schemas.of(topic) else { return Ok(Found::default()) };
@@ -138,7 +139,7 @@ fn look(api: &RecordsApi, ready: &Ready) -> Result<Found, Refused> {
     Ok(found)
 }
 
-/// What is wrong with the key or the value of a record, if anything; null is always right.
+/// Validates a key or value. Null is always valid.
 fn fault(
     judge: Option<&mut Judge<'_>>,
     data: Option<&[u8]>,

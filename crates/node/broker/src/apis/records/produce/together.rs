@@ -1,4 +1,4 @@
-//! Produce requests that came together: those of one batch each are appended together by partition.
+//! Coalesces single-batch produce requests that arrived together into one append per partition.
 
 use super::producer::{Answer, Producer, Ready, Refused, outcome};
 use super::schemas;
@@ -13,7 +13,7 @@ use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceDat
 use keld_wire::messages::produce_response::TopicProduceResponse;
 use std::sync::Arc;
 
-/// A request of one batch, waiting for the others.
+/// A single-batch request that is being coalesced.
 struct Single<'a> {
     producer: Producer<'a>,
     timeout_ms: i32,
@@ -27,8 +27,8 @@ enum State {
     Done(Result<(Arc<Partition>, Appended), Refused>),
 }
 
-/// Whether a request has one batch and an answer, and is of no transaction: only such are appended
-/// together, and none that comes after a failure with acks 0 is appended at all.
+/// Whether a request can be coalesced: one batch, no transaction, no schema validation and not
+/// `acks=0`. Nothing may be appended after a failed `acks=0` request.
 pub(crate) fn is_single(api: &RecordsApi, request: &ProduceRequest) -> bool {
     let is_one = matches!(&*request.topic_data, [topic]
         if matches!(&*topic.partition_data, [data] if data.expected_offset().is_none()));
@@ -38,7 +38,7 @@ pub(crate) fn is_single(api: &RecordsApi, request: &ProduceRequest) -> bool {
         && !schemas::is_asked(api, request)
 }
 
-/// Handles requests of which [`is_single`] holds, in their order, with a reply each.
+/// Handles requests that satisfy [`is_single`], in order, with one reply each.
 pub(crate) fn handle_together(
     api: &Arc<RecordsApi>,
     requests: &mut Vec<(RequestContext, ProduceRequest)>,
@@ -115,7 +115,7 @@ impl<'a> Single<'a> {
     fn reply(mut self) -> Reply {
         let result = match self.state {
             State::Done(result) => result,
-            // Every batch was appended before.
+            // Unreachable: every batch has been appended.
             State::Ready(_) => return Reply::Close,
         };
         let mut answer = Answer::with_capacity(1);

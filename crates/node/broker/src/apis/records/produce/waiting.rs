@@ -1,9 +1,9 @@
-//! Produce requests that may have to wait: those of a transaction, and those to topics that ask for
-//! schemas.
+//! Produce requests that may have to wait: transactional ones and those that need schema
+//! validation.
 //!
-//! The first batch of a transaction in a partition waits until the coordinator of the transaction
-//! knows of it; a batch with a schema that this node has not heard of, until the node has caught up.
-//! What comes behind it on the connection must not overtake it (`line.rs`).
+//! A transaction's first batch in a partition waits for verification by the transaction
+//! coordinator. A batch with an unknown schema waits for the registry to catch up. Later requests
+//! on the connection must not overtake either (`line.rs`).
 
 use super::line::Waits;
 use super::producer::{Answer, Producer, Ready, Refused, outcome};
@@ -34,16 +34,16 @@ struct Batches {
     acks: Option<RequiredAcks>,
     timeout_ms: i32,
     topics: Vec<Topic>,
-    /// Whether the batches are yet to be held to their schemas.
+    /// Whether schema validation is still pending.
     asks_schemas: bool,
     transactional_id: TransactionalId,
-    /// Who writes; none where the batches of the transaction name several producers.
+    /// The transactional producer. `None` if the batches name several producers.
     writer: Option<Writer>,
-    /// Where the transaction is to go on, each with the sequence of the batch.
+    /// The partitions that the transaction writes to, each with the batch's base sequence.
     partitions: Vec<(Arc<Partition>, i32)>,
 }
 
-/// A topic's part of the answer, and the batches that it is about.
+/// A topic's response entry and its batches.
 struct Topic {
     entry: TopicProduceResponse,
     batches: Vec<(PartitionIndex, Result<Ready, Refused>)>,
@@ -90,7 +90,7 @@ impl Batches {
         batches
     }
 
-    /// Finds out who writes to which partitions in a transaction, of the batches that are not refused.
+    /// Determines the producer and the partitions of the valid transactional batches.
     fn find_writer(&mut self) {
         let batches = self.topics.iter().flat_map(|topic| &topic.batches);
         let ready = batches.filter_map(|(_, batch)| batch.as_ref().ok());
@@ -113,11 +113,11 @@ impl Batches {
         self.partitions = partitions;
     }
 
-    /// Whether each batch of the transaction may be appended, if that is known here.
+    /// The verification result of each transactional batch, if known without the coordinator.
     fn admitted_now(&self) -> Option<Vec<Admitted>> {
         match &self.writer {
             Some(writer) => self.api.transactions.admitted_now(writer, &self.partitions),
-            // A name has one producer at a time.
+            // A transactional id has one producer at a time.
             None => {
                 let code = ErrorCode::INVALID_PRODUCER_ID_MAPPING;
                 let refused = |_| Err(NotAdmitted::Coordinator(code));
@@ -126,7 +126,7 @@ impl Batches {
         }
     }
 
-    /// Appends what is admitted.
+    /// Appends the verified batches.
     fn append(&mut self, admitted: Vec<Admitted>) -> Reply {
         let topics = std::mem::take(&mut self.topics);
         let Self { api, context, acks, timeout_ms, .. } = &*self;
@@ -138,7 +138,7 @@ impl Batches {
                 let result = batch.and_then(|ready| {
                     let admission = match is_in(&ready) {
                         true => admitted.next(),
-                        // As the producer's other batches are: of no transaction.
+                        // Non-transactional batches need no verification.
                         false => Some(Ok(Admission::Unchecked)),
                     };
                     append_one(ready, admission, context.version)
@@ -188,7 +188,7 @@ fn is_in(ready: &Ready) -> bool {
     ready.batch.header().is_transactional()
 }
 
-/// Everything that is checked before partitions and coordinator are asked.
+/// Runs the checks that precede verification and the append.
 fn prepare(producer: &Producer<'_>, request: ProduceRequest) -> Vec<Topic> {
     let topics = request.topic_data.into_iter().map(|topic| {
         let batches = topic.partition_data.into_iter().map(|data| {
@@ -196,7 +196,7 @@ fn prepare(producer: &Producer<'_>, request: ProduceRequest) -> Vec<Topic> {
             let is_bound = data.expected_offset().is_some();
             let ready = producer.prepare(&topic.name, topic.topic_id, data);
             let ready = ready.and_then(|ready| {
-                // What a transaction holds is not decided by where it stands.
+                // Conditional appends at an expected offset are not supported here.
                 if is_bound { Err(Refused::code(ErrorCode::INVALID_REQUEST)) } else { Ok(ready) }
             });
             (index, ready)
@@ -232,13 +232,13 @@ fn append_one(
     }
 }
 
-/// What the coordinator of a transaction says, as producers of a version understand it.
+/// Maps a coordinator error to a code that producers of `version` understand.
 fn not_admitted(code: ErrorCode, version: i16) -> Refused {
     match code {
         ErrorCode::PRODUCER_FENCED => Refused::code(ErrorCode::INVALID_PRODUCER_EPOCH),
         ErrorCode::INVALID_TXN_STATE => not_added(),
         ErrorCode::TRANSACTION_ABORTABLE if version < ABORTABLE_VERSION => not_added(),
-        // Some clients know no better code to try again at without asking for the metadata.
+        // For some clients, this is the only code that causes a retry without a metadata refresh.
         ErrorCode::CONCURRENT_TRANSACTIONS
         | ErrorCode::NETWORK_EXCEPTION
         | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS

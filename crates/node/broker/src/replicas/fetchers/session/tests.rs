@@ -1,4 +1,4 @@
-//! Tests of the fetching side of sessions.
+//! Tests of the client side of fetch sessions.
 
 use super::super::shared::Key;
 use super::*;

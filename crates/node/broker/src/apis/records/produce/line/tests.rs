@@ -1,11 +1,11 @@
-//! Who takes effect when, with requests that say when they do.
+//! Tests of the order in which queued requests are applied.
 
 use super::*;
 use futures_util::FutureExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-/// What several requests share: who has taken effect, and whether the door is open.
+/// State shared by the test requests: which were applied, and whether they may proceed.
 #[derive(Default)]
 struct World {
     is_open: AtomicBool,
