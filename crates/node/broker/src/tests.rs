@@ -1,4 +1,4 @@
-//! A whole node in the simulator, and a client that speaks the protocol to it.
+//! Tests that run whole nodes in the simulator against a raw protocol client.
 
 mod audit;
 mod brokers;

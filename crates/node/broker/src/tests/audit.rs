@@ -1,4 +1,4 @@
-//! What the audit log says of clients.
+//! Tests of the audit events for client requests.
 
 use super::support::{Client, World};
 use crate::audit::AuditPlace;
@@ -11,7 +11,7 @@ use keld_wire::messages as wire;
 use keld_wire::messages::incremental_alter_configs_request as altering;
 use serde_json::{Value, json};
 
-/// What the log was told since the last time.
+/// The audit events recorded since the last call.
 pub(super) fn told(node: &Node) -> Vec<Value> {
     let log = node.audit().expect("a log");
     let batch = log.next(AuditPlace::File).now_or_never();
@@ -19,7 +19,7 @@ pub(super) fn told(node: &Node) -> Vec<Value> {
     lines.map(|line| serde_json::from_slice(&line).expect("JSON")).collect()
 }
 
-/// Sets options of a resource; −1 of an option removes it.
+/// Sets options of a resource. `None` deletes an option.
 pub(super) fn alter(
     resource_type: i8,
     name: &str,

@@ -1,5 +1,5 @@
-//! Brokers under a controller that is another process: they register, keep their sessions, forward
-//! what clients ask, and hand over what they lead.
+//! Tests of brokers with a separate controller process: registration, sessions, request forwarding
+//! and controlled shutdown.
 
 mod audit;
 mod disks;
@@ -61,7 +61,7 @@ fn properties(id: i32) -> Properties {
     properties
 }
 
-/// A broker's options besides those that all have.
+/// A broker's options in addition to the common ones.
 type Options = fn(i32) -> Vec<(&'static str, String)>;
 
 fn start(
@@ -103,7 +103,7 @@ impl Cluster {
         self.brokers.insert(id, started);
     }
 
-    /// Kills a broker; its disk.
+    /// Kills a broker and returns its disk.
     fn kill(&mut self, id: i32) -> SimDisk {
         let (process, node) = self.brokers.remove(&id).unwrap();
         drop(node);
@@ -142,7 +142,7 @@ impl Cluster {
         known.map(|known| (**known).clone())
     }
 
-    /// As a broker knows it.
+    /// A partition's registration in one broker's metadata.
     fn known(&self, broker: i32, index: i32) -> PartitionRegistration {
         self.partition(&self.brokers[&broker].1, index).unwrap()
     }
@@ -166,7 +166,7 @@ impl Cluster {
         self.simulation.run(&self.client, call).unwrap()
     }
 
-    /// Topic `t` with one partition for each list of replicas, by way of a broker.
+    /// Creates topic `t` through a broker, with one partition per replica list.
     fn create(&self, broker: i32, replicas: &[&[i32]]) {
         let request = topic_on(replicas.iter().copied());
         let answer = self.ask(broker, request, 7);
@@ -188,7 +188,7 @@ fn brokers_join_and_forward_what_clients_ask() {
         assert_eq!(cluster.known(broker, 0).leader, BrokerId::new(1), "as {broker} knows it");
         assert_eq!(cluster.known(broker, 1).leader, BrokerId::new(2), "as {broker} knows it");
     }
-    // The controller's refusal comes back as well.
+    // The controller's errors are forwarded too.
     let request = wire::DeleteTopicsRequest {
         topics: vec![wire::delete_topics_request::DeleteTopicState {
             name: Some("u".into()),
@@ -321,7 +321,7 @@ fn clients_elect_and_reassign_by_way_of_any_broker() {
         cluster.ask(2, request, 0).topics
     };
     assert_eq!(reassign(None), ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
-    // Only the order: done at once, and what is preferred does not lead yet.
+    // A reordering completes immediately, and the preferred replica does not lead yet.
     assert_eq!(reassign(Some(vec![2, 1])), ErrorCode::NONE);
     assert!(ongoing().is_empty());
     let elect = || {

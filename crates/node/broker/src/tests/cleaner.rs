@@ -1,5 +1,5 @@
-//! The cleaner in a running node: offsets of groups survive compaction and restarts, logs that
-//! cannot be compacted are left alone, the limit of its reading and writing holds.
+//! Tests of the cleaner in a running node: committed offsets survive compaction and restarts,
+//! uncleanable logs are skipped, and the I/O limit is enforced.
 
 use super::support::{Client, World, batch};
 use bytes::Bytes;
@@ -34,7 +34,7 @@ fn metric(world: &World, name: &str) -> f64 {
     line.unwrap_or_else(|| panic!("{name} is not in\n{text}")).parse().unwrap()
 }
 
-/// Lets time pass until the cleaner has finished so many compactions.
+/// Advances time until the cleaner has finished `count` compactions.
 fn wait_for_compactions(world: &World, count: f64) {
     for _ in 0..600 {
         if metric(world, "keld_cleaner_compactions_total") >= count {
@@ -177,7 +177,7 @@ fn large_batch(round: usize) -> Bytes {
 
 #[test]
 fn reading_and_writing_is_held_back() {
-    // Some three megabytes are read twice: at 100 kB/s that takes a minute.
+    // About 3 MB are read twice, which takes a minute at 100 kB/s.
     let slow = [OPTIONS, &[("log.cleaner.io.max.bytes.per.second", "100000.0")]].concat();
     let world = World::new(&slow);
     let configs = [("cleanup.policy", "compact"), ("segment.bytes", "1048576")];
@@ -224,7 +224,7 @@ fn a_damaged_log_is_left_alone_and_the_others_are_not() {
         partition.with_log(|log| log.size_bytes()).unwrap()
     };
     assert!(size("good") < size("bad") / 2, "{} and {}", size("good"), size("bad"));
-    // What is not damaged of it is served still.
+    // Its undamaged records are still served.
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;
         produce(&mut client, "bad", batch(&["last"])).await;

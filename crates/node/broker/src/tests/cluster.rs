@@ -242,7 +242,7 @@ fn producer_ids_are_unique_over_restarts_and_shown_with_their_state() {
             ids
         })
     };
-    // The default request names an empty id of its own version; see that none repeats.
+    // Check that no producer id is assigned twice.
     let first = ask(&world);
     assert_eq!(first, [0, 1, 2, 3, 4, 5]);
     world.talk(|env| async move {
@@ -289,7 +289,7 @@ fn the_end_of_a_leader_epoch_is_told() {
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;
         write(&mut client, "t", batch(&["a", "b"])).await;
-        // (partition, known epoch, epoch asked for) and what is answered.
+        // (partition, current epoch, requested epoch) and the expected response.
         let cases = [
             ((0, -1, 0), (0, 0, 2)),
             ((0, 0, 0), (0, 0, 2)),
@@ -338,7 +338,7 @@ fn a_replica_moves_between_directories_under_load_and_over_a_restart() {
         }
         let response = client.call(move_to(to, "t", &[0]), 2).await;
         assert_eq!(response.results[0].partitions[0].error_code, ErrorCode::NONE);
-        // The move is under way: appends go on.
+        // Appends continue during the move.
         let mut waited = 0;
         loop {
             write(&mut client, "t", batch(&["more"])).await;
@@ -353,7 +353,8 @@ fn a_replica_moves_between_directories_under_load_and_over_a_restart() {
         write(&mut client, "t", batch(&["after"])).await;
         (from, to, read(&mut client, "t", 0).await)
     });
-    // The controller knows, so that a failed directory takes its own replicas along.
+    // The controller knows the new directory, so a directory failure takes the right replicas
+    // offline.
     let directory = |world: &World| {
         let image = world.node.image();
         let topic = image.topics_by_name().next().unwrap();
@@ -388,7 +389,7 @@ fn moves_between_directories_share_the_rate_that_is_asked_for() {
             }
         }
         let began = env.clock.monotonic();
-        // Each to where it is not.
+        // Move each replica to the other directory.
         let found = dirs(&mut client).await;
         for topic in ["t", "u"] {
             let row = format!("{topic}-0");
@@ -411,7 +412,7 @@ fn moves_between_directories_share_the_rate_that_is_asked_for() {
     assert!(text.contains("bytes_per_second{throttle=\"log_dirs\"} 1000000"), "{text}");
 }
 
-/// What a disk holds after a crash within a move is served from one directory, whole.
+/// After a crash during a move, the complete replica is served from exactly one directory.
 #[test]
 fn a_move_survives_a_crash_after_every_change_of_the_disk() {
     // Every acknowledged record is durable.
@@ -419,7 +420,7 @@ fn a_move_survives_a_crash_after_every_change_of_the_disk() {
     world.create("t", 1, &[("flush.messages", "1"), ("segment.bytes", "1048576")]);
     let disk = world.process.disk().clone();
     for parent in ["/", "/data"] {
-        // The directories themselves were made by whoever formatted them.
+        // Formatting would have made the directories themselves durable.
         disk.sync_dir(std::path::Path::new(parent)).unwrap();
     }
     let recorded = disk.clone();
@@ -441,7 +442,7 @@ fn a_move_survives_a_crash_after_every_change_of_the_disk() {
             }
             env.clock.sleep_until(env.clock.monotonic() + Duration::from_millis(1)).await;
         }
-        // The old one is still to be deleted.
+        // Wait for the old log to be deleted.
         env.clock.sleep_until(env.clock.monotonic() + Duration::from_millis(50)).await;
         (target, before)
     });
@@ -459,7 +460,7 @@ fn a_move_survives_a_crash_after_every_change_of_the_disk() {
             world.talk(|env| async move {
                 let mut client = Client::connect(&env).await;
                 let rows = dirs(&mut client).await.into_iter().flat_map(|(_, _, rows)| rows);
-                // A copy that goes on is another row.
+                // A resumed copy appears as an additional row.
                 let served: Vec<_> = rows.filter(|row| !row.contains('+')).collect();
                 assert_eq!(served, ["t-0"], "change {at}, {crash:?}");
                 let found = read(&mut client, "t", 0).await;
@@ -474,7 +475,7 @@ fn a_move_survives_a_crash_after_every_change_of_the_disk() {
     assert!(resumed > 0, "a move that was cut off goes on");
 }
 
-/// Whether the replica of the one topic comes to lie in a directory, with all its records.
+/// Whether the topic's replica ends up in `target` with all its records.
 fn finishes(world: &World, target: &str) -> bool {
     world.run_for(Duration::from_secs(2));
     let target = target.to_owned();
@@ -512,7 +513,7 @@ fn moves_that_cannot_be_are_refused_as_kafka_does() {
         let cordoned: Vec<_> = found.results.iter().map(|dir| dir.is_cordoned).collect();
         assert_eq!(cordoned, [false, true]);
         assert!(found.results.iter().all(|dir| dir.total_bytes >= dir.usable_bytes));
-        // Nothing asked for: the directories, and nothing in them.
+        // An empty topic list returns the directories without partitions.
         let none = DescribeLogDirsRequest { topics: Some(vec![]), ..Default::default() };
         for version in 1..=5 {
             let found = client.call(none.clone(), version).await;

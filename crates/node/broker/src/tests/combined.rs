@@ -1,4 +1,4 @@
-//! Three nodes that are controllers and brokers at once, as small clusters are run.
+//! Tests of three nodes in combined mode (controller and broker), as in small clusters.
 
 use super::producer::{Acknowledged, produce};
 use super::support::{formatted, topic_on};
@@ -131,7 +131,7 @@ impl Trio {
     fn is_in_all_isrs(&self, id: i32) -> bool {
         self.nodes.values().all(|(_, node)| {
             let image = node.image();
-            // One that has just been started knows nothing yet.
+            // A node that has just started has no metadata yet.
             image.topic(&TopicName::new("t")).is_some_and(|topic| {
                 let mut partitions = topic.partitions.values();
                 partitions.all(|partition| partition.isr.contains(&BrokerId::new(id)))
@@ -170,7 +170,7 @@ fn a_node_that_comes_back_answers_no_client_before_it_has_the_metadata() {
     for (id, disk) in disks {
         trio.start(id, disk);
         if id == 1 {
-            // Without the others it cannot know what became of the cluster.
+            // Without its peers it cannot know the cluster's current state.
             let (env, slot) = (trio.client.env().clone(), Arc::clone(&answer));
             let peer = Peer::new(&env, "client", Address { host: "node1".into(), port: 9092 });
             let ask = async move {
@@ -189,7 +189,7 @@ fn a_node_that_comes_back_answers_no_client_before_it_has_the_metadata() {
     assert!(answer.brokers.iter().any(|broker| broker.node_id == 1), "{answer:?}");
 }
 
-/// Whoever heard of the processes before died with them: their sessions are not waited for.
+/// All nodes that saw the previous processes died too, so no old session needs to expire.
 #[test]
 fn nodes_that_all_died_are_back_in_a_moment() {
     for seed in 1..=5 {

@@ -1,4 +1,4 @@
-//! Consumer groups of the newer protocol against a whole node.
+//! Tests of the consumer group protocol (KIP-848) against a whole node.
 
 use super::groups::found;
 use super::support::{Client, World};
@@ -60,7 +60,7 @@ fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-/// A report; who has partitions says which.
+/// A heartbeat, optionally with the member's owned partitions.
 fn report(
     member: &str,
     last: &ConsumerGroupHeartbeatResponse,
@@ -181,7 +181,7 @@ fn members_share_a_topic_that_grows_and_go_on_after_a_restart() {
             assert_eq!((response.error_code, response.member_epoch), (ErrorCode::NONE, 4));
         }
     });
-    // Nobody reports any more.
+    // All heartbeats have stopped.
     world.run_for(Duration::from_secs(50));
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;

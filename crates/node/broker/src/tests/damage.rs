@@ -1,5 +1,5 @@
-//! Segments that somebody damages under a running node: whoever reads there is told, nothing bad
-//! passes for good, and everybody else is served on.
+//! Tests of segments corrupted under a running node: reads of them fail, corrupt data is never
+//! served as valid, and other partitions are unaffected.
 
 use super::data_path::{fetch, named, partition, values};
 use super::support::{Client, World, batch, dir};
@@ -11,8 +11,8 @@ use keld_wire::messages::{DeleteRecordsRequest, DescribeLogDirsRequest, FetchRes
 
 const SEGMENT: &str = "/data/bad-0/00000000000000000000.log";
 
-/// A node that has three records in `bad`, none of them in memory any more, and one in `good`; and
-/// how many bytes each batch of `bad` takes.
+/// A node with three uncached records in `bad` and one in `good`, and the size of each batch in
+/// `bad`.
 fn world() -> (World, usize) {
     let world = World::new(&[]);
     world.create("bad", 1, &[]);
@@ -41,7 +41,8 @@ fn code(response: &FetchResponse) -> ErrorCode {
     response.responses[0].partitions[0].error_code
 }
 
-/// The other partition is read and written, the damaged one is written, and the directory is there.
+/// Checks that the other partition is readable and writable, the damaged one is writable, and the
+/// directory is online.
 fn all_else_goes_on(world: &World) {
     assert_eq!(values(&read(world, "good", 0), 0, 0), ["fine"]);
     let codes = world.talk(|env| async move {
@@ -77,7 +78,7 @@ fn a_flipped_bit_in_a_header_is_told() {
     }
 }
 
-/// The same where nobody can step over the damage to what lies behind.
+/// The same check for damage that reads cannot skip.
 fn the_others_go_on(world: &World) {
     assert_eq!(values(&read(world, "good", 0), 0, 0), ["fine"]);
     let response = world.talk(|env| async move {
@@ -112,14 +113,15 @@ fn a_flipped_bit_in_a_record_reaches_the_consumer_with_a_checksum_that_tells() {
 fn a_segment_that_was_cut_is_told() {
     for beyond in [0, 20, HEADER_LENGTH, HEADER_LENGTH + 5] {
         let (world, size) = world();
-        // It is open, and had its length when it was opened.
+        // The segment is open, so its length was recorded before the truncation.
         assert_eq!(values(&read(&world, "bad", 0), 0, 0), ["one", "two", "333"]);
         cut(&world, size + beyond);
         for offset in [1, 2] {
             let found = code(&read(&world, "bad", offset));
             assert_eq!(found, ErrorCode::CORRUPT_MESSAGE, "{beyond} bytes of batch 1, {offset}");
         }
-        // What is there is served still; half of a batch at the end is as where a limit cuts one.
+        // The remaining data is still served. A partial last batch looks like one cut by a size
+        // limit.
         let response = read(&world, "bad", 0);
         assert_eq!(code(&response), ErrorCode::NONE);
         let bytes = response.responses[0].partitions[0].records.as_ref().unwrap();
@@ -133,7 +135,7 @@ fn a_full_volume_refuses_a_batch_whole_and_goes_on_by_itself() {
     let (world, _) = world();
     let disk = world.process.disk().clone();
     let used = disk.space(&dir("/data")).unwrap();
-    // Room for a part of the batch only.
+    // Leave space for only part of the batch.
     disk.set_capacity(used.total_bytes - used.usable_bytes + 30);
     let produce = |world: &World| {
         let response = world.talk(|env| async move {
@@ -149,8 +151,8 @@ fn a_full_volume_refuses_a_batch_whole_and_goes_on_by_itself() {
     assert_eq!(values(&read(&world, "bad", 0), 0, 0), ["one", "two", "333", "late"]);
 }
 
-/// Somebody removed a partition's files: that partition says so, the node lives, and who gives the
-/// records up can write again.
+/// A partition's files were removed. The partition is reported as unhealthy, the node keeps
+/// running, and writes resume once the lost records are deleted.
 #[test]
 fn a_segment_that_was_removed_costs_its_partition_only() {
     let (world, _) = world();
@@ -179,7 +181,7 @@ fn a_segment_that_was_removed_costs_its_partition_only() {
     assert_eq!(world.node.troubled_partitions(), []);
 }
 
-/// The same where the log cannot be opened at all.
+/// The same for a log that cannot be opened at all.
 #[test]
 fn a_log_that_cannot_be_opened_is_named_with_its_file() {
     let (world, _) = world();

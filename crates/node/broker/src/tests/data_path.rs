@@ -282,7 +282,7 @@ fn requests_that_come_together_are_answered_each_for_itself_and_in_order() {
         ];
         let first = client.send_together(&requests, 9).await;
         let mut answers = Vec::new();
-        // The one with acks 0 has no answer.
+        // The request with `acks=0` gets no response.
         for place in [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 11] {
             let (id, answer) =
                 client.receive::<ProduceResponse>(ApiKey::Produce, 9).await.expect("an answer");
@@ -412,7 +412,7 @@ fn a_reader_behind_is_answered_at_once_however_much_he_wants() {
                 client.call(produce(topic, TopicId::ZERO, index, batch(&[&large]), 1), 9).await;
             }
         }
-        // (what is read, each partition's limit, what the reader gets)
+        // (description, topic, offset, partition limit, expected result)
         for (what, topic, offset, limit, expected) in [
             ("the rest of an old segment", "segments", 2, 50 << 20, vec![1]),
             ("the limit of a partition", "limits", 0, 700_000, vec![2, 2]),
@@ -433,7 +433,7 @@ fn a_reader_behind_is_answered_at_once_however_much_he_wants() {
             let waited = env.clock.monotonic() - start;
             assert!(waited < Duration::from_secs(1), "{what}: {waited:?}");
         }
-        // Who has all there is waits for more, from the last segment as from an empty one.
+        // A caught-up consumer waits for more, whether or not the last segment is empty.
         for offset in [3, 5] {
             let mut request = fetch("segments", vec![partition(0, offset)]);
             (request.min_bytes, request.max_wait_ms) = (10 << 20, 10_000);
@@ -650,7 +650,7 @@ fn a_failed_directory_goes_offline_alone() {
     let failed = codes.iter().filter(|code| **code == ErrorCode::KAFKA_STORAGE_ERROR).count();
     let good = codes.iter().filter(|code| code.is_none()).count();
     assert_eq!((failed, good), (2, 2), "{codes:?}");
-    // The controller is told: the partition that lay there has no leader any more.
+    // The controller is notified, so the partition in that directory has no leader.
     world.run_for(Duration::from_secs(3));
     let image = world.node.image();
     let leaders: Vec<bool> = image

@@ -1,5 +1,4 @@
-//! Log directories in another order, missing, empty or at each other's place, under a node that is
-//! its own controller.
+//! Tests of reordered, missing, empty and swapped log directories on a single combined node.
 
 use super::data_path::{fetch, named, partition, values};
 use super::support::{Client, World, batch, dir};
@@ -26,7 +25,7 @@ fn written(dirs: &[&str], options: &[(&str, &str)]) -> SimDisk {
     world.stopped()
 }
 
-/// Starts a node, whose ids are none that were drawn on this disk before.
+/// Starts a node with a seed that yields different ids than earlier starts on this disk.
 fn start(disk: SimDisk, dirs: &[&str], options: &[(&str, &str)]) -> Result<World, StartError> {
     let seed = files(&disk).values().map(|content| content.len() as u64).sum();
     let random = Arc::new(SimRandom::new(seed));
@@ -58,7 +57,7 @@ fn has_all(world: &World) {
     }
 }
 
-/// Formats a directory that nobody knows.
+/// Formats a directory with a new id.
 fn format_new(disk: &SimDisk, path: &str, id: u64) {
     let meta = MetaProperties {
         cluster_id: ClusterId::new("qJ8oL0l0RkCkKmSvbSjSZQ"),
@@ -68,7 +67,7 @@ fn format_new(disk: &SimDisk, path: &str, id: u64) {
     LogDirectory::format(disk, Path::new(path), &meta).unwrap();
 }
 
-/// Every file with what is in it.
+/// The contents of every file.
 fn files(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     let (mut found, mut dirs) = (BTreeMap::new(), vec![dir("/")]);
     while let Some(dir) = dirs.pop() {
@@ -83,7 +82,7 @@ fn files(disk: &SimDisk) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// Why a node does not start; it changes nothing.
+/// Returns the startup error, and checks that no file changed.
 #[track_caller]
 fn refusal(disk: &SimDisk, dirs: &[&str], options: &[(&str, &str)]) -> String {
     let before = files(disk);
@@ -95,7 +94,7 @@ fn refusal(disk: &SimDisk, dirs: &[&str], options: &[(&str, &str)]) -> String {
     refused.to_string()
 }
 
-/// The topics that lie in a directory.
+/// The topics stored in a directory.
 fn topics_in(disk: &SimDisk, path: &str) -> Vec<&'static str> {
     let entries = disk.list(Path::new(path)).unwrap();
     let lies = |topic: &&str| entries.iter().any(|entry| entry.name == format!("{topic}-0"));
@@ -136,7 +135,8 @@ fn an_option_that_names_an_empty_place_for_the_metadata_is_refused() {
     has_all(&start(disk, &["/a", "/b"], &[]).unwrap());
 }
 
-/// Its disk is not mounted, or not named any more: an empty cluster would know nothing of the rest.
+/// The metadata disk is unmounted or no longer configured. A new cluster would not know the
+/// partitions.
 #[test]
 fn no_empty_cluster_begins_beside_partitions() {
     let apart = [("metadata.log.dir", "/m")];
@@ -161,7 +161,7 @@ fn no_empty_cluster_begins_beside_partitions() {
     has_all(&start(disk, &["/a", "/b"], &apart).unwrap());
 }
 
-/// As an empty cluster left it that was begun beside the right one.
+/// The state left by an empty cluster that was started next to the real one.
 #[test]
 fn of_two_metadata_logs_the_shorter_is_not_taken_unasked() {
     let disk = written(&["/a"], &[]);
@@ -185,7 +185,7 @@ fn partitions_of_a_missing_disk_are_offline_until_it_is_back() {
     assert!(!here.is_empty() && !lost.is_empty());
     let known = disk.content(&dir("/b/meta.properties")).unwrap();
     disk.rename(&dir("/b"), &dir("/away")).unwrap();
-    // An empty directory; one with the name of the lost one; another disk in its place.
+    // An empty directory, one with the lost directory's id, and another disk at its path.
     for attempt in 0..3_usize {
         format_new(&disk, "/b", attempt as u64);
         if attempt == 1 {
@@ -225,6 +225,6 @@ fn a_partition_that_was_moved_by_hand_is_served() {
         let name = format!("{topic}-0");
         disk.rename(&dir("/b").join(&name), &dir("/a").join(&name)).unwrap();
     }
-    // The disk that it was on is given up.
+    // Remove the lost disk from the configuration.
     has_all(&start(disk, &["/a"], &[]).unwrap());
 }

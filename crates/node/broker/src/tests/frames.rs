@@ -1,4 +1,4 @@
-//! What cannot be answered ends its connection, and no other.
+//! Tests that an invalid request closes its own connection and no other.
 
 use super::support::{Client, World};
 use keld_controller::{Command, Reply};
@@ -70,7 +70,7 @@ fn api_versions_of_the_future_is_answered_at_version_zero() {
         assert_eq!((id, answer.error_code), (9, ErrorCode::UNSUPPORTED_VERSION));
         assert_eq!(answer.api_keys.len(), 1);
         assert_eq!(answer.api_keys[0].api_key, ApiKey::ApiVersions.code());
-        // The connection lives on.
+        // The connection stays open.
         let answer = client.call(hello(), 3).await;
         assert_eq!(answer.error_code, ErrorCode::NONE);
     });
@@ -116,7 +116,7 @@ fn the_controller_listener_serves_its_own_apis() {
     });
 }
 
-/// Which of the two APIs for clients' metrics a client of this library is told of.
+/// The telemetry APIs that are advertised to a client of this library.
 async fn telemetry_apis(client: &mut Client, library: &str) -> Vec<i16> {
     let hello = ApiVersionsRequest { client_software_name: library.into(), ..hello() };
     let told = client.call(hello, 3).await.api_keys.into_iter().map(|api| api.api_key);

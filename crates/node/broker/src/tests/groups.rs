@@ -123,7 +123,7 @@ fn heartbeat(group: &str, member: &Str, generation: i32) -> HeartbeatRequest {
     }
 }
 
-/// A member that takes an id and joins with it.
+/// Obtains a member id and joins with it.
 async fn member(client: &mut Client, group: &str) -> JoinGroupResponse {
     let refused = client.call(join(group, ""), 9).await;
     assert_eq!(refused.error_code, ErrorCode::MEMBER_ID_REQUIRED);
@@ -416,7 +416,7 @@ fn group_requests_are_answered_at_every_version() {
             };
             let left = client.call(leave.clone(), leave_version).await;
             assert_eq!(left.error_code, ErrorCode::NONE);
-            // Once more: nobody is there.
+            // Leave again: the member is now unknown.
             let left = client.call(leave, leave_version).await;
             let error =
                 if leave_version < 3 { left.error_code } else { left.members[0].error_code };
@@ -585,8 +585,8 @@ fn commit_that_cannot_be_written_is_refused_and_not_seen() {
     });
 }
 
-/// The partition of `g`, with another replica that never fetches, in sync as far as the metadata
-/// knows: nothing that is appended is committed.
+/// The offsets partition of `g`, with an in-sync follower that never fetches, so nothing is
+/// committed.
 struct Lagging {
     partition: std::sync::Arc<keld_replication::Partition>,
     registration: PartitionRegistration,
@@ -629,7 +629,7 @@ fn a_coordinator_outlives_an_isr_that_falls_below_the_minimum() {
         client
     });
     world.run_for(Duration::from_secs(1));
-    // The commit is there, and one replica is too few before anybody heard of it.
+    // The record commits, but the ISR falls below the minimum before the coordinator notices.
     lagging.set_isr(&[1]);
     lagging.set_min_isr(2);
     client = world.talk(|_| async move {
@@ -691,7 +691,7 @@ fn groups_whose_log_cannot_be_read_for_a_moment_are_loaded_after_all() {
         path_contains: "__consumer_offsets".to_owned(),
         skip: 0,
         times: 2,
-        // Of the failures that pass the one that a simulated disk knows.
+        // The only transient failure that the simulated disk supports.
         effect: FaultEffect::Error(std::io::ErrorKind::StorageFull),
     });
     let world = World::try_on(disk, &["/data"], OPTIONS).unwrap();

@@ -1,4 +1,4 @@
-//! Topics that somebody may not know of look to him like topics that do not exist.
+//! Tests that a topic that the principal may not describe looks like one that does not exist.
 
 use super::support::{Client, World};
 use keld_wire::messages as wire;

@@ -1,6 +1,6 @@
-//! A producer as a stock client behaves: acks of all, retries after 100 ms, hints of leaders taken
-//! at once. It takes the time of each acknowledgement, so that a test can say for how long there was
-//! none.
+//! A test producer that behaves like a standard client: `acks=all`, retries after 100 ms, and
+//! follows leader hints immediately. It records the time of each ack, so that tests can measure
+//! outages.
 
 use super::support::batch;
 use keld_env::{Address, Env};
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// `retry.backoff.ms` of Kafka's clients.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// Between records.
+/// The delay between records.
 const PAUSE: Duration = Duration::from_millis(2);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -26,7 +26,7 @@ impl Acknowledged {
         self.0.lock().unwrap().len()
     }
 
-    /// The longest time without one, from `since` to the last.
+    /// The longest gap between acks from `since` on.
     pub(super) fn longest_gap(&self, since: Duration) -> Duration {
         let times = self.0.lock().unwrap();
         let mut before = since;
@@ -97,7 +97,7 @@ impl Producer {
         }
     }
 
-    /// Code and hint; `None` when the broker does not answer.
+    /// The error code and leader hint, or `None` if the broker does not respond.
     async fn send(&self, leader: i32) -> Option<(ErrorCode, i32)> {
         use wire::produce_request as request;
         let build = |version: i16| {

@@ -1,4 +1,5 @@
-//! Three controllers in the simulator: elections, lost leaders, late followers, other voters.
+//! Tests of three simulated controllers: elections, leader loss, lagging followers and voter
+//! changes.
 
 use crate::node::Node;
 use keld_config::{NodeConfig, Properties};
@@ -122,7 +123,7 @@ impl Quorum {
         self.nodes[&id].1.quorum.status().unwrap()
     }
 
-    /// The node that decides, once all that run know it.
+    /// The active controller, once all running nodes agree on it.
     #[track_caller]
     fn leader(&self) -> i32 {
         let known = |quorum: &Self| {
@@ -250,7 +251,7 @@ fn a_node_with_an_empty_disk_takes_the_snapshot() {
     let files = disk.list(Path::new("/data/__cluster_metadata-0")).unwrap();
     let has = |end: &str| files.iter().any(|file| file.name.ends_with(end));
     assert!(has(".checkpoint") && !has(".part"), "{files:?}");
-    // It goes on from there after a loss of power.
+    // It recovers from there after a power loss.
     let disk = quorum.kill(late);
     quorum.start(late, disk);
     quorum.decide("222222");
@@ -280,7 +281,7 @@ fn voter(id: i32) -> Voter {
 #[test]
 fn voters_are_added_and_removed_while_the_quorum_decides() {
     let mut quorum = Quorum::new(11, false, &[]);
-    // Node 1 begins alone; the others watch.
+    // Node 1 starts as the only voter, and the others as observers.
     let disk = SimDisk::new();
     let process = quorum.simulation.process_on("format", disk);
     let config = NodeConfig::from_properties(&quorum.properties(1)).unwrap();
@@ -306,7 +307,7 @@ fn voters_are_added_and_removed_while_the_quorum_decides() {
     assert_eq!(quorum.status(1).voter_states.len(), 3);
     quorum.decide("222222");
     quorum.wait_for_all("222222");
-    // The leader removes itself: another leads, and it watches.
+    // The leader removes itself and becomes an observer of the new leader.
     let own = quorum.status(1).local;
     quorum.change(VoterEdit::Remove(ReplicaKey::new(own.0, own.1)));
     quorum.wait("another leads", |quorum| {

@@ -1,4 +1,4 @@
-//! Clients that take more than their quotas.
+//! Tests of clients that exceed their quotas.
 
 use super::data_path::named;
 use super::support::{Client, World, batch, figures};
@@ -7,7 +7,7 @@ use keld_types::ErrorCode;
 use keld_wire::messages as wire;
 use keld_wire::messages::alter_client_quotas_request as altering;
 
-/// Limits one thing of every client by its kind.
+/// Sets a default quota for an entity type.
 pub(super) async fn limit_every(env: &Env, kind: &str, key: &str, value: f64) {
     let entity =
         altering::EntityData { entity_type: kind.into(), entity_name: None, ..Default::default() };
@@ -31,7 +31,7 @@ fn who_produces_too_much_is_told_and_waits() {
         let answer = client.call(named("t", batch(&[&value])), 9).await;
         assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
         let told = u128::try_from(answer.throttle_time_ms).unwrap();
-        // Some 1600 bytes in ten seconds, where a hundred a second are allowed.
+        // About 1600 bytes in ten seconds, with a limit of 100 per second.
         assert!((5_000..7_500).contains(&told), "{told}");
         let began = env.clock.monotonic();
         let other = wire::MetadataRequest::default;
@@ -125,7 +125,7 @@ fn a_topic_has_quotas_that_all_its_clients_share() {
         let value = "x".repeat(600);
         let mut waits = Vec::new();
         for topic in ["t", "u", "t", "t"] {
-            // Each is somebody else.
+            // Use a new client each time.
             let mut client = Client::connect(&env).await;
             let answer = client.call(named(topic, batch(&[&value])), 9).await;
             assert_eq!(answer.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
@@ -207,13 +207,13 @@ fn who_changes_too_much_is_refused_until_he_owes_nothing() {
             ..Default::default()
         };
         let mut client = Client::connect(&env).await;
-        // Eleven seconds' worth may be made at once, and more than that a single time.
+        // The burst is eleven seconds' worth, and a single request may exceed it.
         let made = client.call(create("a", 13), 7).await;
         assert_eq!((made.topics[0].error_code, made.throttle_time_ms), (ErrorCode::NONE, 0));
         let refused = client.call(create("b", 1), 7).await;
         assert_eq!(refused.topics[0].error_code, ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         assert!((1..=2_000).contains(&refused.throttle_time_ms), "{}", refused.throttle_time_ms);
-        // Clients that know nothing of that are served, and wait afterwards.
+        // Older clients are served and then throttled.
         let made = client.call(create("c", 1), 5).await;
         assert_eq!(made.topics[0].error_code, ErrorCode::NONE);
         assert!(made.throttle_time_ms > 0);

@@ -1,4 +1,5 @@
-//! A disk that cannot read: its directory goes offline, whoever asked is told, others are served.
+//! Tests of disk read errors: the directory goes offline, the client gets an error, and other
+//! directories keep working.
 
 use super::data_path::{fetch, partition, produce, values};
 use super::support::{Client, World, batch, format};
@@ -34,7 +35,7 @@ fn world() -> (World, Arc<SlowReads>) {
     (world, made.unwrap())
 }
 
-/// From the `skip`th on no read of the second directory's partition works.
+/// Fails all reads of the second directory's partition after the first `skip`.
 fn break_reads(world: &World, skip: u64) {
     world.process.disk().inject(DiskFault {
         operation: Some(DiskOperation::Read),
@@ -51,7 +52,7 @@ async fn fetch_both(client: &mut Client) -> Option<FetchResponse> {
     Some(response)
 }
 
-/// One partition fails, by fetch and by produce, and the other one is read.
+/// Checks that one partition fails for fetch and produce while the other is readable.
 async fn one_is_offline(client: &mut Client, response: &FetchResponse) {
     let failed = ErrorCode::KAFKA_STORAGE_ERROR;
     let codes: Vec<ErrorCode> =
@@ -94,7 +95,8 @@ fn a_cold_look_up_that_fails_is_answered_with_a_storage_error_after_one_read() {
 #[test]
 fn records_that_cannot_be_sent_end_the_connection_and_the_next_answer_says_why() {
     let (world, _) = world();
-    // The look-up reads once; the answer's length is promised when its bytes are read.
+    // The lookup's read succeeds. The next one fails after the response length has been committed
+    // to.
     break_reads(&world, 1);
     world.talk(|env| async move {
         let mut client = Client::connect(&env).await;

@@ -1,4 +1,4 @@
-//! The same node on the machine: threads, sockets, files, `sendfile`.
+//! Tests of a node on the real OS: threads, sockets, files and `sendfile`.
 
 use super::support::{batch_of, properties};
 use crate::node::Node;
@@ -105,7 +105,7 @@ async fn produce_and_fetch(env: Env, dir: String) {
     node.stop().await;
 }
 
-/// `request_percentage`: in the simulator requests take no time.
+/// Tests `request_percentage`, which needs real time because simulated requests take none.
 async fn takes_too_much_time(env: &Env, node: &Node) {
     let limit = |percentage, remove| {
         use keld_wire::messages::alter_client_quotas_request as altering;
@@ -124,7 +124,7 @@ async fn takes_too_much_time(env: &Env, node: &Node) {
         AlterClientQuotasRequest { entries: vec![entry], ..Default::default() }
     };
     let mut client = connect(env, node).await;
-    // Ten microseconds a second.
+    // Ten microseconds per second.
     client.call(limit(0.001, false), 1).await;
     let mut told = 0;
     for _ in 0..10_000 {
@@ -141,7 +141,8 @@ async fn takes_too_much_time(env: &Env, node: &Node) {
     connect(env, node).await.call(limit(0.0, true), 1).await;
 }
 
-/// Four megabytes come by `sendfile`, equal to the byte but for what the leader stamps.
+/// Checks that 4 MB sent with `sendfile` match byte for byte, except for fields that the leader
+/// sets.
 async fn check(client: &mut super::support::Client, expected: &[u8]) {
     let response = client.call(fetch(0), 11).await;
     let records = response.responses[0].partitions[0].records.as_ref().unwrap();

@@ -1,5 +1,5 @@
-//! Every API of the dispatch table, at every version and by both kinds of listeners, against every kind
-//! of access control list, beside an oracle that reads the entries one by one.
+//! Checks every API, at every version and on both listener types, against every kind of ACL. The
+//! oracle evaluates the ACLs one by one.
 
 mod duplicates;
 mod link_acls;
@@ -43,7 +43,7 @@ fn acl(right: Right, pattern: PatternType, name: &str, permission: Permission) -
     }
 }
 
-/// Whether entries amount to a right, read one by one; all of them are about who asks.
+/// Whether the ACLs grant a permission. All of them apply to the test principal.
 fn has(acls: &[Acl], (resource_type, operation): Right) -> bool {
     let name = if resource_type == ResourceType::Cluster { CLUSTER_NAME } else { NAME };
     let is_about = |acl: &&Acl| {
@@ -68,7 +68,7 @@ struct Sent {
     frame: Bytes,
 }
 
-/// An API's requests, by the rights that they need.
+/// An API's requests, grouped by the permissions that they need.
 fn requests(world: &World, key: ApiKey, topic_id: Uuid) -> BTreeMap<Vec<Right>, Vec<Sent>> {
     let mut by_needs = BTreeMap::<Vec<Right>, Vec<Sent>>::new();
     for port in [BROKER, CONTROLLER] {
@@ -88,7 +88,7 @@ fn requests(world: &World, key: ApiKey, topic_id: Uuid) -> BTreeMap<Vec<Right>, 
     by_needs
 }
 
-/// Which of the answers refuse anything for want of a right; none where the connection ends.
+/// Whether each response has an authorization error. `None` if the connection closed.
 async fn refusals(env: Env, requests: Vec<Sent>) -> Vec<Option<bool>> {
     let mut refused = Vec::with_capacity(requests.len());
     for Sent { port, key, version, frame } in requests {
@@ -106,7 +106,7 @@ async fn refusals(env: Env, requests: Vec<Sent>) -> Vec<Option<bool>> {
             ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         ];
-        // Before version 3 it has no code to say so.
+        // Before version 3 it has no error code.
         let is_empty = matches!(&response, Response::DescribeLogDirs(it) if it.results.is_empty());
         let is_told = codes.iter().any(|code| told.contains(&format!("{code:?}")));
         refused.push(Some(is_told || is_empty));
@@ -115,7 +115,7 @@ async fn refusals(env: Env, requests: Vec<Sent>) -> Vec<Option<bool>> {
 }
 
 impl World {
-    /// Makes these the only entries.
+    /// Replaces all ACLs.
     fn set_acls(&self, acls: &[Acl]) {
         let filters = vec![AclFilter::ALL.to_deletion()];
         let delete = wire::DeleteAclsRequest { filters, ..Default::default() };
@@ -128,7 +128,7 @@ impl World {
         }
     }
 
-    /// The topic that requests name, created anew where one has deleted it.
+    /// The topic that the requests name, recreated if one of them deleted it.
     fn topic(&self) -> Uuid {
         let known = self.node.facts.image().topic_ids.get(NAME).copied();
         known.unwrap_or_else(|| self.create(NAME, 1, &[])).uuid()
@@ -237,7 +237,7 @@ fn a_super_user_may_do_everything() {
     }
 }
 
-/// Partitions of a session stand in its first request only.
+/// Only the first request of a session lists its partitions.
 #[test]
 fn a_session_shows_nothing_any_more_once_the_right_is_gone() {
     let world = World::new(&AUTHORIZER);
@@ -346,7 +346,7 @@ fn a_share_session_gives_and_takes_nothing_while_the_right_is_gone() {
             if let Some(given) = lots.last() {
                 return (client, epoch + 1, given);
             }
-            // It begins with what comes.
+            // The group starts at the latest offset.
             let records = super::support::batch(&["a"]);
             let produce = super::data_path::named(NAME, records);
             Client::connect(&env).await.call(produce, 9).await;
@@ -376,7 +376,7 @@ fn a_share_session_gives_and_takes_nothing_while_the_right_is_gone() {
             (client, found, partitions)
         });
         client = back;
-        // Who is refused as a whole has not gone on.
+        // A request that is denied as a whole does not advance the session epoch.
         epoch += i32::from(found.is_none());
         let told = partitions
             .first()

@@ -1,4 +1,4 @@
-//! Topics that ask for the schemas of their records, with somebody who knows a few.
+//! Tests of schema validation with a small fake registry.
 
 use super::data_path::{fetch, named, partition, produce, values};
 use super::support::{Client, World, batch, batch_of};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Knows `good`, hears of `new` when it catches up, and takes its time for that.
+/// A registry that knows `good`, and learns `new` by catching up after a delay.
 #[derive(Debug)]
 struct Few {
     env: Env,
@@ -42,7 +42,7 @@ impl Schemas for Few {
     }
 }
 
-/// A node with a topic `t` that asks, and `free` that does not.
+/// A node with a validated topic `t` and an unvalidated topic `free`.
 fn world(takes: Option<Duration>) -> World {
     let world = World::new(&[]);
     world.create("t", 1, &[("keld.schema.validation", "id")]);
@@ -54,7 +54,7 @@ fn world(takes: Option<Duration>) -> World {
     world
 }
 
-/// Code, index of the first record that is refused, and why.
+/// The error code, and the index and message of the first rejected record.
 fn outcome(response: &ProduceResponse) -> (ErrorCode, Option<(i32, String)>) {
     let answer = &response.responses[0].partition_responses[0];
     let first = answer.record_errors.first().map(|error| {

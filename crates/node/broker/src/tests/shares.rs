@@ -1,4 +1,4 @@
-//! Members of share groups against a node, with a coordinator of their state in memory.
+//! Tests of share group members against a node with an in-memory share coordinator.
 
 mod dead_letters;
 
@@ -95,7 +95,7 @@ struct Served {
     api: Arc<SharesApi>,
 }
 
-/// Records of a member: first, last, and how often they were delivered.
+/// Acquired ranges: first offset, last offset and delivery count.
 type Lots = Vec<(i64, i64, i16)>;
 
 impl Served {
@@ -123,7 +123,7 @@ impl Served {
         Self { world, topic, keeper, api }
     }
 
-    /// Another leader of the same partition.
+    /// Simulates a new leader of the same partition.
     fn lead_anew(&mut self) {
         self.api = api(&self.world, &self.keeper);
     }
@@ -167,7 +167,7 @@ impl Served {
         (code, lots)
     }
 
-    /// A request of a member that says something of records, and wants more of them.
+    /// A ShareFetch request that also acknowledges records.
     fn next(&self, member: &str, epoch: i32, said: &[(i64, i64, i8)]) -> wire::ShareFetchRequest {
         let batches = said.iter().map(|(first, last, kind)| fetching::AcknowledgementBatch {
             first_offset: *first,
@@ -288,13 +288,13 @@ fn records_are_given_once_until_a_member_lets_go_of_them() {
     assert_eq!(node.say("m", 3, (4, 4, ACCEPT)), ErrorCode::INVALID_RECORD_STATE);
     assert_eq!(node.say("m", 4, (3, 3, ACCEPT)), ErrorCode::NONE);
 
-    // What was said is known to the next leader; the rest is delivered anew.
+    // The next leader knows the acknowledgements and redelivers the rest.
     node.lead_anew();
     assert_eq!(
         node.fetch(node.next("m", 0, &[]), 1),
         (ErrorCode::NONE, vec![(2, 2, 3), (4, 4, 2)])
     );
-    // Its connection ends with them.
+    // The member's connection closes while it holds the records.
     node.api.closed(1);
     assert_eq!(node.fetch(node.next("m", 1, &[]), 1).0, ErrorCode::SHARE_SESSION_NOT_FOUND);
     assert_eq!(
@@ -318,7 +318,7 @@ fn who_waits_hears_of_records_that_come_or_come_back() {
     assert_eq!(node.fetch(waits("n", 0), 2), (ErrorCode::NONE, vec![(0, 0, 2)]));
     let waited = (clock.monotonic() - began).as_secs();
     assert!((29..=30).contains(&waited), "until the lock ended, not {waited} s");
-    // A record that is written while somebody waits.
+    // A record is produced while a fetch waits.
     let context = context(ApiKey::ShareFetch, 2);
     let reply = share_fetch::handle(&node.api, &context, waits("n", 1));
     node.write(&["b"]);
@@ -345,7 +345,7 @@ fn requests_that_make_no_sense_change_nothing() {
     assert_eq!(node.say("m", 1, (0, 5, ACCEPT)), ErrorCode::INVALID_REQUEST);
     assert_eq!(node.say("m", 2, (0, 0, 9)), ErrorCode::INVALID_REQUEST);
     assert_eq!(node.say("m", 3, (0, i64::MAX, ACCEPT)), ErrorCode::INVALID_REQUEST);
-    // The last request of a session gives back what it says nothing of.
+    // Closing a session releases its unacknowledged records.
     assert_eq!(node.say("m", -1, (0, 0, ACCEPT)), ErrorCode::NONE);
     assert_eq!(node.fetch(node.next("n", 0, &[]), 1).1, [(1, 1, 1)]);
 }

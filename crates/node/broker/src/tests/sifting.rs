@@ -1,4 +1,4 @@
-//! Readers who say what they seek.
+//! Tests of filtered fetches.
 
 use super::data_path::named;
 use super::quotas::{fetch_from, limit_every};
@@ -9,10 +9,10 @@ use keld_record::Compression;
 use keld_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::Sought;
 
-/// Batches of two records of these lengths: within a read, across reads, and too long to be looked at.
+/// Record sizes of two-record batches: within one read, across reads, and too large to scan.
 const LENGTHS: [usize; 10] = [10, 10, 90_000, 90_000, 200_000, 10, 1_100_000, 10, 40_000, 10];
 
-/// The batches with the word that is sought.
+/// The batches that contain the search term.
 const HITS: [usize; 3] = [1, 4, 8];
 
 fn world() -> World {
@@ -36,7 +36,8 @@ fn world() -> World {
     world
 }
 
-/// The batches that come of these offsets in answers of so many bytes, and how many records do not.
+/// Returns the batches received for an offset range with a response limit of `bytes`, and the
+/// number of skipped records.
 async fn search(
     env: &Env,
     pattern: &str,
@@ -69,7 +70,7 @@ fn only_batches_that_may_have_what_is_sought_are_sent() {
         for bytes in [100, 1 << 20, 8 << 20] {
             assert_eq!(search(&env, "needle", (0, 20), bytes).await, (vec![1, 4, 6, 8], 12));
         }
-        // Batches that are asked for in part are the reader's to look at.
+        // Batches that are only partly in the range are left for the client to filter.
         assert_eq!(search(&env, "needle", (5, 11), 1 << 20).await, (vec![2, 4, 5], 2));
         assert_eq!(search(&env, "nothing", (0, 12), 1 << 20).await, (vec![], 12));
     });
@@ -93,7 +94,7 @@ fn what_is_left_out_counts_for_the_quota_of_its_reader() {
         request.seek(&sought, Offset::new(12));
         let answer = Client::connect(&env).await.call(request, 12).await;
         assert!(answer.responses[0].partitions[0].records.as_ref().unwrap().is_empty());
-        // 760 KB in ten seconds, where 30 KB a second are allowed.
+        // 760 KB in ten seconds, with a limit of 30 KB per second.
         assert!((10_000..20_000).contains(&answer.throttle_time_ms), "{}", answer.throttle_time_ms);
     });
 }

@@ -1,11 +1,11 @@
-//! The slowest requests, with what they waited for.
+//! Tests of the slow-request list and its latency breakdown.
 
 use super::data_path::{fetch, named, partition};
 use super::support::{Client, World, batch, figures};
 use keld_env::Env;
 use serde_json::Value;
 
-/// What the node tells of its slowest requests of an API.
+/// The node's slowest requests of an API.
 pub(super) async fn slowest(env: &Env, api: &str) -> Vec<Value> {
     let requests = figures(env, "slow").await.into_iter();
     requests.filter(|request| request["api"] == api).collect()

@@ -1,4 +1,4 @@
-//! What is not in memory is read beside the workers: whoever needs no disk is answered meanwhile.
+//! Tests that cache misses are read off the worker threads and do not delay other requests.
 
 use super::data_path::{fetch, named, partition, values};
 use super::support::{Client, World, batch, format};

@@ -34,7 +34,7 @@ pub(super) struct World {
     pub(super) node: Arc<Node>,
 }
 
-/// What the node answers to a question of `keld_diagnostics`.
+/// The node's response to a `keld_diagnostics` query.
 pub(super) async fn figures(env: &Env, question: &str) -> Vec<Value> {
     let resource = DescribeConfigsResource {
         resource_type: ConfigResourceType::Broker.id(),
@@ -96,7 +96,7 @@ impl World {
         Self::try_on(disk, dirs, options).unwrap()
     }
 
-    /// A node on a disk that was there before.
+    /// Starts a node on an existing disk.
     pub(super) fn try_on(
         disk: SimDisk,
         dirs: &[&str],
@@ -105,7 +105,7 @@ impl World {
         Self::try_in(disk, dirs, options, Env::clone)
     }
 
-    /// A node that sees what `seen` makes of its environment.
+    /// Starts a node whose environment is wrapped by `seen`.
     pub(super) fn try_in(
         disk: SimDisk,
         dirs: &[&str],
@@ -125,7 +125,7 @@ impl World {
         Self::try_on(self.stopped(), dirs, options).unwrap()
     }
 
-    /// Stops the node cleanly; its disk.
+    /// Stops the node cleanly and returns its disk.
     pub(super) fn stopped(self) -> SimDisk {
         let node = Arc::clone(&self.node);
         self.simulation.run(&self.process, async move { node.stop().await }).unwrap();
@@ -176,7 +176,7 @@ impl World {
     }
 }
 
-/// A connection that sends whatever it is told to.
+/// A raw protocol connection.
 pub(super) struct Client {
     stream: Box<dyn Stream>,
     next_correlation_id: i32,
@@ -209,12 +209,12 @@ impl Client {
         }
     }
 
-    /// Sends a request; its correlation id.
+    /// Sends a request and returns its correlation id.
     pub(super) async fn send<R: Rpc>(&mut self, request: &R, version: i16) -> i32 {
         self.send_together(std::slice::from_ref(request), version).await
     }
 
-    /// Sends requests so that they arrive as one piece; the correlation id of the first.
+    /// Sends requests in one write and returns the first correlation id.
     pub(super) async fn send_together<R: Rpc>(&mut self, requests: &[R], version: i16) -> i32 {
         let first = self.next_correlation_id;
         let mut bytes = Vec::new();
@@ -303,12 +303,12 @@ pub(super) fn dir(path: &str) -> PathBuf {
     PathBuf::from(path)
 }
 
-/// A disk that a node of this id was formatted on.
+/// A disk formatted for this node id.
 pub(super) fn formatted(id: i32) -> SimDisk {
     formatted_in("qJ8oL0l0RkCkKmSvbSjSZQ", id)
 }
 
-/// The same, of another cluster.
+/// Like [`formatted`], for another cluster.
 pub(super) fn formatted_in(cluster_id: &str, id: i32) -> SimDisk {
     let disk = SimDisk::new();
     let meta = MetaProperties {
@@ -321,7 +321,7 @@ pub(super) fn formatted_in(cluster_id: &str, id: i32) -> SimDisk {
     disk
 }
 
-/// Turns eligible leader replicas on, which a node that is [`formatted`] here has not.
+/// Enables eligible leader replicas, which are off on a [`formatted`] disk.
 pub(super) fn eligible_replicas_on() -> UpdateFeaturesRequest {
     let update = FeatureUpdateKey {
         feature: "eligible.leader.replicas.version".into(),
@@ -332,7 +332,7 @@ pub(super) fn eligible_replicas_on() -> UpdateFeaturesRequest {
     UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }
 }
 
-/// Asks for topic `t` with one partition for each list of replicas.
+/// A request to create topic `t` with one partition per replica list.
 pub(super) fn topic_on<'a>(replicas: impl Iterator<Item = &'a [i32]>) -> CreateTopicsRequest {
     let assignments =
         (0..).zip(replicas).map(|(partition_index, broker_ids)| CreatableReplicaAssignment {

@@ -1,4 +1,4 @@
-//! Transactions against a whole node, as clients of both versions speak of them.
+//! Tests of both transaction protocol versions against a whole node.
 
 use super::data_path::{fetch, partition};
 use super::support::{Client, World};
@@ -11,12 +11,12 @@ use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Produce requests of this version are of producers that announce their partitions.
+/// The Produce version of producers that add their partitions explicitly.
 pub(super) const ANNOUNCED: i16 = 11;
-/// In this one they join by themselves.
+/// The Produce version that adds partitions implicitly.
 pub(super) const JOINING: i16 = 12;
 
-/// A transactional producer, as the coordinator made it.
+/// A transactional producer as initialized by the coordinator.
 #[derive(Clone, Debug)]
 pub(super) struct Producer {
     pub(super) name: String,
@@ -65,7 +65,7 @@ impl Producer {
         }
     }
 
-    /// Takes what the answer to the end of a transaction says.
+    /// Applies the producer id and epoch from an EndTxn response.
     pub(super) fn take(&mut self, answer: &wire::EndTxnResponse) {
         assert_eq!(answer.error_code, ErrorCode::NONE);
         (self.id, self.epoch) = (answer.producer_id, answer.producer_epoch);
@@ -129,7 +129,7 @@ pub(super) fn describe(name: &str) -> wire::DescribeTransactionsRequest {
     wire::DescribeTransactionsRequest { transactional_ids: vec![name.into()], ..Default::default() }
 }
 
-/// What a consumer of committed records makes of a partition.
+/// A partition as a `read_committed` consumer sees it.
 #[derive(PartialEq, Debug)]
 pub(super) struct Seen {
     pub(super) values: Vec<String>,
@@ -219,7 +219,7 @@ impl Served {
         answer.transaction_states[0].transaction_state.to_string()
     }
 
-    /// Looks until the markers are written.
+    /// Polls until the markers are written.
     fn ended(&self, name: &str) -> String {
         for _ in 0..1_000 {
             let state = self.state(name);
@@ -235,7 +235,7 @@ impl Served {
         seen(&answer.responses[0].partitions[0])
     }
 
-    /// The end of what a consumer of committed records may read.
+    /// The last stable offset.
     fn end_offset(&self) -> i64 {
         use wire::list_offsets_request as request;
         let partition = request::ListOffsetsPartition { timestamp: -1, ..Default::default() };
@@ -291,7 +291,7 @@ fn consumers_of_committed_records_see_a_transaction_whole_or_not_at_all() {
     assert_eq!((producer.id, producer.epoch), (before.id, before.epoch + 1));
     assert_eq!(node.ended("p"), "CompleteCommit");
     assert_eq!((node.seen(), node.end_offset()), (values(&["one", "two"], 3), 3));
-    // An answer that was lost comes again; a late record finds the door closed.
+    // A retried EndTxn gets the same response, and a late record is rejected.
     producer.take(&node.ask(before.end(true), 5));
     assert_eq!(node.write(&before, 2, "late", JOINING), ErrorCode::INVALID_PRODUCER_EPOCH);
 

@@ -1,5 +1,4 @@
-//! What a node does by itself is done in time although nothing happens to the logs, and nothing is
-//! looked at that nothing is due of.
+//! Tests that maintenance runs on time for idle logs and skips logs with nothing due.
 
 use super::data_path::{named, produce};
 use super::support::{Client, World, batch, batch_of, dir};
@@ -19,7 +18,7 @@ use std::time::Duration;
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);
 
-/// Has a request to produce answered without an error.
+/// Sends a produce request and checks that it succeeds.
 fn write(world: &World, request: ProduceRequest) {
     assert_eq!(try_write(world, request), ErrorCode::NONE);
 }
@@ -32,7 +31,7 @@ fn try_write(world: &World, request: ProduceRequest) -> ErrorCode {
     })
 }
 
-/// Looks at the log of `t`, partition 0, as the background does, which leaves no trace.
+/// Inspects the log of `t-0` without marking the partition as changed.
 fn look<T>(world: &World, look: impl FnOnce(&mut PartitionLog) -> T) -> T {
     let partition = world.node.partitions.partition("t", PartitionIndex::new(0)).unwrap();
     partition.keep(look).unwrap()
@@ -42,7 +41,7 @@ fn log_start(world: &World) -> Offset {
     look(world, |log| log.log_start_offset())
 }
 
-/// The files in the directory of `t`, partition 0, whose names end so.
+/// The number of files in the directory of `t-0` with this suffix.
 fn files(world: &World, suffix: &str) -> usize {
     let entries = world.process.disk().list(&dir("/data/t-0")).unwrap();
     entries.iter().filter(|entry| entry.name.ends_with(suffix)).count()
@@ -101,7 +100,7 @@ fn a_shorter_retention_takes_effect_on_logs_that_nobody_touches() {
         set_option(&world, resource, name, "1000");
         world.run_for(6 * MINUTE);
         assert_eq!(log_start(&world), Offset::new(1), "{name}");
-        // And one that is so much longer keeps what is written then.
+        // A much longer retention keeps the records written afterwards.
         set_option(&world, resource, name, "36000000");
         write(&world, named("t", batch(&["kept"])));
         world.run_for(HOUR);
@@ -192,6 +191,6 @@ fn an_idle_node_looks_at_no_partition() {
         world.run_for(Duration::from_secs(1));
     }
     assert_eq!(upkeep.looks_due(world.process.env().clock.wall_ms()), 0);
-    // The one log with a record is looked at when that may be deleted; of the others nothing is left.
+    // Only the log with a record is scheduled, for its retention time.
     assert_eq!(upkeep.looks_due(i64::MAX), 1);
 }

@@ -1,4 +1,4 @@
-//! Changes that a controller makes, in the audit log of the broker that was asked.
+//! Tests that a forwarded change is audited by the broker that received it.
 
 use super::super::audit::{alter, told};
 use super::Cluster;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 fn the_broker_that_was_asked_tells_what_the_controller_had_before() {
     let cluster = Cluster::with(1, |_| vec![("keld.audit.file", "/audit".to_owned())]);
     cluster.create(1, &[&[1]]);
-    // At once: the broker itself does not know the value before yet.
+    // Back to back, so that the broker's own metadata lacks the old value.
     for value in ["1000", "2000"] {
         cluster.ask(1, alter(2, "t", &[("retention.ms", Some(value))]), 1);
     }

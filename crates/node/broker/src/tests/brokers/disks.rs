@@ -1,5 +1,5 @@
-//! Brokers that come back without a disk, with an empty one, or to a controller that lost its own,
-//! and what the metadata's past must not do to what lies on their disks.
+//! Tests of brokers that restart with a missing or empty disk, or after the controller lost its
+//! own. Replaying old metadata must not change their data.
 
 use super::replication::ALL;
 use super::{Arc, BrokerId, CONTROLLER, Cluster, Duration, ErrorCode, start, wire};
@@ -11,7 +11,7 @@ use keld_log::{LogDirectory, MetaProperties};
 use keld_types::{ClusterId, DirectoryId, Uuid};
 use std::path::Path;
 
-/// Two disks a broker, of which the second takes all partitions.
+/// Two disks per broker. The second takes all partitions.
 fn two_disks(_: i32) -> Vec<(&'static str, String)> {
     vec![("log.dirs", "/data,/more".into()), ("cordoned.log.dirs", "/data".into())]
 }
@@ -25,7 +25,7 @@ fn format_more(disk: &SimDisk, id: i32, number: u64) {
     LogDirectory::format(disk, Path::new("/more"), &meta).unwrap();
 }
 
-/// Takes the second disk away and puts an empty one in its place.
+/// Replaces the second disk with an empty one.
 fn lose_disk(disk: &SimDisk, id: i32, number: u64) {
     disk.rename(Path::new("/more"), Path::new("/away")).unwrap();
     format_more(disk, id, number);
@@ -117,7 +117,7 @@ fn fills_the_new_disk(mut cluster: Cluster) {
     let second = cluster.stop(2);
     cluster.wait("the new disk leads", |cluster| cluster.leader() == 1);
     assert_eq!(cluster.produce(1, "two", ALL).0, ErrorCode::NONE);
-    // The disks change again: what comes back lacks a record.
+    // Swap the disks back. The old one lacks a record.
     let first = cluster.stop(1);
     first.rename(Path::new("/more"), Path::new("/new")).unwrap();
     first.rename(Path::new("/away"), Path::new("/more")).unwrap();
@@ -135,7 +135,7 @@ fn fills_the_new_disk(mut cluster: Cluster) {
     assert_eq!(cluster.values(1), ["one", "two"]);
 }
 
-/// Whoever knows that the disk is gone for good says so.
+/// An operator who knows that the disk is lost requests an unclean election.
 #[test]
 fn a_partition_begins_anew_when_an_unclean_election_is_asked_for() {
     let mut cluster = pair(true);
@@ -164,8 +164,8 @@ fn a_partition_begins_anew_when_an_unclean_election_is_asked_for() {
     assert_eq!(cluster.values(1), ["new"]);
 }
 
-/// A broker that starts hears of its cluster's past first, in which its partition had another topic's
-/// id, and was not its own for a while.
+/// A starting broker first replays old metadata, in which its partition had another topic id and
+/// was assigned elsewhere for a while.
 #[test]
 fn the_past_changes_nothing_on_the_disk() {
     let mut cluster = Cluster::new(2);
@@ -196,7 +196,7 @@ fn the_past_changes_nothing_on_the_disk() {
     }
 }
 
-/// The only controller comes back with an empty disk, to brokers that have all their partitions.
+/// The only controller restarts with an empty disk while the brokers keep their partitions.
 #[test]
 fn brokers_keep_their_partitions_when_the_controllers_lost_the_metadata() {
     let mut cluster = Cluster::new(2);

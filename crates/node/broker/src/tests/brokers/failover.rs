@@ -1,5 +1,5 @@
-//! How long nobody acknowledges when a broker dies, stops or comes back, and who is not taken for
-//! dead.
+//! Tests of the write outage when a broker dies, stops or restarts, and that live brokers are not
+//! declared dead.
 
 use super::{BrokerId, CONTROLLER, Cluster, Duration, host, wire};
 use crate::tests::producer::{Acknowledged, produce};
@@ -20,7 +20,7 @@ impl Cluster {
         self.controller.1.image().topic(&TopicName::new("t")).unwrap().id
     }
 
-    /// A producer that has begun.
+    /// Starts a producer.
     fn producer(&self, partition: i32) -> Acknowledged {
         let ids: Vec<i32> = self.brokers.keys().copied().collect();
         let acknowledged = produce(self.client.env(), (self.topic_id(), partition), &ids);
@@ -36,7 +36,7 @@ impl Cluster {
         self.controller.1.image().broker(BrokerId::new(id)).unwrap().fenced
     }
 
-    /// How long it takes from now on until something is so.
+    /// The time until a condition holds.
     fn takes(&self, limit: Duration, is_so: impl Fn(&Self) -> bool) -> Duration {
         let began = self.now();
         while !is_so(self) {
@@ -99,7 +99,7 @@ fn a_broker_that_is_started_again_is_soon_in_every_isr() {
     cluster.takes(Duration::from_secs(2), |cluster| cluster.is_in_all_isrs(1));
     let took = cluster.now() - began;
     assert!(took < Duration::from_secs(1), "after a kill it took {took:?}");
-    // Before anybody could miss it.
+    // Restart it before its failure is detected.
     let before = cluster.epoch(1);
     let killed_at = cluster.now();
     let disk = cluster.kill(1);
@@ -149,7 +149,7 @@ fn a_broker_that_is_cut_off_has_its_whole_session() {
     assert!(cluster.is_fenced(1));
 }
 
-/// A broker that only does what it is told: its process may be stopped or starved.
+/// A scripted broker that simulates a stopped or starved process.
 struct Puppet {
     process: Process,
     epoch: i64,
@@ -158,7 +158,7 @@ struct Puppet {
 }
 
 impl Cluster {
-    /// Registers broker 9, which listens on 9092 and says that it listens on `port`.
+    /// Registers broker 9, which listens on 9092 and advertises `port`.
     fn puppet(&mut self, port: u16) -> Puppet {
         let process = self.simulation.process(&host(FAKE));
         let env = process.env().clone();
@@ -175,12 +175,12 @@ impl Cluster {
         let (client, listener) = (Some(client), Some(listener));
         let mut puppet = Puppet { process, epoch, client, listener };
         while self.beat(&mut puppet) {}
-        // The controller reaches those that are not fenced.
+        // The controller probes unfenced brokers for reachability.
         self.run_for(100);
         puppet
     }
 
-    /// Whether it is fenced.
+    /// Sends a heartbeat and returns whether the broker is fenced.
     fn beat(&self, puppet: &mut Puppet) -> bool {
         let request = wire::BrokerHeartbeatRequest {
             broker_id: FAKE,
@@ -206,7 +206,7 @@ impl Cluster {
         is_fenced
     }
 
-    /// Breaks the connection by which it was heard.
+    /// Breaks its heartbeat connection.
     fn break_connection(&self, puppet: &mut Puppet) {
         self.simulation.net().reset(&host(FAKE), &host(CONTROLLER));
         puppet.client = None;
@@ -244,7 +244,7 @@ fn a_broker_that_is_stopped_has_its_whole_session_and_comes_back() {
     cluster.create(1, &[&[1, 2, 3]]);
     cluster.run_for(3000);
     cluster.brokers[&1].0.stop();
-    // Its connections break as well: a starved process does not make them anew in time.
+    // Its connections break too, and a starved process does not reconnect in time.
     cluster.simulation.net().reset(&host(1), &host(CONTROLLER));
     cluster.run_for(6500);
     assert!(!cluster.is_fenced(1), "its last heartbeat is less than 9 s old");
@@ -259,7 +259,7 @@ fn a_broker_that_is_stopped_has_its_whole_session_and_comes_back() {
 fn a_process_that_is_stopped_or_starved_is_not_taken_for_dead() {
     let mut cluster = Cluster::new(1);
     let mut puppet = cluster.puppet(9092);
-    // Its kernel still accepts, though nobody answers there.
+    // Its kernel still accepts connections, although the process does not respond.
     cluster.break_connection(&mut puppet);
     cluster.run_for(8500);
     assert!(!cluster.is_fenced(FAKE));
@@ -271,7 +271,7 @@ fn a_process_that_is_stopped_or_starved_is_not_taken_for_dead() {
 fn a_process_that_is_gone_is_not_waited_for() {
     let mut cluster = Cluster::new(1);
     let mut puppet = cluster.puppet(9092);
-    // The connection goes some time before the listener.
+    // The connection closes some time before the listener.
     cluster.break_connection(&mut puppet);
     cluster.run_for(700);
     assert!(!cluster.is_fenced(FAKE));

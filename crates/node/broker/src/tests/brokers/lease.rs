@@ -1,4 +1,4 @@
-//! Leaders that stand still for longer than their session, and those whose controller is away.
+//! Tests of leaders that pause for longer than their session or lose their controller.
 
 use super::racks;
 use super::replication::{ALL, produce_request};
@@ -8,7 +8,7 @@ use keld_replication::Role;
 use keld_types::Offset;
 use keld_wire::Rpc;
 
-/// What came back of requests that were sent while the broker stood still.
+/// The results of requests sent while the broker was paused.
 struct Answers {
     produced: ErrorCode,
     fetched: ErrorCode,
@@ -44,7 +44,7 @@ impl Cluster {
         self.simulation.run(&self.client, connecting).unwrap()
     }
 
-    /// Has a broker stand still for so long, and asks it for something meanwhile.
+    /// Pauses a broker while `meanwhile` runs, and sends it requests during the pause.
     fn stand_still(&self, broker: i32, meanwhile: impl FnOnce(&Self)) -> Answers {
         let mut client = self.connect(broker);
         self.brokers[&broker].0.stop();
@@ -72,7 +72,7 @@ impl Cluster {
         self.simulation.run(&self.client, receiving).unwrap()
     }
 
-    /// Until a record is taken by a leader.
+    /// Waits until the broker accepts a record.
     fn wait_served(&self, broker: i32, limit_ms: u64) {
         let began = self.now();
         while self.produce(broker, "again", 1).0 != ErrorCode::NONE {
@@ -109,7 +109,7 @@ fn a_leader_that_stood_still_serves_nobody_before_it_knows_who_leads() {
 
 #[test]
 fn a_leader_that_nobody_replaced_serves_on_in_a_moment() {
-    // Nobody else may lead: the controller fences it, and elects it again.
+    // No other replica can lead, so the controller fences the broker and elects it again.
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2]]);
     assert_eq!(cluster.produce(1, "before", ALL), (ErrorCode::NONE, 0));

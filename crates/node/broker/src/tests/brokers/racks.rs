@@ -1,5 +1,5 @@
-//! Consumers in the racks of three brokers: the leader sends them to the replica next to them, and
-//! that one serves what is committed (KIP-392).
+//! Tests of fetching from followers (KIP-392): the leader redirects a consumer to the replica in
+//! its rack, which serves committed records.
 
 use super::replication::ALL;
 use super::{Cluster, Duration, ErrorCode, host, wire};
@@ -10,7 +10,7 @@ use wire::fetch_response::PartitionData;
 
 const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// Broker 1 stands in rack 1, 2 in rack 2 and so on.
+/// Broker 1 is in rack 1, broker 2 in rack 2, and so on.
 fn racks() -> Cluster {
     let cluster = Cluster::with(3, |id| {
         vec![("broker.rack", id.to_string()), ("replica.selector.class", BY_RACK.to_owned())]
@@ -74,17 +74,17 @@ fn the_leader_sends_consumers_to_the_replica_in_their_rack() {
     assert_eq!((sent.error_code, sent.preferred_read_replica), (ErrorCode::NONE, 2));
     assert_eq!((sent.high_watermark, sent.log_start_offset), (3, 0));
     assert!(!has_records(&sent));
-    // At the end there is a replica too, and it is told at once.
+    // A fetch at the log end is also redirected, without waiting.
     assert_eq!(cluster.read(1, fetch("3", 3)).preferred_read_replica, 3);
     let took = cluster.simulation.clock().monotonic() - began;
     assert!(took < Duration::from_secs(1), "{took:?}");
-    // Its own rack, none, and one where no replica is.
+    // The leader's own rack, no rack, and a rack without a replica.
     for rack in ["1", "", "9"] {
         let served = cluster.read(1, fetch(rack, 0));
         assert_eq!(served.preferred_read_replica, -1, "rack {rack:?}");
         assert!(has_records(&served), "rack {rack:?}");
     }
-    // What nobody has is out of range here.
+    // The leader reports an offset beyond the log end as out of range.
     let beyond = cluster.read(1, fetch("2", 4));
     assert_eq!(beyond.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(beyond.preferred_read_replica, -1);
@@ -92,7 +92,7 @@ fn the_leader_sends_consumers_to_the_replica_in_their_rack() {
     let mut stale = fetch("2", 0);
     stale.topics[0].partitions[0].current_leader_epoch = 7;
     assert_eq!(cluster.read(1, stale).error_code, ErrorCode::UNKNOWN_LEADER_EPOCH);
-    // Versions that cannot be told are served.
+    // Versions without redirects are served by the leader.
     let old = cluster.ask(1, fetch("2", 0), 10);
     assert!(has_records(&old.responses[0].partitions[0]));
 }
@@ -150,18 +150,18 @@ fn followers_serve_what_is_committed_and_only_that() {
     assert_eq!((served.error_code, served.high_watermark), (ErrorCode::NONE, 3));
     assert_eq!(served.preferred_read_replica, -1);
     assert!(served.records == cluster.read(1, fetch("", 0)).records, "the leader's bytes");
-    // Not there yet: nothing, and not out of range before the log's end.
+    // No new records yet: the response is empty, not out of range.
     let end = wire::FetchRequest { max_wait_ms: 50, ..fetch("2", 3) };
     let at_end = cluster.read(2, end);
     assert_eq!((at_end.error_code, has_records(&at_end)), (ErrorCode::NONE, false));
     assert_eq!(cluster.read(2, fetch("2", 4)).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
-    // The epoch is looked at as on the leader.
+    // The leader epoch is validated as on the leader.
     for (epoch, expected) in [(0, ErrorCode::NONE), (1, ErrorCode::UNKNOWN_LEADER_EPOCH)] {
         let mut request = fetch("2", 0);
         request.topics[0].partitions[0].current_leader_epoch = epoch;
         assert_eq!(cluster.read(2, request).error_code, expected, "epoch {epoch}");
     }
-    // Older consumers cannot be served by a follower, and nobody is told offsets by one.
+    // A follower serves neither older consumers nor ListOffsets.
     let old = cluster.ask(2, fetch("", 0), 10);
     let code = old.responses[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -216,8 +216,8 @@ fn a_consumer_that_waits_at_a_follower_is_woken_when_more_is_committed() {
     let (data, took) = cluster.simulation.run(&cluster.client, talk).unwrap();
     assert_eq!((data.error_code, data.high_watermark), (ErrorCode::NONE, 4));
     assert!(has_records(&data));
-    // The follower hears of the high watermark with its next answer, after
-    // `replica.fetch.wait.max.ms` if nothing else comes.
+    // The follower learns the high watermark from its next fetch response, at the latest after
+    // `replica.fetch.wait.max.ms`.
     assert!(took < Duration::from_secs(1), "{took:?}");
     assert_eq!(cluster.replica(2).unwrap().offsets().unwrap().log_end, Offset::new(4));
 }

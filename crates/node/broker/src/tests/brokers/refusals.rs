@@ -1,4 +1,4 @@
-//! Brokers that do not belong, are not known any more, or were replaced.
+//! Tests of brokers that belong to another cluster, were unregistered or were replaced.
 
 use super::{BrokerId, CONTROLLER, Cluster, Duration, ErrorCode, formatted, host, properties};
 use crate::node::Node;
@@ -8,7 +8,7 @@ use keld_env::sim::{Process, SimDisk};
 use std::sync::Arc;
 
 impl Cluster {
-    /// Starts a node beside the cluster's brokers, on a host of its own.
+    /// Starts an additional node on its own host.
     fn stranger(&mut self, id: i32, at: &str, disk: SimDisk) -> (Process, Arc<Node>) {
         let process = self.simulation.process_on(at, disk);
         let mut properties = properties(id);
@@ -19,7 +19,7 @@ impl Cluster {
         (process, node)
     }
 
-    /// Why a node cannot go on.
+    /// Waits for the node's fatal error.
     fn why(&self, process: &Process, node: &Arc<Node>) -> String {
         let node = Arc::clone(node);
         self.simulation.run(process, async move { node.failed().await }).unwrap()
@@ -48,7 +48,7 @@ fn a_second_broker_of_one_id_is_told_so_and_changes_nothing() {
     assert_eq!((cluster.active(), cluster.epoch(1)), (vec![1, 2], before));
 }
 
-/// The id of the cluster that the brokers are of.
+/// The cluster id of the brokers.
 const CLUSTER: &str = "qJ8oL0l0RkCkKmSvbSjSZQ";
 
 #[test]
@@ -67,7 +67,7 @@ fn a_broker_that_was_replaced_while_it_stood_still_ends() {
     let (process, replaced) = &cluster.brokers[&1];
     let why = cluster.why(process, replaced);
     assert!(why.contains("another process is registered as broker 1"), "{why}");
-    // What it fetches it fetches in its own name, which is of the past.
+    // It keeps fetching with its own, stale broker epoch.
     assert_eq!(replaced.facts.broker_epoch(), before);
     cluster.simulation.run_for(Duration::from_secs(1)).unwrap();
     let leader = cluster.replica(2).unwrap();

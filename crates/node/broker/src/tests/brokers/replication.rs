@@ -1,4 +1,4 @@
-//! Replicas of one partition on three brokers, over the network and under a controller of its own.
+//! Tests of replicating one partition across three brokers with a separate controller.
 
 use super::lease::{list_latest, receive};
 use super::{BrokerId, Cluster, Duration, ErrorCode, host, wire};
@@ -32,7 +32,7 @@ impl Cluster {
         self.brokers[&broker].1.partitions.partition("t", PartitionIndex::new(0))
     }
 
-    /// All bytes of a replica's log, with its end.
+    /// A replica's log end offset and all its bytes.
     fn log(&self, broker: i32) -> (Offset, Bytes) {
         let read = |log: &mut PartitionLog| {
             let bounds = ReadBounds {
@@ -109,13 +109,13 @@ fn a_leader_that_dies_is_replaced_and_comes_back_into_the_isr() {
     cluster.wait_equal(&[1, 2, 3], 3);
 }
 
-/// Some clients do not ask again when they are told that the end is not known yet.
+/// Some clients do not retry when the latest offset is not available yet.
 #[test]
 fn a_new_leader_answers_where_the_end_is_when_it_knows() {
     let mut cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     assert_eq!(cluster.produce(1, "before", ALL), (ErrorCode::NONE, 0));
-    // Nobody is left who could say that the next leader's record is committed.
+    // Pause the remaining follower, so that the next leader cannot advance its high watermark.
     cluster.brokers[&3].0.stop();
     drop(cluster.kill(1));
     cluster.wait("another leads", |cluster| cluster.known(2, 0).leader == BrokerId::new(2));
@@ -141,7 +141,7 @@ fn a_new_leader_answers_where_the_end_is_when_it_knows() {
     assert_eq!((partition.error_code, partition.offset), (ErrorCode::NONE, 1));
 }
 
-/// It may have lost records, and the controller has not heard of it yet.
+/// It may have lost records, which the controller does not know yet.
 #[test]
 fn a_leader_that_comes_back_does_not_lead_before_it_is_registered() {
     let mut cluster = Cluster::new(3);
@@ -174,7 +174,7 @@ fn what_a_cut_off_leader_wrote_alone_is_taken_back() {
     for other in [2, 3, super::CONTROLLER] {
         net.partition(&host(1), &host(other));
     }
-    // acks=1 promises nothing that survives the leader.
+    // A write with `acks=1` need not survive the leader.
     assert_eq!(cluster.produce(1, "lost", 1), (ErrorCode::NONE, 1));
     cluster.wait("another leads", |cluster| cluster.known(2, 0).leader == BrokerId::new(2));
     assert_eq!(cluster.produce(2, "won", ALL), (ErrorCode::NONE, 1));

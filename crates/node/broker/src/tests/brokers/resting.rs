@@ -1,4 +1,4 @@
-//! Followers of many partitions, to most of which nothing happens.
+//! Tests of followers with many partitions, most of them idle.
 
 use super::replication::ALL;
 use super::{Cluster, Duration, ErrorCode, wire};
@@ -6,7 +6,7 @@ use keld_types::PartitionIndex;
 
 const PARTITIONS: i32 = 80;
 
-/// Less than a fetch waits, and than a sweep takes.
+/// Shorter than both a fetch's long poll and a sweep.
 const AT_ONCE: Duration = Duration::from_millis(100);
 
 impl Cluster {
@@ -21,7 +21,7 @@ impl Cluster {
         self.simulation.run_for(Duration::from_millis(7_100)).unwrap();
     }
 
-    /// For how many milliseconds the leader has not seen its followers caught up, the least first.
+    /// The milliseconds since the leader last saw its followers caught up, in ascending order.
     fn unseen(&self) -> Vec<i64> {
         let (process, node) = &self.brokers[&1];
         let now_ms = i64::try_from(process.env().clock.monotonic().as_millis()).unwrap();

@@ -1,4 +1,4 @@
-//! Replicas that are copied at a rate that was asked for, in virtual time.
+//! Tests of replication throttles, in virtual time.
 
 use super::replication::ALL;
 use super::{BrokerId, Cluster, Duration, ErrorCode, wire};
@@ -12,11 +12,11 @@ const FOLLOWERS_RATE: &str = "follower.replication.throttled.rate";
 const LEADERS: &str = "leader.replication.throttled.replicas";
 const FOLLOWERS: &str = "follower.replication.throttled.replicas";
 
-/// What is asked for in these tests, in bytes a second.
+/// The throttle rate in these tests, in bytes per second.
 const RATE: u64 = 1_000_000;
 
 impl Cluster {
-    /// Sets options, or takes them away.
+    /// Sets or deletes options.
     fn configure(&self, resource: (i8, &str), options: &[(&str, Option<&str>)]) {
         use wire::incremental_alter_configs_request as request;
         let configs = options.iter().map(|(name, value)| request::AlterableConfig {
@@ -75,7 +75,7 @@ impl Cluster {
         replica.and_then(|replica| replica.with_log(|log| log.size_bytes())).unwrap_or(0)
     }
 
-    /// Topic `t` on broker 1, with so many megabytes.
+    /// Creates topic `t` on broker 1 and fills it with `megabytes`.
     fn fill(&self, megabytes: usize) {
         self.create(1, &[&[1]]);
         let value = "x".repeat(50_000);
@@ -84,7 +84,7 @@ impl Cluster {
         }
     }
 
-    /// How many bytes of broker 2's log come in each second of so many.
+    /// The growth of broker 2's log in each of the next `seconds` seconds, in bytes.
     fn rates(&self, seconds: usize) -> Vec<u64> {
         let mut before = self.bytes(2);
         let each = (0..seconds).map(|_| {
@@ -102,7 +102,7 @@ fn assert_near(rates: &[u64], rate: u64) {
     assert!(near.contains(&mean), "{mean} bytes a second instead of {rate}: {rates:?}");
 }
 
-/// Copies at a rate that is held back by these options, faster after a change, and at last without.
+/// Replicates under these throttle options, then at a higher rate, then unthrottled.
 #[track_caller]
 fn copy(rates: &[&str], replicas: &[(&str, Option<&str>)]) {
     let cluster = Cluster::new(2);
@@ -146,14 +146,14 @@ fn both_sides_together_hold_the_rate() {
 fn only_the_replicas_that_are_named_are_throttled() {
     let cluster = Cluster::new(2);
     cluster.fill(4);
-    // Of this partition on other brokers, and of other partitions on these.
+    // Throttle this partition on other brokers, and other partitions on these.
     let others = [(LEADERS, Some("0:2,1:1")), (FOLLOWERS, Some("0:1,1:2"))];
     cluster.configure((TOPIC, "t"), &others);
     cluster.limit_brokers(&[1, 2], &[LEADERS_RATE, FOLLOWERS_RATE], Some(1000));
     cluster.reassign(&[1, 2]);
     cluster.simulation.run_for(Duration::from_secs(2)).unwrap();
     assert_eq!(cluster.bytes(2), cluster.bytes(1));
-    // Taken away and back again while it runs.
+    // Change the throttled replicas during replication.
     cluster.configure((TOPIC, "t"), &[(LEADERS, None), (FOLLOWERS, Some("*"))]);
     cluster.wait_isr(1, &[1, 2]);
 }

@@ -1,5 +1,5 @@
-//! Transactions over several brokers: the leaders of partitions ask the coordinator, and it sends
-//! them the markers.
+//! Tests of transactions across brokers: leaders verify with the coordinator, which sends them
+//! markers.
 
 mod mirrors;
 

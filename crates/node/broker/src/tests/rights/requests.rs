@@ -1,4 +1,4 @@
-//! A request for each API, with the rights that it needs by Apache Kafka's table.
+//! A request for each API, with the permissions that Apache Kafka requires for it.
 
 use keld_security::acl::{AclFilter, AclOperation as Op, ResourceType};
 use keld_types::Uuid;
@@ -9,10 +9,10 @@ use keld_wire::{ApiKey, Request};
 /// The topic, group and transactional id that requests name.
 pub(super) const NAME: &str = "team.orders";
 
-/// A right: to do what, to which kind of resource.
+/// A permission: a resource type and an operation.
 pub(super) type Right = (ResourceType, Op);
 
-/// What is asked, and how.
+/// The API, version and listener type of a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Of {
     pub(super) key: ApiKey,
@@ -22,7 +22,7 @@ pub(super) struct Of {
     pub(super) is_controller: bool,
 }
 
-/// A request that is refused unless its sender has all these rights.
+/// A request that is denied unless the principal has all these permissions.
 pub(super) struct Asked {
     pub(super) needs: Vec<Right>,
     pub(super) request: Request,
@@ -32,14 +32,14 @@ fn asked(needs: &[Right], request: impl Into<Request>) -> Asked {
     Asked { needs: needs.to_vec(), request: request.into() }
 }
 
-/// A request for each API, by Apache Kafka's table of rights.
+/// Builds the request for an API, with the permissions that it needs.
 pub(super) fn request(of: Of) -> Asked {
     use ResourceType::{Cluster, Group, Topic, TransactionalId};
     let Of { key, version, topic_id, is_controller } = of;
     let name = || keld_wire::Str::from(NAME);
     let node = &[(Cluster, Op::ClusterAction)];
     match key {
-        // Controllers give their log to nodes only.
+        // Only nodes may fetch the metadata log.
         ApiKey::Fetch if is_controller => asked(
             node,
             wire::FetchRequest {
@@ -308,7 +308,7 @@ pub(super) fn request(of: Of) -> Asked {
             }];
             asked(node, wire::ReadShareGroupStateSummaryRequest { topics, ..Default::default() })
         }
-        // They leave out what one may not know of.
+        // These filter their results instead of failing.
         ApiKey::ListGroups => asked(&[], wire::ListGroupsRequest::default()),
         ApiKey::ListTransactions => asked(&[], wire::ListTransactionsRequest::default()),
         ApiKey::ApiVersions => asked(
@@ -330,7 +330,7 @@ pub(super) fn request(of: Of) -> Asked {
             wire::CreateTopicsRequest {
                 topics: vec![wire::create_topics_request::CreatableTopic {
                     name: name(),
-                    // Wrong, so that it is not created.
+                    // Invalid, so that nothing is created.
                     replication_factor: 9,
                     num_partitions: 1,
                     ..Default::default()
@@ -503,7 +503,7 @@ pub(super) fn request(of: Of) -> Asked {
         ApiKey::CreateAcls => asked(
             &[(Cluster, Op::Alter)],
             wire::CreateAclsRequest {
-                // Wrong, so that it is not created.
+                // Invalid, so that nothing is created.
                 creations: vec![wire::create_acls_request::AclCreation::default()],
                 ..Default::default()
             },
@@ -576,7 +576,7 @@ pub(super) fn request(of: Of) -> Asked {
         ApiKey::AlterClientQuotas => asked(
             &[(Cluster, Op::AlterConfigs)],
             wire::AlterClientQuotasRequest {
-                // Wrong, so that nothing is limited.
+                // Invalid, so that no quota is set.
                 entries: vec![wire::alter_client_quotas_request::EntryData::default()],
                 ..Default::default()
             },
@@ -606,7 +606,7 @@ pub(super) fn request(of: Of) -> Asked {
                 ..Default::default()
             },
         ),
-        // Who may do what with a token stands in the token, and in rights on its owner.
+        // Token operations are authorized by the token itself and by ACLs on its owner.
         ApiKey::CreateDelegationToken => asked(&[], wire::CreateDelegationTokenRequest::default()),
         ApiKey::RenewDelegationToken => asked(&[], wire::RenewDelegationTokenRequest::default()),
         ApiKey::ExpireDelegationToken => asked(&[], wire::ExpireDelegationTokenRequest::default()),
