@@ -1,4 +1,4 @@
-//! `keld apply`: a cluster is what a folder says, and what was changed by hand meanwhile is noticed.
+//! `keld apply`: makes a cluster match a directory, and detects manual changes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use crate::finding::{ok, refused, run};
 use crate::{Dev, WITH_RIGHTS, text};
 
-/// Files that say what a cluster is to be.
+/// A directory of files that declare the desired cluster state.
 struct Folder(PathBuf);
 
 impl Folder {
     fn new(within: &Path) -> Self {
-        // Names of folders may have anything.
+        // Directory names may contain any character.
         Self(within.join("my_cluster"))
     }
 
@@ -60,7 +60,7 @@ fn a_folder_is_applied_and_applied_again() {
     dev.stop();
 }
 
-/// The name that a dry run gives its plan.
+/// The plan ID that a dry run prints.
 fn plan_of(told: &str) -> String {
     let last = told.lines().last().expect("a line");
     last.rsplit(' ').next().expect("a word").to_owned()
@@ -103,7 +103,7 @@ fn users_rights_quotas_and_schemas_are_applied() {
     );
     folder.write("secrets/anna", "hush\n");
 
-    // Somebody is faster than who agreed to the plan.
+    // The cluster changes between the dry run and the apply.
     ok(&dev, "acl add anna read -t orders", "");
     let told = refused(&dev, &folder.line(&format!(" --plan {}", plan_of(&planned))));
     assert!(told.contains("nothing was changed") && told.contains("since plan"), "{told}");
@@ -120,7 +120,7 @@ fn users_rights_quotas_and_schemas_are_applied() {
     assert!(users.contains("producer_byte_rate=1048576.0"), "{users}");
     assert!(ok(&dev, "schema config --subject orders-value", "").contains("FULL"));
 
-    // What was done by hand is told, and goes only where the folder says that it owns it.
+    // Manual changes are reported, and pruned only if the directory declares that it owns them.
     ok(&dev, "acl add anna delete -t orders", "");
     ok(&dev, "acl add bob read -t orders", "");
     let output = run(&dev, &folder.line("").split(' ').collect::<Vec<_>>(), b"");
@@ -131,7 +131,7 @@ fn users_rights_quotas_and_schemas_are_applied() {
     folder.write("owned", "user:b*\n");
     assert!(apply(" --prune").contains("delete ACL User:bob may READ topic orders"));
 
-    // What may not follow is refused before anything else happens.
+    // An incompatible schema is rejected before anything changes.
     folder.write("schemas/orders-value.avsc", &order.replace("int", "string"));
     folder.write("users/anna.properties", "read=topic:orders\n");
     let told = refused(&dev, &folder.line(" --prune"));

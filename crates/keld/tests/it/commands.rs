@@ -1,5 +1,5 @@
-//! Commands at their end: by a signal, by standard output that takes no more, by no broker at all;
-//! and what a group has committed then.
+//! How commands exit on a signal, a failed write to standard output or an unreachable broker, and
+//! which offsets they commit.
 
 use std::fs::{self, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
@@ -46,7 +46,7 @@ fn signal(child: &Child, signal: Signal) {
     kill_process(id, signal).expect("the signal is sent");
 }
 
-/// What `group lag` says of partition 0: committed offset and lag.
+/// The committed offset and lag of partition 0, from `group lag`.
 fn lag(dev: &Dev, group: &str) -> (Option<i64>, Option<i64>) {
     let rows = ok(dev, &format!("group lag {group} --json"));
     let rows: Value = serde_json::from_str(&rows).expect("JSON");
@@ -109,7 +109,7 @@ fn a_consumer_that_is_asked_to_end_commits_and_leaves() {
         let mut out = BufReader::new(child.stdout.take().expect("its output"));
         out.read_line(&mut String::new()).expect("a record");
         if before.is_none() {
-            // Nothing is committed, and all that waits is shown.
+            // Nothing is committed, and the lag includes all pending records.
             let (committed, waiting) = lag(&dev, group);
             assert!(committed.is_none() && waiting >= Some(4), "{waiting:?}");
         }
@@ -129,7 +129,7 @@ fn a_producer_that_is_asked_to_end_writes_what_it_has_read() {
     let line = "produce -t t -X linger.ms=600000 -X batch.size=10000000";
     let mut child = at(&dev, line).stdin(Stdio::piped()).spawn().expect("keld produce starts");
     let mut input = child.stdin.take().expect("its input");
-    // More than a pipe holds: some of it was read once all is written.
+    // More than the pipe buffer holds, so the command has read some of it when the write returns.
     input.write_all("0123456789abcde\n".repeat(20_000).as_bytes()).expect("written");
     signal(&child, Signal::TERM);
     assert!(child.wait().expect("its end").success());
@@ -174,7 +174,7 @@ fn the_versions_of_a_broker_are_told() {
     dev.stop();
 }
 
-/// A node's configuration with its data formatted beside it.
+/// Writes a node's configuration and formats its data directory.
 fn formatted(folder: &Path) -> (String, String) {
     let (port, controller) = (free_port(), free_port());
     let file = folder.join("server.properties").display().to_string();
@@ -210,12 +210,12 @@ fn two_signals_at_once_are_one_clean_stop() {
     assert!(dir.path().join("data/.kafka_cleanshutdown").exists());
 }
 
-/// Ends a process that is no child, also when the test fails.
+/// Kills a process that is not a child on drop, even if the test fails.
 struct Ending(OwnedFd);
 
 impl Drop for Ending {
     fn drop(&mut self) {
-        // Ended already when the test has passed.
+        // If the test passed, the process has already exited.
         pidfd_send_signal(&self.0, Signal::KILL).ok();
     }
 }

@@ -1,4 +1,4 @@
-//! What people see first.
+//! Tests of `keld demo`.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{KELD, keld, text};
 
-/// Lines with a level each, some of them blank.
+/// Writes a log file with a level on each line, and some blank lines.
 fn log(folder: &Path) -> String {
     let file = folder.join("service.log");
     let mut lines = String::new();
@@ -49,7 +49,7 @@ fn the_demo_refuses_what_it_cannot_read() {
     assert!(text(&output.stderr).contains("bytes that no text has"), "{}", text(&output.stderr));
 }
 
-/// Starts a demo whose folder is below `folder`, and ends it by Ctrl-C once it says this.
+/// Starts a demo with its temporary directory in `folder`, and sends Ctrl-C once it prints `said`.
 fn interrupted(folder: &Path, arguments: &[&str], said: &str) -> (bool, String, String) {
     let mut command = Command::new(KELD);
     command.arg("demo").args(arguments).env("TMPDIR", folder);

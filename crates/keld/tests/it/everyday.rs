@@ -1,4 +1,4 @@
-//! What `docs/cli.md` and `config/server.properties` show, done as it stands there.
+//! Runs the examples in `docs/cli.md` and `config/server.properties` as written.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Records found by time, by place and by what is in them; and how a person is helped on the way.
+//! Record search by time, offset and content, and the command line's help and completions.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -22,14 +22,14 @@ pub(crate) fn run(dev: &Dev, arguments: &[&str], input: &[u8]) -> Output {
     child.wait_with_output().expect("its end")
 }
 
-/// Standard output of what must succeed.
+/// The standard output of a command that must succeed.
 pub(crate) fn ok(dev: &Dev, line: &str, input: &str) -> String {
     let output = run(dev, &line.split(' ').collect::<Vec<_>>(), input.as_bytes());
     assert!(output.status.success(), "{line}\n{}", text(&output.stderr));
     text(&output.stdout)
 }
 
-/// Standard error of what must fail.
+/// The standard error of a command that must fail.
 pub(crate) fn refused(dev: &Dev, line: &str) -> String {
     let output = run(dev, &line.split(' ').collect::<Vec<_>>(), b"");
     assert!(!output.status.success(), "{line}\n{}", text(&output.stdout));
@@ -41,7 +41,8 @@ fn hour(hour: i64) -> i64 {
     1_778_371_200_000 + hour * 3_600_000
 }
 
-/// Much more than one answer has, of which the broker leaves out what it has time to look through.
+/// The topic is much larger than one response, and the broker filters as many records as its time
+/// limit allows.
 #[test]
 fn a_search_counts_all_records_wherever_they_are_looked_at() {
     let dir = tempfile::tempdir().expect("temporary directory");
@@ -65,7 +66,7 @@ fn records_are_found_by_time_and_by_what_is_in_them() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create orders -p 2", "");
-    // Twenty-four orders, one an hour, by turns in either partition.
+    // 24 orders, one per hour, alternating between the two partitions.
     let mut lines = String::new();
     for at in 0..24 {
         let level = if at % 6 == 0 { "error" } else { "info" };
@@ -146,7 +147,7 @@ fn help_and_completions_know_every_command() {
         assert!(script.contains("consume") && script.contains("nodes"), "{shell}");
     }
     let script = text(&keld(&["completions", "bash"]).stdout);
-    // It is longer than an argument may be.
+    // The script is too long to pass as an argument.
     let mut file = tempfile::NamedTempFile::new().expect("a file");
     file.write_all(script.as_bytes()).expect("written");
     let check = Command::new("bash").arg("-n").arg(file.path()).output().expect("bash runs");

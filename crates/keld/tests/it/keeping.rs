@@ -1,16 +1,16 @@
-//! Topics kept in files and brought back: whole, interrupted, cut and damaged.
+//! Topic backup and restore with complete, interrupted, truncated and corrupt files.
 
 use std::fs;
 
 use crate::Dev;
 use crate::finding::{ok, refused};
 
-/// Records without what depends on where they are.
+/// A topic's records as JSON, without the topic name.
 fn records(dev: &Dev, topic: &str) -> Vec<String> {
     let lines = ok(dev, &format!("consume {topic} -o beginning -e -J"), "");
     let name = format!("\"topic\":\"{topic}\",");
     let mut lines: Vec<String> = lines.lines().map(|line| line.replace(&name, "")).collect();
-    // By partition and offset, which stand first.
+    // Sort by partition and offset, which are the first two numbers.
     lines.sort_by_key(|line| {
         let numbers = line.split(|letter: char| !letter.is_ascii_digit()).filter(|n| !n.is_empty());
         numbers.take(2).map(|number| number.parse::<u64>().expect("a number")).collect::<Vec<_>>()
@@ -48,7 +48,7 @@ fn a_topic_is_saved_and_brought_back() {
     let settings = ok(&dev, "config get topic:copy", "");
     assert!(settings.contains("retention.ms") && settings.contains("CreateTime"), "{settings}");
 
-    // What came since is added.
+    // A second save appends the new records.
     let whole = fs::read(&file).expect("the file");
     ok(&dev, "produce orders", &lines(5_000, 5_010));
     let added = ok(&dev, &format!("topic save orders {path} -o json"), "");
@@ -65,7 +65,7 @@ fn a_topic_is_saved_and_brought_back() {
     assert!(told.starts_with("loaded 10 records"), "{told}");
     assert_eq!(records(&dev, "copy"), records(&dev, "orders"));
 
-    // A save that was interrupted goes on.
+    // An interrupted save resumes.
     fs::write(&file, &whole[..whole.len() / 2]).expect("written");
     let told = refused(&dev, &format!("topic load {path} --as third"));
     assert!(told.contains("the file is cut off at byte"), "{told}");
@@ -74,7 +74,7 @@ fn a_topic_is_saved_and_brought_back() {
     let checked = ok(&dev, &format!("topic load {path} --check"), "");
     assert!(checked.contains("3,011 records"), "{checked}");
 
-    // A changed byte is named, and the rest comes back.
+    // A corrupt byte is reported, and the remaining records can be restored.
     let mut damaged = whole;
     let middle = damaged.len() / 2;
     damaged[middle] ^= 1;

@@ -1,4 +1,4 @@
-//! `keld dev --nodes`: a cluster of processes, and the verbs and scripts that look after one.
+//! `keld dev --nodes`: a multi-process cluster, and the commands and scripts that manage it.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 use crate::{KELD, keld, text};
 
-/// Looks at the cluster until the test says that something does not come: about a minute.
+/// Maximum number of polls before a wait fails: about a minute.
 const LOOKS_MAX: usize = 1_000;
 
 struct Node {
@@ -16,7 +16,7 @@ struct Node {
     process: Pid,
 }
 
-/// The processes of `keld dev --nodes`; they end with it, however it ends.
+/// The processes of `keld dev --nodes`. They exit whenever the parent does.
 struct Nodes {
     child: Child,
     out: BufReader<ChildStdout>,
@@ -56,18 +56,18 @@ impl Nodes {
         all.join(",")
     }
 
-    /// A verb or script with the cluster's address behind it.
+    /// Runs a command or script with the cluster's address.
     fn run(&self, line: &str) -> Output {
         let flag = if line.starts_with("kafka-") { "--bootstrap-server" } else { "-b" };
         let bootstrap = self.bootstrap();
         let mut words: Vec<&str> = line.split(' ').collect();
-        // Scripts with commands want it before the command.
+        // Scripts with subcommands need the address before the subcommand.
         let at = if line.starts_with("kafka-") { 1 } else { words.len() };
         words.splice(at..at, [flag, &bootstrap]);
         keld(&words)
     }
 
-    /// The output of what must succeed.
+    /// The output of a command that must succeed.
     fn ok(&self, line: &str) -> String {
         let output = self.run(line);
         let (out, err) = (text(&output.stdout), text(&output.stderr));
@@ -75,14 +75,14 @@ impl Nodes {
         out
     }
 
-    /// Standard error of what must fail.
+    /// The standard error of a command that must fail.
     fn refused(&self, line: &str) -> String {
         let output = self.run(line);
         assert!(!output.status.success(), "{line}\n{}", text(&output.stdout));
         text(&output.stderr)
     }
 
-    /// Looks until the verb's output is as wanted.
+    /// Repeats the command until its result satisfies `is_wanted`.
     fn until(&self, line: &str, is_wanted: impl Fn(bool, &str) -> bool) -> String {
         let mut last = String::new();
         for _ in 0..LOOKS_MAX {
@@ -128,13 +128,13 @@ impl Nodes {
 
 impl Drop for Nodes {
     fn drop(&mut self) {
-        // Ended already, after `interrupt`; then there is nothing to do.
+        // After `interrupt` the process has already exited, so errors are ignored.
         self.child.kill().ok();
         self.child.wait().ok();
     }
 }
 
-/// Lets Kafka's script for it compare all replicas of a topic from their beginning to their end.
+/// Compares the full logs of all replicas of a topic with `kafka-replica-verification`.
 fn replicas_are_the_same(nodes: &Nodes, topic: &str) {
     let mut child = Command::new(KELD)
         .args(["kafka-replica-verification", "--broker-list", &nodes.bootstrap()])
@@ -154,7 +154,7 @@ fn replicas_are_the_same(nodes: &Nodes, topic: &str) {
     assert!(lines.any(|line| is_over(&line)), "the replicas are never all the same");
     let id = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("an id");
     kill_process(id, Signal::INT).expect("the signal is sent");
-    // Nobody reads on, and it was asked to end.
+    // The script was told to stop, and its output is no longer read.
     drop(lines);
     assert!(child.wait().expect("its end").success());
 }
@@ -195,7 +195,7 @@ fn three_nodes_lose_one_and_say_so_and_keep_everything() {
     let rest = nodes.interrupt();
     assert!(rest.contains("Node 3 ended") && rest.contains("Stopped"), "{rest}");
 
-    // The data is found again, by the same number of nodes only.
+    // The data can be reopened only with the same number of nodes.
     let two = keld(&["dev", "--nodes", "2", "--data", dir.path().to_str().expect("UTF-8")]);
     assert!(text(&two.stderr).contains("another number of nodes"), "{}", text(&two.stderr));
     let nodes = Nodes::start(dir.path(), 3);
@@ -287,7 +287,7 @@ fn a_drain_that_would_cost_replicas_is_refused_before_anything_changes() {
     let dirs = nodes.ok("kafka-log-dirs --describe --topic-list orders");
     assert!(dirs.lines().last().is_some_and(|line| line.contains("\"orders-0\"")), "{dirs}");
 
-    // Moved by the script, from 1 2 3 in any order to 3 2 1, and verified.
+    // Reassign the replicas to 3, 2, 1 with the script, and verify the result.
     let file = dir.path().join("plan.json");
     let fewer = r#"{"version":1,"partitions":[{"topic":"orders","partition":1,"replicas":[3,2]}]}"#;
     std::fs::write(&file, fewer).expect("written");

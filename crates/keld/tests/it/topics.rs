@@ -1,4 +1,4 @@
-//! Who reads a topic, how large it is, another name for it; answers that are given again and again.
+//! Topic consumers, sizes and renaming, and commands that repeat their output.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -70,7 +70,7 @@ fn watched_answers_come_again_until_somebody_has_seen_enough() {
     let answers = out.lines().map_while(Result::ok).filter(|line| line.starts_with("cluster "));
     assert_eq!(answers.take(2).count(), 2);
     let id = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("an id");
-    // It may have ended already, since nobody reads what it says.
+    // The process may already have exited, because its output is no longer read.
     kill_process(id, Signal::INT).ok();
     assert!(child.wait().expect("its end").success());
     dev.stop();
@@ -88,7 +88,7 @@ fn the_manual_has_a_page_for_each_command() {
     }
 }
 
-/// What Kafka's two programs print, with other digits.
+/// The output of Kafka's verifiable producer and consumer, with numbers replaced by `N`.
 const VERIFIED: &str = r#"{"timestamp":N,"name":"startup_complete"}
 {"timestamp":N,"name":"producer_send_success","key":"N","value":"N","offset":N,"topic":"a","partition":N}
 {"timestamp":N,"name":"producer_send_success","key":"N","value":"N","offset":N,"topic":"a","partition":N}

@@ -1,8 +1,9 @@
-//! What goes wrong in the first week: the right word, the right exit status, nothing half-done in silence.
+//! Common user errors: each gives the right message and exit status, and no partial failure is
+//! silent.
 //!
-//! A backup that is cut short or damaged, and a restore into a topic that has records, are in `keeping.rs`;
-//! a folder that was applied while somebody changed the cluster by hand in `applying.rs`; a full disk
-//! and a reader that is gone while records are written in `commands.rs`.
+//! `keeping.rs` covers truncated or corrupt backups and restores into a non-empty topic.
+//! `applying.rs` covers manual changes during an apply. `commands.rs` covers a full disk and a
+//! closed output pipe.
 
 use std::fs;
 use std::process::{Command, Output, Stdio};
@@ -14,7 +15,7 @@ fn each_trouble_has_its_word() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(&dir.path().join("data"));
     let profiles = dir.path().join("keld/profiles");
-    // A folder in the place of a file cannot be read even by root.
+    // Not even root can read a directory as a file.
     fs::create_dir_all(profiles.join("folder.properties")).expect("made");
     fs::write(profiles.join("odd.properties"), "bootstrap.servers=\\uXYZ\n").expect("written");
     let run = |words: &[&str]| -> Output {
@@ -48,7 +49,7 @@ fn each_trouble_has_its_word() {
         assert!(told.contains(reason) && output.stdout.is_empty(), "{words:?}: {told}");
     }
 
-    // Names of files and folders may have spaces.
+    // File and directory names may contain spaces.
     fs::create_dir_all(dir.path().join("my cluster/topics")).expect("made");
     fs::write(dir.path().join("my cluster/topics/orders.properties"), "partitions=2\n")
         .expect("written");
@@ -56,7 +57,7 @@ fn each_trouble_has_its_word() {
     ok(&["topic", "save", "orders", "my orders.keld"]);
     ok(&["topic", "load", "my orders.keld", "--as", "copy"]);
 
-    // Nobody reads on: that is no failure of a command that only tells.
+    // A closed output pipe is not an error for a read-only command.
     let mut child = Command::new(KELD)
         .args(["cluster", "apis", "-b", &dev.address])
         .stdout(Stdio::piped())
@@ -67,7 +68,7 @@ fn each_trouble_has_its_word() {
     let ended = child.wait_with_output().expect("its end");
     assert!(ended.status.success() && ended.stderr.is_empty(), "{}", text(&ended.stderr));
 
-    // A terminal of sixty columns: texts are wrapped there.
+    // Output wraps to fit a 60-column terminal.
     let narrow = format!("stty cols 60 rows 24; {KELD} config explain retention.ms");
     let output = Command::new("script")
         .args(["--quiet", "--return", "--command", &narrow, "/dev/null"])

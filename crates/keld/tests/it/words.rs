@@ -1,4 +1,4 @@
-//! Files and words as people bring them: nothing they say is dropped in silence.
+//! User-supplied files and arguments: no input is silently ignored.
 
 use std::fs;
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::{Dev, KELD, keld, text};
 
-/// A node's file whose first line names its data.
+/// A node configuration with `log.dirs` on its first line.
 fn properties(data: &str) -> String {
     format!(
         "log.dirs={data}\nprocess.roles=broker,controller\nnode.id=1\n\
@@ -53,7 +53,7 @@ fn the_data_goes_where_the_file_says_however_it_was_saved() {
     }
 }
 
-/// Runs a command on some input; gives what it writes.
+/// Runs a command with `input` and returns its output.
 fn pipe(address: &str, arguments: &[&str], input: &[u8]) -> String {
     let mut child = Command::new(KELD)
         .args(arguments)
@@ -90,7 +90,7 @@ fn a_topic_is_copied_record_by_record_and_words_mean_the_same_everywhere() {
     let reset = run("group reset billing -t orders --to -3 -o json", b"");
     assert!(reset.contains("\"to\": 1"), "{reset}");
 
-    // The environment names a broker that is not there.
+    // The environment points to an unreachable broker.
     let setting = format!("bootstrap.servers={}", dev.address);
     let listed = Command::new(KELD)
         .args(["topic", "list", "-X", &setting])

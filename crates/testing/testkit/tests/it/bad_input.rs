@@ -1,5 +1,5 @@
-//! Bad input over real sockets, directories and command lines: the specific error, and that the
-//! next valid request works. Hostile frames are in `differential/hostile.rs`, beside Kafka.
+//! Bad input over real sockets, directories and command lines gives a specific error, and the next
+//! valid request succeeds. `differential/hostile.rs` compares malformed frames with Kafka.
 
 use crate::raw;
 use crate::support::{numbered, produce, read, start, unique};
@@ -15,12 +15,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Keld, whatever the suites of clients run on: these errors are its own.
+/// Starts Keld regardless of `KELD_TEST_BROKER`, because these errors are specific to Keld.
 fn keld(options: NodeOptions) -> TestNode {
     TestNode::started(Broker::Keld, options).unwrap_or_else(|error| panic!("start: {error:#}"))
 }
 
-/// Runs the binary; its exit must be a failure. Returns everything it said.
+/// Runs the binary, which must fail, and returns all its output.
 fn refused(arguments: &[&str]) -> String {
     let binary = setup::keld_binary().unwrap_or_else(|error| panic!("{error:#}"));
     let mut child = Command::new(binary)
@@ -67,14 +67,14 @@ fn announced_lengths_and_counts_reserve_nothing() {
     let mut open = Vec::new();
     for _ in 0..60 {
         let mut connection = Connection::open(&node.bootstrap()).expect("connects");
-        // 100 MiB announced, the largest that is allowed, and eleven bytes sent.
+        // Announce the maximum size of 100 MiB, but send only 11 bytes.
         connection.send_raw(&104_857_600_i32.to_be_bytes()).expect("sends");
         connection.send_raw(&[0, 3, 0, 12, 0, 0, 0, 1, 0xff, 0xff, 0]).expect("sends");
         open.push(connection);
     }
     for _ in 0..60 {
         let mut connection = Connection::open(&node.bootstrap()).expect("connects");
-        // Metadata of two thousand million topics in six bytes.
+        // A Metadata request that announces two billion topics in a few bytes.
         let mut body = vec![0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff];
         body.extend_from_slice(&i32::MAX.to_be_bytes());
         connection.send(&body).expect("sends");
@@ -103,7 +103,8 @@ fn compressed_bombs_are_bounded() {
         }
         let bomb = builder.finish().expect("a batch");
         assert!(bomb.len() < 1_000_000, "{codec:?}: {} bytes", bomb.len());
-        // Whether it is taken is the topic's limits' business; what it may cost is ours.
+        // The topic's limits decide whether the batch is accepted. This test checks only memory
+        // use.
         let (code, _) = raw::produce(&node.bootstrap(), &topic, bomb);
         assert!([0, 2, 10, 87].contains(&code), "{codec:?}: error {code}");
     }
@@ -175,7 +176,7 @@ fn misspelt_words_get_the_nearest_as_a_hint() {
     assert!(refused(&["topic", "lits"]).contains("list"));
     assert!(refused(&["start", "x.properties", "--overide", "a=b"]).contains("--override"));
     assert!(refused(&["storage", "fromat"]).contains("format"));
-    // A misspelt option is named with its neighbour, and what it was meant to set is missing.
+    // The error suggests the nearest option name, and reports the intended option as missing.
     let node = TestNode::prepared(Broker::Keld, NodeOptions::default())
         .unwrap_or_else(|error| panic!("{error:#}"));
     let file = node.properties_file();
@@ -190,7 +191,7 @@ fn unreadable_files_are_named() {
     let mut node = keld(NodeOptions::default());
     node.stop().expect("a clean stop");
     let properties = node.properties_file().to_string_lossy().into_owned();
-    // A folder in the place of a file cannot be read even by root.
+    // Not even root can read a directory as a file.
     let meta = node.log_dir().join("meta.properties");
     let kept = fs::read(&meta).expect("a file");
     fs::remove_file(&meta).expect("removes");
@@ -202,7 +203,7 @@ fn unreadable_files_are_named() {
     works(&node);
 }
 
-/// A line of `server.properties` with a value that makes no sense stops the start by its name.
+/// An invalid value in `server.properties` stops startup with an error that names the option.
 #[test]
 fn invalid_values_are_refused_by_name() {
     for (key, value) in [
@@ -219,8 +220,8 @@ fn invalid_values_are_refused_by_name() {
     }
 }
 
-/// One of two disks fills up: producers get a storage error, what is there is read, the other
-/// directory goes on; when space returns, so do writes, and nothing that was acknowledged is lost.
+/// One of two disks fills up. Producers get a storage error, reads continue and the other directory
+/// is unaffected. Writes resume when space is freed, and no acknowledged record is lost.
 #[test]
 fn a_full_disk_refuses_writes_until_there_is_space() {
     let small_disk = Some(SmallDisk { megabytes: 24, filler_megabytes: 12 });
@@ -229,7 +230,7 @@ fn a_full_disk_refuses_writes_until_there_is_space() {
     let mut driver = start(Client::ConfluentPython, &node.bootstrap());
     let full = node.seen_by_node(&node.small_directory()).unwrap_or_else(|e| panic!("{e:#}"));
     let (on_full, on_good) = topics_by_directory(&mut driver, &node, &full);
-    // One record came with the choice of the topic.
+    // `topics_by_directory` has already produced one record.
     let mut acknowledged = vec![0];
     let mut fill = |count: usize| {
         for _ in 0..count {
@@ -261,13 +262,13 @@ fn a_full_disk_refuses_writes_until_there_is_space() {
     assert_eq!(offsets, acknowledged, "what was acknowledged, and nothing else");
 }
 
-/// Creates topics until one lies in `full` and one elsewhere.
+/// Creates topics until one is in `full` and one is in another directory.
 fn topics_by_directory(driver: &mut Driver, node: &TestNode, full: &Path) -> (String, String) {
     let (mut on_full, mut on_good) = (None, None);
     for _ in 0..20 {
         let topic = unique("placed");
         driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
-        // The folder comes with the first record at the latest.
+        // The first record guarantees that the partition directory exists.
         assert_eq!(raw::produce(&node.bootstrap(), &topic, raw::batch(10)).0, 0);
         if full.join(format!("{topic}-0")).is_dir() {
             on_full = Some(topic);
@@ -285,7 +286,7 @@ fn works_in_place(driver: &mut Driver, topic: &str) {
     assert_eq!(produce(driver, topic, 0, &numbered(1, "x")).len(), 1);
 }
 
-/// A batch of bytes that are none: refused with the error for it, and the partition goes on.
+/// An invalid batch is rejected with the matching error, and the partition keeps working.
 #[test]
 fn garbage_records_are_refused() {
     let node = keld(NodeOptions::default());

@@ -1,4 +1,4 @@
-//! Each client by itself: topics, records, reading from everywhere, a group, admin calls.
+//! Tests each client separately: topics, records, start positions, groups and admin calls.
 
 use crate::support::{
     Member, TIMESTAMP, content, covers, node, numbered, offsets, poll, produce, read, records,
@@ -38,7 +38,7 @@ suite! {
     rdkafka: Rdkafka,
 }
 
-/// Commands that a client's library has no call for; everything else must work.
+/// Whether the client's library lacks `op`. All other operations must work.
 fn lacks(client: Client, op: &str) -> bool {
     let missing: &[&str] = match client {
         Client::Java | Client::JavaOlder => &[],
@@ -201,7 +201,7 @@ fn admin(client: Client, driver: &mut Driver, _node: &TestNode) {
 
     let cluster = driver.call("cluster", json!({}));
     assert_eq!(cluster["brokers"], json!([1]));
-    // aiokafka asks with the oldest version, which does not carry the id.
+    // aiokafka uses the oldest version, which has no cluster ID.
     if !lacks(client, "cluster_id") && client != Client::Aiokafka {
         assert_eq!(cluster["cluster_id"], keld_testkit::CLUSTER_ID);
     }
@@ -227,7 +227,8 @@ fn join(driver: &mut Driver, consumer: &str, group: &str, topic: &str, instance:
     );
 }
 
-/// A member alone, a second one, the first leaves; commits survive; lag; static members; admin.
+/// Covers one member, a second joining, the first leaving, committed offsets, lag, static members
+/// and admin calls.
 fn group_rebalances_commits_and_resumes(client: Client) {
     let node = node();
     let (mut first, mut second) =
@@ -290,7 +291,7 @@ fn group_rebalances_commits_and_resumes(client: Client) {
     let lag = first.call("lag", json!({ "group": group, "topic": topic }));
     assert_eq!(lag, json!({ "0": 4, "1": 4, "2": 1, "3": 4 }));
 
-    // A new member goes on where the group stopped.
+    // A new member resumes from the committed offsets.
     join(&mut first, "c", &group, &topic, None);
     let resumed = poll(&mut first, "c", 13);
     assert!(resumed.iter().all(|one| one["offset"].as_i64() >= Some(6)), "{resumed:?}");
@@ -321,8 +322,8 @@ fn group_rebalances_commits_and_resumes(client: Client) {
     }
 }
 
-/// A static member that crashes and comes back under its name gets its partitions back without a
-/// rebalance of the others.
+/// A static member that crashes and rejoins with the same instance ID gets its partitions back
+/// without a rebalance.
 fn static_member_keeps_its_partitions(
     client: Client,
     node: &TestNode,

@@ -1,9 +1,9 @@
-//! Several nodes as real processes, with stock producers and readers at work while something is
-//! done to the nodes or their network. What each scenario must show at its end: every acknowledged
-//! record is read once, where it was acknowledged, in its producer's order, none is invented, no
-//! producer gave a record up, and the replicas hold the same bytes.
+//! Multi-node scenarios that inject node and network faults while stock producers and consumers
+//! run. Each scenario checks that every acknowledged record is read once, at its acknowledged
+//! offset and in producer order, that no other record appears, that no produce failed, and that all
+//! replicas are byte-identical.
 //!
-//! What a scenario saw is printed: records, and the longest time without an acknowledgement.
+//! Each scenario prints its record count and the longest time without an acknowledgement.
 
 mod crashes;
 mod disks;
@@ -40,51 +40,51 @@ use keld_wire::messages::{
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
-/// Records a second of one producer.
+/// Records per second per producer.
 const RATE: u32 = 400;
 
-/// How many more records of each partition show that writing goes on.
+/// Number of new records per partition that proves that writes are progressing.
 const MORE: u64 = 25;
 
-/// The machine that all scenarios of this process share; the one that wears it out has it alone.
+/// Scenarios hold this lock for reading. The CPU starvation scenario holds it exclusively.
 static MACHINE: RwLock<()> = RwLock::new(());
 
-/// A share of it.
+/// A read guard of `MACHINE`.
 type Share = RwLockReadGuard<'static, ()>;
 
-/// Waits until nobody wears the machine out.
+/// Waits until the CPU starvation scenario is not running.
 fn share() -> Share {
     MACHINE.read().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A cluster with a topic of three partitions, a producer that writes and a reader that reads.
+/// A cluster with a three-partition topic, a running producer and a running consumer.
 struct Stage {
     cluster: TestCluster,
     topic: String,
     partitions: Vec<i32>,
     producers: Vec<Workload>,
     reader: Reader,
-    /// Whether producers may give records up.
+    /// Whether produce failures are allowed.
     may_fail: bool,
-    /// `None` for the scenario that has the machine alone.
+    /// `None` for the scenario that holds `MACHINE` exclusively.
     _share: Option<Share>,
 }
 
 impl Stage {
-    /// Starts the cluster, and librdkafka at both ends.
+    /// Starts the cluster with a librdkafka producer and consumer.
     #[track_caller]
     fn start(plan: ClusterPlan) -> Self {
         let share = share();
         Self::set(ok(TestCluster::start(plan)), Some(share))
     }
 
-    /// On a cluster that runs.
+    /// Uses a cluster that is already running.
     #[track_caller]
     fn on(cluster: TestCluster) -> Self {
         Self::set(cluster, Some(share()))
     }
 
-    /// Each broker is the preferred leader of a partition, in turn, and the next two hold it too.
+    /// Assigns preferred leaders round-robin, with the next two brokers as followers.
     #[track_caller]
     fn set(cluster: TestCluster, share: Option<Share>) -> Self {
         let brokers = cluster.brokers();
@@ -107,7 +107,7 @@ impl Stage {
         stage
     }
 
-    /// Lets another client write as well.
+    /// Adds a producer that uses `client`.
     #[track_caller]
     fn with(mut self, client: Client) -> Self {
         let (bootstrap, topic) = (self.cluster.bootstrap(), &self.topic);
@@ -117,7 +117,7 @@ impl Stage {
         self
     }
 
-    /// Writes to further partitions, and has all of them read.
+    /// Produces to additional partitions, and consumes all partitions.
     #[track_caller]
     fn write_and_read(&mut self, further: &[i32]) {
         let (client, bootstrap) = (Client::ConfluentPython, self.cluster.bootstrap());
@@ -128,7 +128,7 @@ impl Stage {
         self.reader = ok(reader);
     }
 
-    /// Waits until every producer had more records of every partition acknowledged.
+    /// Waits until every producer has `MORE` new acknowledgements on every partition.
     #[track_caller]
     fn flows(&mut self) {
         for producer in &mut self.producers {
@@ -137,7 +137,7 @@ impl Stage {
         }
     }
 
-    /// Waits until every producer had more records of these partitions acknowledged.
+    /// Waits until every producer has `MORE` new acknowledgements on `partitions`.
     #[track_caller]
     fn flows_to(&mut self, partitions: &[i32]) {
         for producer in &mut self.producers {
@@ -145,19 +145,19 @@ impl Stage {
         }
     }
 
-    /// The leader of a partition now.
+    /// The current leader of a partition.
     #[track_caller]
     fn leader(&self, partition: i32) -> i32 {
         self.cluster.await_leader(&self.topic, partition, None)
     }
 
-    /// Waits until a partition is led by somebody else.
+    /// Waits until the partition has a leader other than `but`.
     #[track_caller]
     fn await_other_leader(&self, partition: i32, but: i32) -> i32 {
         self.cluster.await_leader(&self.topic, partition, Some(but))
     }
 
-    /// Waits until a node is in sync nowhere, or everywhere it should be.
+    /// Waits until the node is in the ISR of all its partitions (`wanted`), or of none.
     #[track_caller]
     fn await_in_sync(&self, node: i32, wanted: bool) {
         let what = format!("node {node} in sync: {wanted}");
@@ -173,8 +173,8 @@ impl Stage {
         self.cluster.brokers().into_iter().find(|id| *id != leader).expect("three brokers")
     }
 
-    /// Ends the load, reads everything again, and judges. Returns the longest time without an
-    /// acknowledgement that a client had who asks at once who leads.
+    /// Stops the load, reads everything back and checks the history. Returns the longest time
+    /// without an acknowledgement among clients that refresh metadata immediately.
     #[track_caller]
     fn finish(mut self) -> Silence {
         self.flows();
@@ -203,7 +203,8 @@ impl Stage {
             slowest.sender.producer,
             slowest.sender.partition
         );
-        // franz-go asks who leads at most every few seconds, which says nothing of the brokers.
+        // franz-go refreshes metadata at most every few seconds, so its gaps do not measure the
+        // brokers.
         let is_prompt = |one: &Silence| !one.sender.producer.starts_with("franz");
         let silences = history.silences().into_iter().filter(is_prompt);
         silences.max_by_key(|one| one.length_ms).expect("records were acknowledged")
@@ -215,7 +216,7 @@ fn ok<T>(result: anyhow::Result<T>) -> T {
     result.unwrap_or_else(|error| panic!("{error:#}"))
 }
 
-/// Creates a topic with the replicas of each partition, and waits until it is led.
+/// Creates a topic with the given replica assignment, and waits for its leaders.
 #[track_caller]
 fn create(cluster: &TestCluster, topic: &str, replicas: &[Vec<i32>], configs: &[(&str, &str)]) {
     let assignments =
@@ -244,7 +245,7 @@ fn create(cluster: &TestCluster, topic: &str, replicas: &[Vec<i32>], configs: &[
     cluster.await_partitions("the topic is led", topic, |state| state.leader >= 0);
 }
 
-/// Gives a topic more partitions, placed by the controller, and waits until all are led.
+/// Adds partitions that the controller places, and waits for their leaders.
 #[track_caller]
 fn add_partitions(cluster: &TestCluster, topic: &str, count: i32) {
     let wanted = CreatePartitionsTopic {
@@ -268,7 +269,7 @@ fn add_partitions(cluster: &TestCluster, topic: &str, count: i32) {
     });
 }
 
-/// Asks for other replicas of a partition; `None` cancels what was asked before.
+/// Starts a partition reassignment. `None` cancels the current one.
 #[track_caller]
 fn reassign(cluster: &TestCluster, topic: &str, partition: i32, replicas: Option<Vec<i32>>) {
     let partition =
@@ -285,8 +286,8 @@ fn reassign(cluster: &TestCluster, topic: &str, partition: i32, replicas: Option
     assert_eq!(done.responses[0].partitions[0].error_code, ErrorCode::NONE, "{done:?}");
 }
 
-/// Every replica of every partition holds the same bytes. Nothing may be written any more and all
-/// must be in sync, so that all of it is below the high watermark.
+/// Asserts that all replicas of each partition are byte-identical. Writes must have stopped and all
+/// replicas must be in sync, so that all data is below the high watermark.
 #[track_caller]
 fn assert_equal_logs(cluster: &TestCluster, topic: &str) {
     for state in cluster.await_whole(topic) {
@@ -313,7 +314,7 @@ fn assert_equal_logs(cluster: &TestCluster, topic: &str) {
     }
 }
 
-/// Runs one of Kafka's tools on the cluster; its words.
+/// Runs a Kafka tool against the cluster and returns its output.
 #[track_caller]
 fn tool(tools: &mut Tools, cluster: &TestCluster, main: &str, arguments: &[&str]) -> String {
     let mut all = vec!["--bootstrap-server".to_owned(), cluster.bootstrap()];
@@ -323,7 +324,7 @@ fn tool(tools: &mut Tools, cluster: &TestCluster, main: &str, arguments: &[&str]
     output.stdout
 }
 
-/// Whether something stays as it is for so long: for faults that must outlast a time limit.
+/// Asserts that a condition holds for `time`. Used for faults that must outlast a timeout.
 #[track_caller]
 fn hold(what: &str, time: Duration, mut is_so: impl FnMut() -> bool) {
     let changed = try_within(time, || (!is_so()).then_some(()));

@@ -1,5 +1,5 @@
-//! Compaction beside Apache Kafka: the same batches compacted by both read equal, each starts on
-//! what the other compacted, and a node that is killed in the middle loses nothing.
+//! Compaction compared with Apache Kafka: both produce the same records, each can open the other's
+//! compacted log, and a kill during compaction loses nothing.
 
 use crate::support::{start, unique};
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-/// A small generator, so that both brokers are sent the same bytes.
+/// A seeded random generator, so that both brokers receive the same bytes.
 struct Dice(u64);
 
 impl Dice {
@@ -43,7 +43,7 @@ fn create(driver: &mut Driver, topic: &str) {
     driver.call("create_topic", json!({ "topic": topic, "partitions": 1, "configs": configs }));
 }
 
-/// What is in a partition, as far as it was acknowledged.
+/// The acknowledged contents of a partition.
 #[derive(Default)]
 struct Written {
     /// The newest value of each key and its offset; `None` is a tombstone.
@@ -52,7 +52,7 @@ struct Written {
     sequence: i32,
 }
 
-/// Sends one batch of records with keys of `keys` kinds; some are tombstones.
+/// Sends one batch with keys drawn from `keys` distinct values. Some records are tombstones.
 fn send(node: &TestNode, topic: &str, dice: &mut Dice, keys: u64, written: &mut Written) {
     let codec = Compression::ALL[dice.roll(5) as usize];
     let count = 1 + dice.roll(30);
@@ -108,7 +108,8 @@ fn files(node: &TestNode, topic: &str) -> Vec<String> {
     names
 }
 
-/// Waits until everything below the active segment is compacted. Returns where that begins.
+/// Waits until everything below the active segment is compacted. Returns that segment's base
+/// offset.
 fn wait_until_clean(node: &TestNode, topic: &str) -> i64 {
     eventually("the log is compacted", || {
         let logs = files(node, topic).into_iter().filter(|name| name.ends_with(".log"));
@@ -140,7 +141,8 @@ fn read_all(driver: &mut Driver, topic: &str, last: i64) -> Vec<Value> {
     found
 }
 
-/// Of each key the newest is there, and below the active segment nothing else.
+/// Asserts that each key's latest record is present, and that no older one remains below the active
+/// segment.
 fn check_newest(found: &[Value], written: &Written, active: i64) {
     let mut by_key: BTreeMap<&str, &Value> = BTreeMap::new();
     let mut last = -1;
@@ -168,7 +170,7 @@ fn check_newest(found: &[Value], written: &Written, active: i64) {
     }
 }
 
-/// Kafka's own look at every file: records can be read, indexes agree with them.
+/// Checks with Kafka's tools that every segment is readable and matches its indexes.
 fn check_files(node: &TestNode, topic: &str) {
     let mut tools = Tools::start().expect("Kafka's tools");
     let directory = directory(node, topic);
@@ -196,7 +198,7 @@ fn check_files(node: &TestNode, topic: &str) {
     }
 }
 
-/// What a reader is given, apart from the segments that are not compacted yet.
+/// Fills and compacts a topic on `broker`, and returns the records of the compacted segments.
 fn compacted(broker: Broker, seed: u64) -> (TestNode, String, Vec<Value>, Written) {
     let node =
         TestNode::started(broker, options()).unwrap_or_else(|error| panic!("start: {error:#}"));
@@ -221,7 +223,7 @@ fn the_same_log_compacted_by_kafka_and_by_keld_reads_equal() {
     assert_eq!(offsets(&by_keld), offsets(&by_kafka));
     assert_eq!(by_keld, by_kafka);
 
-    // Each goes on where the other stopped.
+    // Each broker continues on the other's data.
     keld.stop().expect("a clean stop");
     kafka.stop().expect("a clean stop");
     check_files(&keld, &topic);
@@ -248,7 +250,7 @@ fn the_same_log_compacted_by_kafka_and_by_keld_reads_equal() {
 
 #[test]
 fn a_node_that_is_killed_while_it_compacts_loses_nothing() {
-    // So slow that a compaction is under way most of the time.
+    // Throttle the cleaner so that a compaction is in progress most of the time.
     let options = options().with("log.cleaner.io.max.bytes.per.second", "4000000");
     let mut node = TestNode::started(Broker::under_test(), options)
         .unwrap_or_else(|error| panic!("start: {error:#}"));

@@ -1,5 +1,6 @@
-//! The console in Debian's Chromium: every page with data, each action, strange data, and a cluster whose
-//! nodes die. Pictures of all pages are in `target/console`, of two widths and both schemes of colours.
+//! Tests the console in Debian's Chromium: every page, every action, unusual data and node
+//! failures. Screenshots of all pages, in two widths and both colour schemes, go to
+//! `target/console`.
 
 mod errands;
 
@@ -18,10 +19,10 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Where the console is behind a proxy.
+/// The console's path behind a proxy.
 const PREFIXED: &str = "/some/where/console/";
 
-/// Where a node serves HTTP, as it said when it had started.
+/// The HTTP address that a node logged at startup.
 pub(crate) fn http(node: &TestNode) -> String {
     eventually("the node says where its console is", || {
         let output = node.output();
@@ -34,7 +35,7 @@ pub(crate) fn console(node: &TestNode) -> String {
     format!("http://{}/console/", http(node))
 }
 
-/// Runs a command of `keld` on a cluster; its standard output.
+/// Runs a `keld` command against a cluster and returns its standard output.
 #[track_caller]
 pub(crate) fn keld(bootstrap: &str, words: &[&str], input: &str) -> String {
     let mut child = Command::new(setup::keld_binary().expect("the binary"))
@@ -50,7 +51,7 @@ pub(crate) fn keld(bootstrap: &str, words: &[&str], input: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Somebody who looks at the console.
+/// A browser session on the console.
 pub(crate) struct Visitor(Driver);
 
 impl Visitor {
@@ -81,7 +82,7 @@ impl Visitor {
         self.act("press", json!({ "name": name, "within": "#main" }));
     }
 
-    /// Presses something in the open dialog.
+    /// Presses a button in the open dialog.
     #[track_caller]
     pub(crate) fn answer(&mut self, name: &str) {
         self.act("press", json!({ "name": name, "within": "dialog" }));
@@ -97,14 +98,14 @@ impl Visitor {
         self.act("choose", json!({ "label": label, "value": value }));
     }
 
-    /// Waits until a text has left the page; it must have been there.
+    /// Waits until `text` disappears from the page. It must have been present.
     #[track_caller]
     pub(crate) fn miss(&mut self, text: &str) {
         self.act("miss", json!({ "text": text, "within": "#main" }));
     }
 
-    /// Looks at the page on a wide and a narrow screen, light and dark: nothing may keep people from
-    /// reading it.
+    /// Takes wide and narrow screenshots in light and dark mode, and checks that the page is
+    /// readable.
     #[track_caller]
     pub(crate) fn picture(&mut self, name: &str) {
         let folder = pictures();
@@ -120,7 +121,7 @@ impl Visitor {
         }
     }
 
-    /// Nothing was asked of other hosts, nothing failed, and no text became a part of a page.
+    /// Asserts that the page contacted no other host, had no errors and ran no injected markup.
     #[track_caller]
     pub(crate) fn is_content(&mut self) {
         assert_eq!(self.act("troubles", json!({})), json!([]));
@@ -134,7 +135,7 @@ fn pictures() -> PathBuf {
     folder
 }
 
-/// Records that are markup, orders to a terminal, bytes, or name a schema that is not there.
+/// Records that contain markup, terminal escapes, binary data or an unknown schema ID.
 fn strange() -> String {
     let markup = "<script>window.hacked = 1</script><img src=x onerror='window.hacked = 1'>";
     let lines = [
@@ -149,7 +150,7 @@ fn strange() -> String {
     lines.map(|line| format!("{line}\n")).concat()
 }
 
-/// Topics, groups and schemas for every page.
+/// Creates topics, groups and schemas so that every page has data.
 fn fill(bootstrap: &str, registry: &str) {
     keld(bootstrap, &["topic", "create", "orders", "-p", "3"], "");
     keld(bootstrap, &["topic", "create", "strange", "decoded"], "");
@@ -177,7 +178,7 @@ fn fill(bootstrap: &str, registry: &str) {
     }
     let value = r#"{"id":9223372036854775807,"note":"by its schema"}"#;
     keld(bootstrap, &["produce", "decoded", "--value-format", "avro"], value);
-    // A queue with a letter of a record that it gave up.
+    // A queue with one dead-letter record.
     keld(bootstrap, &["topic", "create", "jobs"], "");
     let allowed = "errors.deadletterqueue.group.enable=true";
     keld(bootstrap, &["topic", "create", "dlq.jobs", "-c", allowed], "");
@@ -207,7 +208,7 @@ fn every_page_shows_data_and_does_what_it_offers() {
     let node = TestNode::started(Broker::Keld, options).expect("a node");
     let bootstrap = node.bootstrap();
     fill(&bootstrap, &registry(&node));
-    // `/` leads there.
+    // `/` redirects to the console.
     let mut visitor = Visitor::at(&format!("http://{}/", http(&node)));
     for (name, place, texts) in [
         ("overview", "", &["all there", "keld cluster health", "Busiest topics"][..]),
@@ -241,7 +242,7 @@ fn every_page_shows_data_and_does_what_it_offers() {
     }
     choose_colours(&mut visitor);
 
-    // Strange data stay text, and are exact.
+    // Unusual data is shown exactly, as plain text.
     visitor.go("topics/strange");
     visitor.see("7 records shown");
     for place in 0..7 {
@@ -263,12 +264,12 @@ fn every_page_shows_data_and_does_what_it_offers() {
     visitor.go("topics/decoded");
     visitor.see(r#"{"id":9223372036854775807,"note":"by its schema"}"#);
 
-    // What is sought is found wherever it is, by a pattern and by a condition; the address says which.
+    // Search by pattern and by condition, both given in the URL.
     visitor.go("topics/orders?find=customer 3&where=.id > 390");
     visitor.see("1 record shown, 400 looked at");
     visitor.see("--where='.id > 390'");
 
-    // As they come.
+    // Live tail.
     visitor.go("topics/orders?from=live");
     visitor.see("0 records shown");
     let text = unique("just now");
@@ -290,7 +291,7 @@ fn every_page_shows_data_and_does_what_it_offers() {
     bear_much(&mut visitor, &bootstrap, &http(&node));
     see_clients(&mut visitor, &bootstrap);
     bring_things(&mut visitor, &bootstrap);
-    // From here on below a prefix that a proxy has left there.
+    // The remaining steps use a path prefix, as behind a proxy.
     let url = format!("http://{}{}", http(&node), PREFIXED.trim_end_matches('/'));
     visitor.act("go", json!({ "url": url }));
     visitor.see("Busiest topics");
@@ -300,7 +301,7 @@ fn every_page_shows_data_and_does_what_it_offers() {
     refuses_others(&http(&node));
 }
 
-/// The colours that somebody has chosen are there whatever the system has.
+/// The user's colour scheme overrides the system's.
 fn choose_colours(visitor: &mut Visitor) {
     let ground = |visitor: &mut Visitor, dark: bool| {
         visitor.act("look", json!({ "width": 1280, "height": 800, "dark": dark }));
@@ -318,7 +319,7 @@ fn choose_colours(visitor: &mut Visitor) {
     }
 }
 
-/// Each action, as somebody does it who has no keyboard but this.
+/// Performs each action that changes the cluster, starting with keyboard navigation.
 fn write_things(visitor: &mut Visitor, bootstrap: &str) {
     visitor.act("evaluate", json!({ "script": "document.activeElement.blur()" }));
     visitor.act("key", json!({ "key": "g" }));
@@ -367,7 +368,7 @@ fn write_things(visitor: &mut Visitor, bootstrap: &str) {
     visitor.choose("Go on at", "latest");
     visitor.answer("Show what would change");
     visitor.see("It would change like this");
-    // Who asks for something else gets another preview, and nobody is blamed for it.
+    // Changing the form gives a new preview, not a concurrent modification warning.
     visitor.act("evaluate", json!({ "script": "document.querySelector('.preview p').remove()" }));
     visitor.choose("Topic", "");
     visitor.answer("Set these offsets");
@@ -379,7 +380,7 @@ fn write_things(visitor: &mut Visitor, bootstrap: &str) {
     };
     assert!(lag(bootstrap) >= 300, "a preview changes nothing");
     visitor.picture("reset");
-    // Somebody else was faster.
+    // Another client changes the offsets first.
     keld(bootstrap, &["group", "reset", "billing/eu #1 ☃", "--to", "earliest", "--execute"], "");
     visitor.answer("Set these offsets");
     visitor.see("The group has moved meanwhile");
@@ -436,7 +437,7 @@ fn write_things(visitor: &mut Visitor, bootstrap: &str) {
     assert!(!topics.contains("from-here"), "{topics}");
 }
 
-/// Dead letters go back, and a pipe brings events.
+/// Redrives dead-letter records and ingests events through a pipe.
 fn bring_things(visitor: &mut Visitor, bootstrap: &str) {
     visitor.go("letters");
     visitor.see("1");
@@ -460,7 +461,7 @@ fn bring_things(visitor: &mut Visitor, bootstrap: &str) {
     visitor.see("There are none");
 }
 
-/// One request as it stands; the answer's first line and its end.
+/// Sends a raw HTTP request, and returns the status line and the body.
 pub(crate) fn ask(address: &str, head: &str, body: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("connected");
     stream.set_read_timeout(Some(Duration::from_secs(30))).expect("set");
@@ -473,7 +474,7 @@ pub(crate) fn ask(address: &str, head: &str, body: &str) -> (String, String) {
     (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
 }
 
-/// The header by which a program says that it is no page of another site.
+/// The header with the CSRF token.
 fn token(address: &str) -> String {
     let (status, told) =
         ask(address, &format!("GET /console/api/session HTTP/1.1\r\nHost: {address}"), "");
@@ -482,7 +483,7 @@ fn token(address: &str) -> String {
     format!("x-keld-token: {}", told["token"].as_str().expect("a token"))
 }
 
-/// Pages of other sites, names that were made to mean this machine, and whoever has no token.
+/// The console rejects cross-site requests, DNS rebinding and requests without a token.
 fn refuses_others(address: &str) {
     let session = "GET /console/api/session HTTP/1.1";
     let token = token(address);
@@ -498,14 +499,14 @@ fn refuses_others(address: &str) {
         let (status, told) = ask(address, &head, body);
         assert!(status.contains("403") && told.contains(reason), "{head}: {status} {told}");
     }
-    // The same as itself is answered, also below a prefix that a proxy leaves there.
+    // Same-origin requests succeed, also under a proxy's path prefix.
     let topics =
         format!("GET /some/where/console/api/topics HTTP/1.1\r\nHost: {address}\r\n{token}");
     let (status, told) = ask(address, &topics, "");
     assert!(status.contains("200") && told.contains("orders"), "{status} {told}");
 }
 
-/// What is all on one broker is moved, stopped, and moved again.
+/// Starts, stops and restarts a reassignment of partitions that are all on one broker.
 fn move_things(visitor: &mut Visitor, bootstrap: &str, ports: &[u16]) {
     let has_lag = |port: &u16| {
         let request = format!("GET /metrics/kafka HTTP/1.0\r\nHost: 127.0.0.1:{port}");

@@ -1,5 +1,5 @@
-//! Groups that read while records come in: whoever joins, leaves or dies, no partition has two owners,
-//! every record is handled, and no commit goes back.
+//! Consumer groups under load. As members join, leave or are killed, no partition has two owners,
+//! every record is processed and committed offsets never decrease.
 
 use crate::support::{Member, covers, start, unique, until_assigned};
 use keld_testkit::{
@@ -13,11 +13,11 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-/// Kafka's program that shows groups, and its name at the shell.
+/// The main class and script name of Kafka's consumer group tool.
 const TOOL: [&str; 2] =
     ["org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "kafka-consumer-groups"];
 
-/// A line that a member noted.
+/// An event that a member logged.
 #[derive(Clone, Debug)]
 struct Note {
     at_us: i64,
@@ -37,7 +37,7 @@ struct Group {
 }
 
 impl Group {
-    /// The group, its topic, and who writes to it.
+    /// Creates the group, its topic and a producer.
     fn new(partitions: i32) -> (Self, Workload) {
         let options = NodeOptions::default()
             .with("group.consumer.min.session.timeout.ms", "1000")
@@ -56,7 +56,7 @@ impl Group {
         (Self { node, topic, name, dead: BTreeMap::new() }, writer)
     }
 
-    /// A member joins; `how` adds to what the driver is told.
+    /// Adds a member. `how` holds extra arguments for the driver.
     fn join(&self, driver: &mut Driver, member: &str, how: Value) {
         let notes = self.node.directory().join(member);
         let mut given = json!({ "consumer": member, "group": self.name, "notes": notes });
@@ -71,7 +71,7 @@ impl Group {
 
     fn notes(&self, member: &str) -> Vec<Note> {
         let text = fs::read_to_string(self.node.directory().join(member)).unwrap_or_default();
-        // Who is killed may leave half a line.
+        // A killed member may leave a partial line.
         let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
         let note = |line: &str| {
             let words: Vec<&str> = line.split_whitespace().collect();
@@ -99,7 +99,7 @@ impl Group {
         owned
     }
 
-    /// Waits until these members have all partitions, each of them as many as the others.
+    /// Waits until all partitions are spread evenly across `members`.
     fn settles(&self, members: &[&str], partitions: usize) {
         eventually(&format!("{members:?} share {partitions} partitions"), || {
             let owned: Vec<BTreeSet<i32>> = members.iter().map(|it| self.owned(it)).collect();
@@ -113,11 +113,11 @@ impl Group {
 
     fn dies(&mut self, driver: Driver, member: &str) {
         driver.kill();
-        // After the last that it has noted in this millisecond.
+        // Round up, so that the time follows the member's last event in this millisecond.
         self.dead.insert(member.to_owned(), (now_ms() + 1) * 1_000);
     }
 
-    /// The protocol that the group speaks now.
+    /// The group's current protocol.
     fn protocol(&self) -> String {
         let listed = ask(&self.node.bootstrap(), ListGroupsRequest::default());
         let groups = listed.expect("an answer").groups;
@@ -125,7 +125,7 @@ impl Group {
         found.expect("the group is listed").group_type.to_string()
     }
 
-    /// Lets the members come to the ends of the partitions, then looks at all that they did.
+    /// Waits until the members reach the end of each partition, then checks their events.
     fn check(&self, writer: Workload, members: &[&str]) {
         let mut history = History::default();
         let outcome = writer.finish(&mut history).expect("the writer ends");
@@ -167,7 +167,7 @@ impl Group {
             });
             notes.extend(lost);
         }
-        // Those of one member stay in their order.
+        // The stable sort keeps each member's events in order.
         notes.sort_by_key(|note| note.at_us);
         let (mut owners, mut committed) = (BTreeMap::new(), BTreeMap::new());
         for note in &notes {
@@ -191,7 +191,7 @@ impl Group {
         }
     }
 
-    /// Kafka's program and Keld's show the same of the group.
+    /// Asserts that Kafka's tool and Keld's describe the group identically.
     fn is_shown_alike(&self) {
         let mut tools = Tools::start().unwrap_or_else(|error| panic!("start the tools: {error:#}"));
         let link = self.node.directory().join(TOOL[1]);
@@ -238,7 +238,7 @@ fn members_come_leave_and_die() {
     group.dies(mortal, "c");
     group.settles(&["a"], 9);
 
-    // A static member that leaves for a while finds its partitions again.
+    // A static member that leaves temporarily gets its partitions back.
     let in_place = json!({ "instance_id": "one", "pattern": format!("{}.*", group.topic) });
     group.join(&mut python, "d", in_place.clone());
     group.settles(&["a", "d"], 9);
@@ -253,7 +253,7 @@ fn members_come_leave_and_die() {
     group.check(writer, &["a", "b", "c", "d", "e"]);
 }
 
-/// Other libraries that speak the newer protocol, together in one group.
+/// Different client libraries in one group, using the consumer protocol (KIP-848).
 #[test]
 fn clients_of_other_libraries_share_a_group() {
     let (group, _writer) = Group::new(6);
@@ -277,7 +277,7 @@ fn clients_of_other_libraries_share_a_group() {
     }
 }
 
-/// Members of the classic protocol are replaced by such of the newer one, and back again.
+/// Migrates the members from the classic protocol to the consumer protocol and back.
 #[test]
 fn group_changes_its_protocol_while_it_reads() {
     let (group, writer) = Group::new(6);

@@ -1,8 +1,8 @@
-//! One scripted set of requests on Keld and on Apache Kafka 4.4.0 side by side.
+//! Sends the same scripted requests to Keld and Apache Kafka 4.4.0.
 //!
-//! Every field and every error must be equal, but for what must differ (ports, random ids, the
-//! clock) and for the deliberate differences in `differential/differences.txt`.
-//! `KELD_TEST_BROKER=kafka` compares Kafka with itself, which shows what must differ.
+//! Every field and error must match, except for ports, random IDs, timestamps and the deliberate
+//! differences in `differential/differences.txt`. `KELD_TEST_BROKER=kafka` compares Kafka with
+//! itself, which shows the unavoidable differences.
 
 mod admin;
 mod configs;
@@ -22,9 +22,9 @@ mod tree;
 
 use engine::{Pair, Report};
 
-/// Least number of requests that the script must hold.
+/// Minimum number of requests in the script.
 const REQUESTS_MIN: usize = 3000;
-/// The same of the script about rights.
+/// Minimum number of requests in the authorization script.
 const RIGHTS_REQUESTS_MIN: usize = 200;
 
 #[test]
@@ -44,8 +44,7 @@ fn keld_answers_as_kafka_does() {
     check(&pair.finish(), REQUESTS_MIN);
 }
 
-/// The same with access control lists, for a client that may do some things and not others, and for
-/// clients that do not get in.
+/// Compares responses to a client with limited ACLs, and to clients that fail authentication.
 #[test]
 fn keld_refuses_as_kafka_does() {
     let settings = [

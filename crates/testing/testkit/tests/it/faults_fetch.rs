@@ -1,5 +1,5 @@
-//! Consumers that ask for much and take little, and connections that do nothing, over real sockets:
-//! memory stays bounded, others are served.
+//! Consumers that request much data without reading it, and idle connections, over real sockets.
+//! Memory stays bounded and other clients are served.
 
 use crate::raw::{ask, batch, produce};
 use crate::support::unique;
@@ -31,12 +31,12 @@ fn resident_bytes(node: &TestNode) -> u64 {
 fn sockets(node: &TestNode) -> usize {
     let pid = node.pid().expect("it runs");
     let open = fs::read_dir(format!("/proc/{pid}/fd")).expect("its descriptors");
-    // One that is closed meanwhile has no target.
+    // A descriptor that was closed meanwhile has no target.
     let targets = open.filter_map(|entry| fs::read_link(entry.expect("a descriptor").path()).ok());
     targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count()
 }
 
-/// Creates a topic of one partition and waits until it takes records.
+/// Creates a single-partition topic and waits until it accepts writes.
 pub(crate) fn create(node: &TestNode) -> String {
     let topic = unique("faults");
     let request = CreateTopicsRequest {
@@ -82,7 +82,7 @@ pub(crate) fn fetch(topic: &str) -> Bytes {
     frame(&request.into(), 11)
 }
 
-/// How many bytes of records an answer to [`fetch`] has.
+/// The size in bytes of the records in a response to [`fetch`].
 fn records_of(answer: Vec<u8>) -> usize {
     match parse_response(Bytes::from(answer), ApiKey::Fetch, 11).expect("decodes").1 {
         Response::Fetch(fetched) => {
@@ -113,7 +113,7 @@ fn consumers_that_ask_for_100_mib_and_take_nothing_cost_little_and_are_closed() 
             connection
         })
         .collect();
-    // Eight gigabytes are asked for; whoever takes his share gets all of it, and so do new ones.
+    // The requests total 8 GB. Clients that read get their full response, and so do new clients.
     for connection in deaf.iter_mut().take(2) {
         assert!(records_of(connection.receive().expect("an answer")) >= written);
     }
@@ -123,7 +123,7 @@ fn consumers_that_ask_for_100_mib_and_take_nothing_cost_little_and_are_closed() 
     assert_eq!(produce(&node.bootstrap(), &topic, batch(10)).0, 0);
     let grown = resident_bytes(&node).saturating_sub(before);
     assert!(grown < 48 * MIB, "{} MiB for consumers that take nothing", grown / MIB);
-    // Those that take nothing are silent, and silence ends a connection.
+    // Clients that never read are idle, so the idle timeout closes them.
     eventually_within("all are closed", Duration::from_secs(60), || {
         let open = sockets(&node);
         if open <= listening {
@@ -157,7 +157,7 @@ fn five_thousand_idle_connections_cost_ten_kib_each() {
         ..ProduceRequest::default()
     };
     let large = frame(&request.into(), 9);
-    // What workers keep for themselves is there before the others come.
+    // Warm up the workers' own buffers before opening the other connections.
     for _ in 0..8 {
         let mut connection = Connection::open(&node.bootstrap()).expect("connects");
         connection.send_raw(&large).expect("sends");
@@ -168,7 +168,7 @@ fn five_thousand_idle_connections_cost_ten_kib_each() {
     for index in 0..CONNECTIONS as usize {
         let mut connection = Connection::open(&node.bootstrap()).expect("connects");
         if index < LARGE {
-            // A read buffer of a megabyte, which is given back when nothing comes any more.
+            // This allocates a 1 MB read buffer, which is released when the connection goes idle.
             connection.send_raw(&large).expect("sends");
             connection.receive().expect("an answer");
         } else {

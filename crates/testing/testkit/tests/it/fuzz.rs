@@ -1,7 +1,7 @@
-//! Readers of what strangers send and people write, fed with what nearly makes sense: none may panic,
-//! hang or grow. Requests have tests of their own (`crates/formats/wire/tests/it/hostile.rs`).
+//! Mutation fuzzing of parsers for untrusted input and user files. None may panic, hang or use
+//! unbounded memory. Requests are tested in `crates/formats/wire/tests/it/hostile.rs`.
 //!
-//! `cargo xtask fuzz` gives other cases, and more of them, for hours.
+//! `cargo xtask fuzz` runs more and different cases, for hours.
 
 mod events;
 
@@ -31,19 +31,19 @@ use ring::rand::SystemRandom;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-/// How far records may grow when they are decompressed here.
+/// Limit on the decompressed size of records.
 const UNPACKED_BYTES_MAX: u64 = 1 << 20;
 
 fn cases() -> u64 {
     std::env::var("KELD_FUZZ_CASES").map_or(1_000, |cases| cases.parse().expect("KELD_FUZZ_CASES"))
 }
 
-/// For readers that take milliseconds a case, which would else have a long run to themselves.
+/// Case count for parsers that take milliseconds per case and would otherwise dominate a long run.
 fn dear_cases() -> u64 {
     cases().min(2_000)
 }
 
-/// The case at hand: told when a reader panics over it.
+/// The current case, printed if a parser panics.
 struct Case<'a> {
     what: &'a str,
     number: u64,
@@ -60,13 +60,13 @@ impl Drop for Case<'_> {
     }
 }
 
-/// Gives `read` one changed sample after the other; it says whether it took it for good. Some it must
-/// take and some refuse, or the samples are none.
+/// Passes mutated samples to `read`, which returns whether it accepted the input. It must accept
+/// some inputs and reject others, or the samples are useless.
 fn fuzz(what: &str, samples: &[Vec<u8>], read: impl Fn(&[u8]) -> bool) {
     fuzz_times(cases(), what, samples, read);
 }
 
-/// The same with another number of cases.
+/// Like `fuzz`, with an explicit case count.
 fn fuzz_times(count: u64, what: &str, samples: &[Vec<u8>], read: impl Fn(&[u8]) -> bool) {
     assert!(samples.iter().any(|sample| read(sample)), "{what}: no sample is good");
     let mut refused = 0;
@@ -79,7 +79,7 @@ fn fuzz_times(count: u64, what: &str, samples: &[Vec<u8>], read: impl Fn(&[u8]) 
     assert!(refused > 0, "{what}: everything is taken");
 }
 
-/// A sample with a few changes: bits, lengths, pieces left out, doubled, or of another sample.
+/// Mutates a sample: changes bits and lengths, and removes, duplicates or splices ranges.
 fn changed(random: &mut Seeded, samples: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = samples[random.below(samples.len())].clone();
     for _ in 0..=random.below(4) {
@@ -131,7 +131,7 @@ fn record_batches() {
     };
     fuzz("record batches", &samples, |bytes| {
         let mut bytes = bytes.to_vec();
-        // Most would fail for these two alone.
+        // Fix the length and CRC, or most cases would fail on those checks alone.
         if bytes.len() > CRC_START {
             let length = u32::try_from(bytes.len() - 12).expect("small");
             bytes[8..12].copy_from_slice(&length.to_be_bytes());
@@ -148,7 +148,7 @@ fn record_batches() {
     });
 }
 
-/// One user, one token.
+/// An account store with one user and one token.
 struct Known(ScramCredential);
 
 impl Accounts for Known {
@@ -204,7 +204,7 @@ fn logins() {
         assert!(server.step(&first, &known).is_ok());
         server.step(message, &known).is_ok()
     });
-    // Few iterations, since each that a server asks for takes time.
+    // Use few iterations to keep each case fast.
     let answers = [b"r=clientserver,s=c2FsdA==,i=1".to_vec(), b"v=c2FsdA==".to_vec()];
     fuzz("SCRAM answers", &answers, |message| {
         let (mut client, _) = ClientExchange::begin(login.clone(), "client");
@@ -247,7 +247,7 @@ fn keys_and_certificates() {
         let given = String::from_utf8_lossy(bytes);
         let _lacks = right.lacks_key_of(&given);
         let is_taken = right.check(&given, &rules, now_ms).is_ok();
-        // Whatever is changed, the signature is not right any more.
+        // Any mutation invalidates the signature.
         assert!(!is_taken || given == token, "{given}");
         is_taken
     });
@@ -259,7 +259,7 @@ const STORES: [&[u8]; 2] = [
     include_bytes!("../../../../runtime/security/src/pkcs12/truststore.p12"),
 ];
 
-/// A store without the signature at its end, which it need not have and which no change gets past.
+/// Removes a keystore's optional trailing MAC, which would reject every mutation.
 fn unsealed(store: &[u8]) -> Vec<u8> {
     const SEAL_BYTES: usize = 79;
     let mut bytes = store[..store.len() - SEAL_BYTES].to_vec();
@@ -278,14 +278,16 @@ fn stores_of_keys() {
 
 #[test]
 fn a_store_that_asks_for_too_many_iterations_is_refused_without_them() {
-    // The seal's count is the last one; without the seal those of the key and the certificates are read.
+    // The MAC's iteration count comes last. Without the MAC, those of the key and the certificates
+    // are read.
     for (store, wanted) in [(STORES[0].to_vec(), 1), (unsealed(STORES[0]), 2)] {
         let is_count = |at: &usize| store[*at..].starts_with(&[2, 2, 0x27, 0x10]);
         let counts: Vec<usize> = (0..store.len()).rev().filter(is_count).take(wanted).collect();
         assert_eq!(counts.len(), wanted);
         for at in counts {
             let with = |iterations: i32| {
-                // The salt before it gives up two of its 20 bytes, so that all lengths around stay.
+                // Shorten the preceding 20-byte salt by two bytes, so that the enclosing lengths
+                // stay valid.
                 let mut bytes = store.clone();
                 bytes[at - 21] = 18;
                 bytes[at - 2..at].copy_from_slice(&[2, 4]);

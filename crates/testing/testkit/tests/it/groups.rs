@@ -1,4 +1,4 @@
-//! Groups whose members are different clients, and what is said of those that do not get on.
+//! Groups with members from different client libraries, and the diagnosis of stalled groups.
 
 use crate::support::{
     Member, covers, node, numbered, poll, produce, start, unique, until_assigned,
@@ -7,11 +7,11 @@ use crate::transactions::verbs::keld;
 use keld_testkit::{Client, Driver, eventually};
 use serde_json::{Value, json};
 
-/// Members of different clients share one group by the range assignor, which all of them have;
-/// every record is read once, and when members leave the rest takes over.
+/// Different clients share one group using the range assignor, which all of them support. Every
+/// record is read once, and the remaining members take over when others leave.
 #[test]
 fn members_of_different_clients_share_a_group() {
-    // Each stands for an implementation of the group protocol of its own.
+    // These clients cover the independent implementations of the group protocol.
     let clients = [
         Client::Java,
         Client::JavaOlder,
@@ -113,7 +113,7 @@ fn a_group_that_does_not_get_on_is_explained() {
         findings.map(|one| one["kind"].as_str().expect("a kind").to_owned()).collect::<Vec<_>>()
     };
 
-    // Two have been read when the only reader leaves.
+    // The only consumer has left after reading two records.
     let at = json!({ "group": group, "topic": topic, "partition": 0, "offset": 2 });
     driver.call("alter_offset", at.clone());
     assert_eq!(kinds(&explained(&[])), ["nobody"]);
@@ -126,7 +126,7 @@ fn a_group_that_does_not_get_on_is_explained() {
     let list: Value = serde_json::from_str(&keld(&node, &list, "").expect("listed")).expect("JSON");
     assert_eq!(list[0]["lag"], 1, "{list}");
 
-    // All has been read but what a transaction holds back.
+    // The group has read everything except the records of an open transaction.
     let id = unique("holds");
     driver.call("transactor", json!({ "producer": "p", "transactional_id": id }));
     driver.call("begin", json!({ "producer": "p" }));
@@ -143,7 +143,7 @@ fn a_group_that_does_not_get_on_is_explained() {
     assert_eq!(found["lag"], 0, "for readers of committed records nothing is left: {found}");
     driver.call("end", json!({ "producer": "p", "commit": false }));
 
-    // A member that does not poll holds up the one that comes.
+    // A member that does not poll blocks a new member from joining.
     let mut other = start(Client::JavaOlder, &node.bootstrap());
     let join = json!({ "consumer": "a", "group": group, "topics": [topic] });
     let mut members = [Member { driver: &mut other, consumer: "a".to_owned() }];
@@ -152,7 +152,7 @@ fn a_group_that_does_not_get_on_is_explained() {
     let mut late = start(Client::JavaOlder, &node.bootstrap());
     late.call("join", json!({ "consumer": "b", "group": group, "topics": [topic] }));
     eventually("the member that does not poll is named", || {
-        // It joins while it polls.
+        // The client joins during `poll`.
         late.call("poll", json!({ "consumer": "b", "count": 1, "timeout_ms": 500 }));
         let found = explained(&[]);
         let first = &found["findings"][0];

@@ -1,8 +1,8 @@
-//! `kill -9` of a real node under load, again and again: every acknowledged record is read back.
+//! Repeated `kill -9` of a real node under load. Every acknowledged record must be read back.
 //!
-//! What a killed process wrote is in the page cache, so this shows that recovery loses nothing, not
-//! that syncs work: that is shown on the simulated disk (`crates/node/replication/src/commit/tests.rs`),
-//! which also loses power. `KELD_KILLS` says how often, 5 times where it is not set.
+//! A killed process's writes stay in the page cache, so this tests recovery, not fsync. The
+//! simulated disk tests power loss (`crates/node/replication/src/commit/tests.rs`). `KELD_KILLS`
+//! sets the number of kills (default 5).
 
 use crate::support::unique;
 use bytes::Bytes;
@@ -20,10 +20,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// One connection, and one partition, each.
+/// Each producer has its own connection and partition.
 const PRODUCERS: i32 = 6;
 
-/// What was acknowledged: value by partition and offset.
+/// Acknowledged values by partition and offset.
 type Acknowledged = BTreeMap<(i32, i64), String>;
 
 fn ask(connection: &mut Connection, request: Request, version: i16) -> io::Result<Response> {
@@ -84,7 +84,7 @@ fn load(
         let Ok(Response::Produce(answer)) = ask(&mut connection, request.into(), 9) else { break };
         let answer = &answer.responses[0].partition_responses[0];
         if answer.error_code != ErrorCode::NONE {
-            // While it starts, the node may not lead yet.
+            // A starting node may not be the leader yet.
             continue;
         }
         acknowledged.insert((partition, answer.base_offset), value);
@@ -161,7 +161,7 @@ fn no_acknowledged_record_is_lost_by_kill_9() {
                 })
             })
             .collect();
-        // Never at the same point of a life.
+        // Vary the point at which the node is killed.
         let enough = 100 + life * 37 % 400;
         eventually("the load has run", || match count.load(Ordering::Relaxed) {
             count if count >= enough => Ok(()),

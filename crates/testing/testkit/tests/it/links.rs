@@ -1,5 +1,5 @@
-//! Links: Apache Kafka is left for Keld by the lines of the manual, and one cluster of Keld takes over
-//! from another under load and gives back.
+//! Cluster links: migration from Apache Kafka by the guide's commands, and failover and failback
+//! between Keld clusters under load.
 
 use crate::support::{content, numbered, produce, read, records, start, unique};
 use keld_testkit::{
@@ -14,13 +14,13 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// A node of a cluster of its own.
+/// Starts a single-node cluster with this cluster ID.
 #[track_caller]
 pub(crate) fn alone(id: &str) -> TestNode {
     alone_with(id, NodeOptions::default())
 }
 
-/// The same with options.
+/// Like `alone`, with options.
 #[track_caller]
 pub(crate) fn alone_with(id: &str, options: NodeOptions) -> TestNode {
     let started = || {
@@ -33,7 +33,7 @@ pub(crate) fn alone_with(id: &str, options: NodeOptions) -> TestNode {
     started().unwrap_or_else(|error| panic!("start: {error:#}"))
 }
 
-/// Runs lines of shell with `keld` on the path; what they print.
+/// Runs a shell script with `keld` on the path and returns its output.
 #[track_caller]
 pub(crate) fn shell(lines: &str, addresses: &[(&str, &str)]) -> String {
     let binary = setup::keld_binary().unwrap_or_else(|error| panic!("{error:#}"));
@@ -48,20 +48,20 @@ pub(crate) fn shell(lines: &str, addresses: &[(&str, &str)]) -> String {
     out
 }
 
-/// `keld link …` at a node, as JSON.
+/// Runs `keld link …` against a node and returns the JSON output.
 #[track_caller]
 pub(crate) fn link(node: &TestNode, words: &str) -> Value {
     link_at(&node.bootstrap(), words)
 }
 
-/// The same at an address.
+/// Like `link`, for an address.
 #[track_caller]
 pub(crate) fn link_at(at: &str, words: &str) -> Value {
     let said = shell(&format!("keld link {words} -b $AT -o json"), &[("AT", at)]);
     serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {said}"))
 }
 
-/// The batches of a partition as any client gets them, from its first offset on.
+/// Fetches the raw batches of a partition from offset `from`.
 pub(crate) fn stored(
     address: &str,
     topic: &str,
@@ -107,7 +107,7 @@ pub(crate) fn stored(
     }
 }
 
-/// Waits until two clusters have the same bytes of a topic.
+/// Waits until a topic is byte-identical on two clusters.
 #[track_caller]
 fn until_equal(one: &TestNode, other: &TestNode, topic: &str, partitions: i32) {
     until_same((one, topic), (other, topic), partitions);
@@ -133,7 +133,7 @@ pub(crate) fn until_same(
     }
 }
 
-/// The blocks of shell of the manual's section, in their order.
+/// The shell blocks of the migration guide's first section, in order.
 fn manual() -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/operations/moving.md");
     let text = fs::read_to_string(path).expect("the manual");
@@ -172,7 +172,7 @@ fn kafka_is_left_for_keld_by_the_lines_of_the_manual() {
     assert!(said.contains("orders") && said.contains("old is active"), "{said}");
     until_equal(&kafka, &keld, "orders", 2);
 
-    // What is there is the source's, to the byte, and clients cannot add to it.
+    // The mirror is byte-identical to the source, and clients cannot write to it.
     let mut here = start(Client::FranzGo, &keld.bootstrap());
     let found = read(&mut here, "orders", 1, json!({ "offset": 0 }), sent.len());
     assert_eq!(
@@ -188,7 +188,7 @@ fn kafka_is_left_for_keld_by_the_lines_of_the_manual() {
         assert!(refused.contains("policy") || refused.contains("mirror"), "{client:?}: {refused}");
     }
 
-    // A consumer changes over and goes on where its group was.
+    // A consumer switches clusters and resumes from its group's offset.
     eventually("the group's offset is here", || {
         let at = json!({ "group": "billing", "topic": "orders", "partition": 1 });
         let found = here.call("committed", at);
@@ -205,7 +205,7 @@ fn kafka_is_left_for_keld_by_the_lines_of_the_manual() {
     assert_eq!(next["offset"], json!(sent_at[3]), "{next}");
     consumer.call("close", json!({ "consumer": "c" }));
 
-    // Producers change over, and the link is no longer needed.
+    // Producers switch clusters, and the link is no longer needed.
     let more = produce(&mut there, "orders", 1, &numbered(4, "last"));
     shell(promote, &addresses);
     let own = produce(&mut here, "orders", 1, &numbered(1, "own"));
@@ -231,7 +231,7 @@ fn a_cluster_takes_over_under_load_and_gives_back() {
         (&json!("active"), &json!("mirrored"))
     );
 
-    // Idempotent producers write, and a transaction is open, when the first cluster dies.
+    // The first cluster is killed while idempotent producers write and a transaction is open.
     let places = [0, 1];
     let mut load = Workload::start(Client::FranzGo, &west.bootstrap(), &topic, &places, 2000)
         .unwrap_or_else(|error| panic!("{error:#}"));
@@ -253,12 +253,12 @@ fn a_cluster_takes_over_under_load_and_gives_back() {
     assert!(took.as_f64().is_some_and(|took| took > 0.0 && took < 60.0), "{took}");
     let mut at_east = start(Client::ConfluentPython, &east.bootstrap());
     let ends: Vec<i64> = (0..3).map(|partition| end(&mut at_east, &topic, partition)).collect();
-    // The first cluster comes back, and its producers go on there, as if nobody had told them.
+    // The first cluster restarts, and its producers continue there, unaware of the failover.
     west.start().unwrap_or_else(|error| panic!("start: {error:#}"));
     let mut history = History::default();
     load.finish(&mut history).unwrap_or_else(|error| panic!("{error:#}"));
 
-    // Nothing is there twice or at another offset, and what is missing is the end.
+    // No record is duplicated or moved, and only a suffix is missing.
     let is_there = |it: &keld_testkit::Acknowledged| {
         let place = usize::try_from(it.sender.partition).expect("a partition");
         it.offset.is_some_and(|offset| offset < ends[place])
@@ -273,14 +273,14 @@ fn a_cluster_takes_over_under_load_and_gives_back() {
     reader.finish(&places, &mut history).unwrap_or_else(|error| panic!("{error:#}"));
     assert_eq!(history.violations(), []);
 
-    // The open transaction is aborted, so readers of committed records get what comes behind it.
+    // The open transaction is aborted, so `read_committed` consumers see later records.
     let own = produce(&mut at_east, &topic, 2, &numbered(1, "after"));
     let at = json!({ "consumer": "r", "topic": topic, "partition": 2, "from": { "offset": 0 }, "committed": true });
     at_east.call("open", at);
     let found = crate::support::poll(&mut at_east, "r", 1);
     assert_eq!(found[0]["offset"], json!(own[0]), "{found:?}");
 
-    // The first cluster, which has records of its own by now, follows the second.
+    // The first cluster, which has diverged, now mirrors the second.
     let mut at_west = start(Client::FranzGo, &west.bootstrap());
     for partition in 0..3 {
         produce(&mut at_west, &topic, partition, &numbered(5, "lost"));
@@ -296,7 +296,7 @@ fn a_cluster_takes_over_under_load_and_gives_back() {
     let verified = link(&west, "verify east");
     assert!(verified.as_array().is_some_and(|rows| rows.len() == 3), "{verified}");
 
-    // And back again, with nothing missing.
+    // Fail back without losing records.
     produce(&mut at_east, &topic, 0, &numbered(2, "last"));
     link(&west, &format!("promote east {topic}"));
     until_equal(&west, &east, &topic, 3);
@@ -309,7 +309,7 @@ fn end(driver: &mut Driver, topic: &str, partition: i32) -> i64 {
     driver.call("offset", at).as_i64().expect("an offset")
 }
 
-/// What may go wrong at a source is told, and nobody's records are cut for another topic's.
+/// Problems at the source are reported, and an unrelated topic never causes a truncation.
 fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
     let names = [unique("expired"), unique("anew"), unique("taken")];
     let [expired, anew, taken] = &names;
@@ -349,7 +349,7 @@ fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
             && what(taken).contains("a writable topic");
         if is_told { Ok(()) } else { Err(described.clone()) }
     });
-    // Two links that claim one topic, and one that leads back to where it is.
+    // Two links that claim the same topic, and a link to its own cluster.
     link(mirror, &format!("create second --from {from} --topics {expired}"));
     link(mirror, &format!("create circle --from {} --topics {taken}", mirror.bootstrap()));
     for (name, place, words) in [

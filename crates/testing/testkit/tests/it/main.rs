@@ -1,7 +1,7 @@
-//! Keld seen by the programs that people use with Kafka.
+//! Tests Keld with stock Kafka clients and tools.
 //!
-//! `KELD_TEST_BROKER=kafka` runs the suites of clients and tools on Apache Kafka instead, which
-//! shows what the suites themselves expect.
+//! `KELD_TEST_BROKER=kafka` runs the client and tool suites against Apache Kafka, which validates
+//! the suites' expectations.
 
 mod bad_input;
 mod clients;

@@ -1,4 +1,4 @@
-//! Produced by each client with each codec, read by each client, equal to the byte.
+//! Every client produces with every codec, and every client must read identical bytes.
 
 use crate::support::{content, node, records, start, unique};
 use keld_testkit::{CODECS, Client, Driver};
@@ -12,7 +12,7 @@ fn every_client_reads_what_every_client_wrote_with_every_codec() {
     let topic = unique("matrix");
     drivers[0].1.call("create_topic", json!({ "topic": topic, "partitions": CODECS.len() }));
 
-    // One partition a codec; in it, the records of each client one after the other.
+    // One partition per codec, holding each client's records in turn.
     let mut wanted: Vec<Value> = Vec::new();
     for (client, driver) in &mut drivers {
         let records = records(*client);
@@ -45,7 +45,7 @@ fn every_client_reads_what_every_client_wrote_with_every_codec() {
     }
 }
 
-/// A record as a client can show it: kafkajs shows a header without a value as an absent one.
+/// A record as `client` reports it. kafkajs omits headers with a null value.
 fn as_read_by(client: Client, mut record: Value) -> Value {
     if client == Client::KafkaJs
         && let Some(headers) = record["headers"].as_array_mut()

@@ -1,5 +1,5 @@
-//! Moving in and out: Keld on a directory that Apache Kafka left, and Kafka on one that Keld left,
-//! after a clean stop and after `kill -9`, without a copy.
+//! In-place migration: Keld starts on Apache Kafka's data directory and vice versa, after a clean
+//! shutdown and after `kill -9`.
 
 mod worker;
 
@@ -12,7 +12,7 @@ use std::io::Write as _;
 use std::process::Command;
 use worker::Worker;
 
-/// How the first program ends.
+/// How the first broker is stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
     Stopped,
@@ -39,7 +39,7 @@ fn kafka_takes_over_from_a_killed_keld_under_load() {
     move_from(Broker::Keld, End::Killed);
 }
 
-/// What must be found again, whoever runs the node.
+/// The state that must survive each migration.
 struct World {
     topic: String,
     configured: String,
@@ -49,7 +49,7 @@ struct World {
     was_killed: bool,
 }
 
-/// Moves a node from `first` to the other program and back again.
+/// Migrates a node from `first` to the other implementation and back.
 fn move_from(first: Broker, end: End) {
     let (first, second) = match first {
         Broker::Keld => (Broker::under_test(), Broker::Kafka),
@@ -62,7 +62,7 @@ fn move_from(first: Broker, end: End) {
     let mut driver = start(Client::Java, &node.bootstrap());
     let mut world = fill(&mut driver);
     world.was_killed = end == End::Killed;
-    // The older one does not know the version of the protocol that is spoken here.
+    // The older Kafka does not support the protocol version that `Worker` uses.
     let worker = (first != Broker::OlderKafka)
         .then(|| Worker::joined(&node, &unique("moved-application"), &world.topic));
     let acknowledged = match end {
@@ -101,7 +101,7 @@ fn move_from(first: Broker, end: End) {
     node.stop().expect("a clean stop");
 }
 
-/// Topics, configurations, records with every codec, committed offsets.
+/// Creates topics, configurations, records with every codec and committed offsets.
 fn fill(driver: &mut Driver) -> World {
     let (topic, configured, group) = (unique("moved"), unique("configured"), unique("moved-group"));
     driver.call("create_topic", json!({ "topic": topic, "partitions": 3 }));
@@ -170,8 +170,8 @@ fn kill_under_load(node: &mut TestNode, driver: &mut Driver) -> (String, Vec<Val
     (topic, sent)
 }
 
-/// Leaves the active segment as a busy one of Keld is left, whether or not this disk was quick enough
-/// for zeros ahead.
+/// Appends zeros to the active segment, as a busy Keld node leaves it, even if this disk was too
+/// slow to trigger zero-filling.
 fn end_in_zeros(node: &TestNode, topic: &str) {
     let files = fs::read_dir(node.log_dir().join(format!("{topic}-0"))).expect("the partition");
     let paths = files.map(|file| file.expect("a file").path());
@@ -181,7 +181,7 @@ fn end_in_zeros(node: &TestNode, topic: &str) {
     file.write_all(&vec![0; 256 << 10]).expect("writes");
 }
 
-/// Everything is as it was.
+/// Asserts that all state in `world` is intact.
 fn check(driver: &mut Driver, world: &World) {
     let cluster = driver.call("cluster", json!({}));
     assert_eq!(cluster["cluster_id"], keld_testkit::CLUSTER_ID);
@@ -217,7 +217,7 @@ fn check(driver: &mut Driver, world: &World) {
     assert!(groups.as_array().expect("groups").contains(&json!(world.group)), "{groups}");
 }
 
-/// New records go on where the old ones end; everything else still works.
+/// Checks that new records continue at the old end offset and that other operations still work.
 fn change(driver: &mut Driver, world: &mut World) {
     let more = records(Client::Java);
     let done = driver.call(
@@ -232,7 +232,7 @@ fn change(driver: &mut Driver, world: &mut World) {
     assert_eq!(produce(driver, &added, 0, &numbered(3, "added")), [0, 1, 2]);
 }
 
-/// The sequence of an idempotent producer goes on across the move: a batch sent again is known.
+/// Idempotent producer state survives the migration, so a resent batch is detected as a duplicate.
 #[test]
 fn producers_are_known_after_the_move() {
     for (first, second) in
@@ -259,7 +259,7 @@ fn producers_are_known_after_the_move() {
     }
 }
 
-/// Kafka's command `format` and ours leave directories that the other program starts on.
+/// Kafka and Keld each start on a directory that the other formatted.
 #[test]
 fn either_program_starts_on_what_the_other_formatted() {
     for (first, second) in
@@ -278,7 +278,7 @@ fn either_program_starts_on_what_the_other_formatted() {
     }
 }
 
-/// The level of a feature that a node's cluster has.
+/// The finalized level of a feature in the node's cluster.
 fn finalized(node: &TestNode, name: &str) -> i16 {
     let hello = ApiVersionsRequest {
         client_software_name: "keld-test".into(),
@@ -290,7 +290,7 @@ fn finalized(node: &TestNode, name: &str) -> i16 {
     found.map_or(0, |feature| feature.max_version_level)
 }
 
-/// What a directory was formatted for holds until the operator says otherwise.
+/// A directory keeps its metadata version until the operator upgrades it.
 #[test]
 fn a_directory_of_an_older_kafka_stays_at_its_metadata_version_until_it_is_raised() {
     let node = TestNode::formatted(Broker::OlderKafka, NodeOptions::default())

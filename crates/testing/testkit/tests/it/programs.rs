@@ -1,7 +1,7 @@
-//! Programs that come with Kafka, on nodes of Keld: each does its work exactly once, though it or the
-//! nodes are killed.
+//! Kafka ecosystem applications on Keld. Each must process exactly once, even if it or the nodes
+//! are killed.
 //!
-//! `KELD_TEST_ROUNDS` says how many times as much they do; `cargo xtask scenarios` sets it.
+//! `KELD_TEST_ROUNDS` multiplies the workload. `cargo xtask scenarios` sets it.
 
 use crate::support::{numbered, produce, start, unique};
 use crate::transactions::{end, read_committed};
@@ -18,7 +18,7 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// JVMs on a busy machine, and what a killed one leaves until its session or transaction ends.
+/// Allows for JVMs on a busy machine, and for a killed JVM's session or transaction to time out.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 fn rounds() -> usize {
@@ -118,8 +118,8 @@ fn kafkas_copier_copies_exactly_while_its_coordinators_die() {
     }
 }
 
-/// Has a program count the words of a topic in another one, and kills it while it does: it gets the node's
-/// address, both topics and a folder.
+/// Runs a word count application and kills it while it works. `run` receives the node's address,
+/// the input and output topics and a directory.
 fn count_though_killed(run: impl Fn([&str; 4]) -> Program) {
     let options = NodeOptions::default().with("group.min.session.timeout.ms", "1000");
     let node = TestNode::started(Broker::under_test(), options).expect("a node");
@@ -146,7 +146,7 @@ fn count_though_killed(run: impl Fn([&str; 4]) -> Program) {
         if round == rounds() {
             break;
         }
-        // Flink compiles for a quarter of a minute of processor time before it begins.
+        // Flink spends about 15 s of CPU time compiling before it starts.
         eventually_within("words are counted", 4 * PATIENCE, || {
             let found = end(&node, &counts, 0, IsolationLevel::ReadCommitted);
             (found > before).then_some(()).ok_or("not yet")
@@ -220,7 +220,7 @@ fn flink_counts_exactly_from_its_checkpoints() {
     });
 }
 
-/// Sends JSON to the worker of Kafka Connect; the status of its answer.
+/// Sends JSON to the Kafka Connect worker and returns the HTTP status.
 fn put(port: u16, path: &str, body: &Value) -> io::Result<u16> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(PATIENCE))?;
@@ -293,7 +293,7 @@ fn connect_and_mirrormaker_copy_exactly_though_they_are_killed() {
         if round == rounds() {
             break;
         }
-        // It dies while it copies these.
+        // Kill the worker while it copies these records.
         write(&format!("after round {round}"));
         running.kill();
         running = run();
@@ -305,7 +305,7 @@ fn connect_and_mirrormaker_copy_exactly_though_they_are_killed() {
     assert_eq!(values(&found), values(&records));
 }
 
-/// Writes the settings of a worker of Kafka Connect whose sources work exactly once; its port.
+/// Writes the configuration of a Kafka Connect worker with exactly-once sources. Returns its port.
 pub(crate) fn worker_settings(node: &TestNode, settings: &std::path::Path) -> u16 {
     let (port, name) = (free_port().expect("a port"), unique("connect"));
     let worker = format!(

@@ -1,5 +1,5 @@
-//! Quorums of three controllers as real processes, of Keld and of both kinds: leaders die and others
-//! follow, voters are replaced, and what was decided stays, as Kafka's own tools see it.
+//! Three-controller quorums of Keld and Kafka processes. Committed metadata must survive leader
+//! failures and voter changes, as checked by Kafka's tools.
 
 use keld_testkit::{
     Broker, CLUSTER_ID, NodeOptions, TestNode, ToolOutput, Tools, eventually_within,
@@ -11,7 +11,7 @@ use std::time::Duration;
 const QUORUM: &str = "org.apache.kafka.tools.MetadataQuorumCommand";
 const CONFIG: &str = "org.apache.kafka.tools.ConfigCommand";
 
-/// Elections on a busy machine, with the start of a JVM in between.
+/// Allows for elections and a JVM start on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 struct Quorum {
@@ -37,7 +37,7 @@ impl Quorum {
                 ("node.id", &id.to_string()),
                 ("listeners", &listener),
                 ("advertised.listeners", &listener),
-                // The list of a node that is alone.
+                // Clear the single-node default.
                 ("controller.quorum.voters", ""),
                 (property, &addresses.join(",")),
             ] {
@@ -56,7 +56,7 @@ impl Quorum {
         assert!(status.success(), "format {id}: {output}");
     }
 
-    /// Starts nodes side by side.
+    /// Starts nodes in parallel.
     #[track_caller]
     fn start_all(&mut self, ids: &[usize]) {
         for id in ids {
@@ -69,7 +69,7 @@ impl Quorum {
         }
     }
 
-    /// Three voters by the static list, started.
+    /// Starts a static quorum of three voters.
     fn started(kinds: [Broker; 3]) -> Self {
         let mut quorum = Self::prepared(&kinds, "controller.quorum.voters", true);
         (1..=3).for_each(|id| quorum.format(id, &[]));
@@ -77,8 +77,8 @@ impl Quorum {
         quorum
     }
 
-    /// Three voters, started, whose list is in the log of the metadata, and further controllers that
-    /// are formatted without one.
+    /// Starts a dynamic quorum of three voters, and formats the `further` controllers without a
+    /// voter list.
     fn dynamic(kinds: [Broker; 3], further: &[Broker]) -> Self {
         let all = [&kinds[..], further].concat();
         let mut quorum = Self::prepared(&all, "controller.quorum.bootstrap.servers", false);
@@ -108,7 +108,7 @@ impl Quorum {
         self.tools.run(main, &arguments, "")
     }
 
-    /// The output of a tool, once it holds what is wanted.
+    /// Repeats a tool until its output satisfies `wanted`.
     #[track_caller]
     fn until(&mut self, main: &str, line: &str, wanted: impl Fn(&str) -> bool) -> String {
         eventually_within(line, PATIENCE, || {
@@ -130,13 +130,13 @@ impl Quorum {
         leader_of(&output).unwrap_or(0)
     }
 
-    /// Sets a default of all brokers, which only the active controller can.
+    /// Sets a cluster-wide broker default, which requires an active controller.
     #[track_caller]
     fn decide(&mut self, value: &str) {
         self.decide_all(&[&format!("log.retention.ms={value}")]);
     }
 
-    /// Waits until the quorum says so.
+    /// Waits until the quorum reports `value`.
     #[track_caller]
     fn decided(&mut self, value: &str) {
         self.decided_all(&[&format!("log.retention.ms={value}")]);
@@ -192,7 +192,7 @@ impl Quorum {
         self.change_voters(&line, |voters| voters.contains(&id));
     }
 
-    /// Takes a voter out of the quorum and stops it.
+    /// Removes a voter from the quorum and stops it.
     #[track_caller]
     fn remove(&mut self, id: usize) {
         let directory = first_directory(id);
@@ -203,7 +203,7 @@ impl Quorum {
         stopped.unwrap_or_else(|error| panic!("stop {id}: {error:#}"));
     }
 
-    /// A change may have been made though its answer came too late, so it is the voters that count.
+    /// A change can succeed even if its request times out, so this checks the voter set.
     #[track_caller]
     fn change_voters(&mut self, line: &str, is_done: impl Fn(&[usize]) -> bool) {
         eventually_within(line, PATIENCE, || {
@@ -219,7 +219,7 @@ impl Quorum {
         });
     }
 
-    /// The bytes of the metadata's log at a node.
+    /// The bytes of a node's metadata log.
     #[track_caller]
     fn log(&self, id: usize) -> Vec<u8> {
         let folder = self.nodes[id - 1].log_dir().join("__cluster_metadata-0");
@@ -232,12 +232,12 @@ impl Quorum {
     }
 }
 
-/// The id of the directory that a first voter is formatted with.
+/// The directory ID of an initial voter.
 fn first_directory(id: usize) -> String {
     format!("{id}L6g3nShT-eMCtK--X86sw")
 }
 
-/// Id and lag of those who have one of these states, as the tool shows them.
+/// The ID and lag of each replica in the tool's output that is in one of `states`.
 fn replicas(output: &str, states: &[&str]) -> Vec<(usize, i64)> {
     let lines = output.lines().filter(|line| states.iter().any(|state| line.contains(state)));
     let replica = |line: &str| {
@@ -278,7 +278,7 @@ fn three_keld_controllers_outlive_their_leader() {
     quorum.caught_up();
 }
 
-/// Kills one leader after the other until one of each kind has led, with a decision in each epoch.
+/// Kills leaders until both Keld and Kafka have led, and commits a change in each epoch.
 fn each_kind_leads(quorum: &mut Quorum, kinds: [Broker; 3]) {
     let (mut keld_led, mut kafka_led) = (false, false);
     for round in 0..12 {
@@ -301,8 +301,8 @@ fn each_kind_leads(quorum: &mut Quorum, kinds: [Broker; 3]) {
             assert_ne!(leader, next);
             quorum.start(leader);
         } else {
-            // The kind that waits longer for a dead leader seldom follows it: the one that did not
-            // lead yet comes up first, and asks for votes first.
+            // The implementation with the longer timeout rarely wins an election. Start the one
+            // that has not led yet first, so that it requests votes first.
             let is_late = |id: &usize| match kinds[id - 1] {
                 Broker::Keld => keld_led,
                 Broker::Kafka | Broker::OlderKafka => kafka_led,
@@ -330,8 +330,8 @@ fn one_keld_and_two_kafka_controllers_lead_in_turn() {
     each_kind_leads(&mut Quorum::started(kinds), kinds);
 }
 
-/// A quorum of both kinds, each of which has led, becomes one of Keld alone, with a decision in every
-/// step; all of them are there at the end, and the voters' logs are the same.
+/// Replaces the Kafka voters of a mixed quorum with Keld, committing a change at each step. All
+/// changes must survive, and the voters' logs must be identical.
 #[test]
 fn kafkas_voters_are_replaced_one_by_one_by_kelds() {
     let kinds = [Broker::Keld, Broker::Kafka, Broker::Kafka];

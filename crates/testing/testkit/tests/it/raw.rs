@@ -1,4 +1,4 @@
-//! Single requests over a bare connection, for what no client lets one do.
+//! Single requests over a raw connection, for cases that client libraries do not allow.
 
 use bytes::Bytes;
 use keld_record::{BatchBuilder, BatchProducer, Compression};
@@ -8,7 +8,7 @@ use keld_wire::messages::ProduceRequest;
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use keld_wire::{ApiKey, Records, Request, Response, encode_request, parse_response};
 
-/// A batch of one record of a producer, of this moment: state of old producers expires.
+/// A single-record idempotent batch. It uses the current time, because old producer state expires.
 pub(crate) fn idempotent_batch(producer: i64, sequence: i32) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None).producer(BatchProducer {
         id: ProducerId::new(producer),
@@ -24,14 +24,14 @@ pub(crate) fn batch(bytes: usize) -> Bytes {
     batch_at(crate::support::TIMESTAMP, bytes)
 }
 
-/// The same with a timestamp.
+/// Like `batch`, with a timestamp.
 pub(crate) fn batch_at(timestamp_ms: i64, bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.append(timestamp_ms, Some(b"k"), Some(&vec![b'v'; bytes]), &[]).expect("small");
     builder.finish().expect("a batch")
 }
 
-/// Sends a request on a connection of its own.
+/// Sends a request on a new connection.
 pub(crate) fn ask(bootstrap: &str, request: &Request, version: i16) -> Response {
     let frame = encode_request(1, None, request, version).expect("encodes").to_bytes();
     let mut connection = Connection::open(bootstrap).expect("connects");

@@ -1,8 +1,7 @@
-//! Data that released versions left behind opens whole, and goes on.
+//! Data from released versions must open completely and accept new writes.
 //!
-//! `tests/released` has a folder for each format version with what its release wrote: a node's
-//! directories, and what was read from them then, a fact a line. `CONTRIBUTING.md` names the
-//! versions.
+//! `tests/released` has one directory per format version, with a node's data directories and the
+//! facts read from them at the time, one per line. `CONTRIBUTING.md` lists the versions.
 
 use keld_testkit::{Connection, free_port, setup, try_within};
 use std::collections::BTreeSet;
@@ -28,7 +27,7 @@ impl Opened {
         let archive = released(version, &format!("{name}.tar.gz"));
         let mut tar = Command::new("tar");
         run(tar.arg("xzf").arg(archive).arg("--strip-components=1").arg("-C").arg(folder.path()));
-        // Another process may take a port before the node listens at it.
+        // Another process may take a port before the node binds it.
         for _ in 0..5 {
             let addresses = [(); 3].map(|()| format!("127.0.0.1:{}", free_port().expect("a port")));
             let address = addresses[0].clone();
@@ -50,7 +49,7 @@ impl Opened {
         panic!("no free port in five attempts");
     }
 
-    /// What the node holds, a fact a line, as `tests/released/read.py` reads it.
+    /// The node's contents, one fact per line, as read by `tests/released/read.py`.
     fn facts(&self) -> BTreeSet<String> {
         let mut read = Command::new(setup::python().expect("Python"));
         read.arg(setup::tests_directory().join("released/read.py")).arg(&self.address);
@@ -62,7 +61,7 @@ impl Opened {
         run(kcat.args(["-b", &self.address, "-q"]).args(arguments))
     }
 
-    /// The group `readers` gets what is written next and nothing before it.
+    /// Asserts that the group `readers` receives the next record and no earlier one.
     fn goes_on(&self, topic: &str) {
         let next = self.folder.path().join("next");
         fs::write(&next, "one more").expect("written");
@@ -95,7 +94,7 @@ fn run(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// The node as its release was started: by its `server.properties`, or by `keld dev`.
+/// Starts the node the way its release was started: from `server.properties` or with `keld dev`.
 fn command(folder: &Path, addresses: &[String; 3]) -> Child {
     let mut command = Command::new(setup::keld_binary().expect("the binary"));
     let [clients, controller, http] = addresses;
@@ -112,7 +111,7 @@ fn command(folder: &Path, addresses: &[String; 3]) -> Child {
             format!("keld.http.listeners={http}"),
             format!("listeners=PLAINTEXT://{clients},CONTROLLER://{controller}"),
             format!("controller.quorum.voters=1@{controller}"),
-            // The records are older than any limit.
+            // The data is older than any retention limit.
             "log.retention.ms=-1".to_owned(),
             "offsets.retention.minutes=2147483647".to_owned(),
         ] {
@@ -124,7 +123,7 @@ fn command(folder: &Path, addresses: &[String; 3]) -> Child {
     command.stderr(output).spawn().expect("the node starts")
 }
 
-/// Opens a directory and compares all that it holds with what its release read from it.
+/// Opens a directory and compares its contents with the facts recorded by its release.
 fn opens_whole(version: u32, name: &str, topic: &str) {
     let node = Opened::start(version, name);
     let expected = fs::read_to_string(released(version, &format!("{name}.expected")));

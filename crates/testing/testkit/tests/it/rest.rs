@@ -1,4 +1,4 @@
-//! Programs that speak as to Confluent's REST proxy, and records as server-sent events.
+//! The Confluent-compatible REST proxy, and records as server-sent events.
 
 use crate::console::{ask, http, keld};
 use crate::registry::registry;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const JSON: &str = "application/vnd.kafka.json.v2+json";
 const BINARY: &str = "application/vnd.kafka.binary.v2+json";
 
-/// One request; the status, and the body as JSON.
+/// Sends one request, and returns the status and the JSON body.
 #[track_caller]
 fn call(address: &str, method: &str, path: &str, kind: &str, body: &Value) -> (u16, Value) {
     let text = if body.is_null() { String::new() } else { body.to_string() };
@@ -27,7 +27,7 @@ fn call(address: &str, method: &str, path: &str, kind: &str, body: &Value) -> (u
     (code, serde_json::from_str(&answer).unwrap_or(Value::Null))
 }
 
-/// Events from a place on, as many as are wanted: the id and the data of each.
+/// Reads `count` server-sent events after `last`, and returns the ID and data of each.
 fn events(address: &str, path: &str, last: Option<&str>, count: usize) -> Vec<(String, Value)> {
     let mut stream = TcpStream::connect(address).expect("connected");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("set");
@@ -40,7 +40,7 @@ fn events(address: &str, path: &str, last: Option<&str>, count: usize) -> Vec<(S
             text.clone_into(&mut id);
         }
         let data = line.strip_prefix("data: ").map(serde_json::from_str::<Value>);
-        // The first one has no record, but a place to come back to.
+        // The first event has no record, only a position to resume from.
         if let Some(Ok(data)) = data.filter(|data| data.as_ref().is_ok_and(|it| it != &json!({}))) {
             found.push((id.clone(), data));
         }
@@ -59,7 +59,7 @@ fn programs_write_and_read_by_http() {
     let cluster = clusters["data"][0]["cluster_id"].as_str().expect("an id").to_owned();
     let v3 = format!("/v3/clusters/{cluster}");
 
-    // A topic by version 3, with a setting that is changed and taken back.
+    // Create a topic with API v3, then change and reset a setting.
     let topic = json!({
         "topic_name": "orders", "partitions_count": 2,
         "configs": [{ "name": "retention.ms", "value": "86400000" }],
@@ -73,7 +73,7 @@ fn programs_write_and_read_by_http() {
     assert_eq!(call(&address, "GET", &setting, "*/*", &Value::Null).1["value"], "7");
     assert_eq!(call(&address, "DELETE", &setting, "*/*", &Value::Null).0, 204);
 
-    // Records by version 2, as JSON and as bytes, and several by version 3.
+    // Produce JSON and binary records with v2, and several records with v3.
     let records = json!({ "records": [
         { "key": "a", "value": { "id": 9_007_199_254_740_993_i64 }, "partition": 0 },
         { "value": null, "partition": 0 },
@@ -95,7 +95,7 @@ fn programs_write_and_read_by_http() {
         "two\n"
     );
 
-    // Without a consumer, and with one that is a member of a group.
+    // Read without a consumer instance, then as a group member.
     let path = "/topics/orders/partitions/0/records?offset=0&max_bytes=40";
     let (status, read) = call(&address, "GET", path, BINARY, &Value::Null);
     assert_eq!((status, &read[0]["key"]), (200, &json!("ImEi")), "{read}");
@@ -126,7 +126,7 @@ fn programs_write_and_read_by_http() {
     );
     assert_eq!(lag["total_lag"], 1, "{lag}");
 
-    // Every route that the document names and that changes nothing is there.
+    // Every GET route in the OpenAPI document exists.
     let (_, document) = call(&address, "GET", "/openapi.json", "*/*", &Value::Null);
     let paths = document["paths"].as_object().expect("paths");
     for path in paths.iter().filter(|(_, path)| path["get"].is_object()).map(|(path, _)| path) {
@@ -143,7 +143,8 @@ fn programs_write_and_read_by_http() {
         let asked = names
             .iter()
             .fold(path.clone(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
-        // Without an authorizer there are no rights, and no setting is one of all brokers.
+        // Skip ACLs, which need an authorizer, and cluster-wide broker settings, of which none is
+        // set.
         let is_there = !path.ends_with("/acls") && !path.contains("/broker-configs/");
         if !path.ends_with("/stream") && is_there {
             let (status, answer) = call(&address, "GET", &asked, "*/*", &partitions);
@@ -152,7 +153,7 @@ fn programs_write_and_read_by_http() {
     }
     assert_eq!(call(&address, "DELETE", &base, JSON, &Value::Null).0, 204);
 
-    // As they come: whoever comes back misses none, and has none twice.
+    // A client that resumes a stream sees no gaps and no duplicates.
     let path = "/topics/orders/stream?from=earliest";
     let all = events(&address, path, None, 5);
     let (place, _) = &all[1];
@@ -215,13 +216,13 @@ fn programs_write_and_read_by_schemas_as_stock_serializers_do() {
         let again = json!({ "value_schema_id": id, "records": [{ "value": value }] });
         assert_eq!(call(&address, "POST", &topic, &media, &again).1["value_schema_id"], id);
 
-        // What a stock serializer reads, and what it writes.
+        // Check both directions against a stock serializer.
         let path = format!("{topic}/partitions/0/records?offset=0");
         let (_, bytes) = call(&address, "GET", &path, BINARY, &Value::Null);
         let bytes = bytes[0]["value"].as_str().and_then(base64::decode).expect("base64");
         let asked = json!({ "topic": kind, "format": format, "bytes": to_hex(&bytes) });
         let read = driver.call("read", asked);
-        // In Protobuf's JSON long numbers are texts.
+        // Protobuf's JSON mapping encodes 64-bit integers as strings.
         let number = |found: &Value| found["id"].to_string().replace('"', "");
         assert_eq!((&*number(&read), &read["note"]), ("7", &plain["note"]), "{kind}: {read}");
         let asked = json!({ "topic": kind, "format": format, "schema": schema, "value": plain });
@@ -248,7 +249,7 @@ fn programs_write_and_read_by_schemas_as_stock_serializers_do() {
         }
     }
 
-    // Version 3: a record by the latest schema of its topic, settings of brokers, and rights.
+    // API v3: produce with the topic's latest schema, then manage broker settings and ACLs.
     let (_, clusters) = call(&address, "GET", "/v3/clusters", "*/*", &Value::Null);
     let v3 = format!("/v3/clusters/{}", clusters["data"][0]["cluster_id"].as_str().expect("an id"));
     let record = json!({ "value": { "type": "AVRO", "data": named } });

@@ -36,7 +36,7 @@ fn stock_clients_are_let_in_and_refused() {
     for topic in ["open", "closed"] {
         clients[0].call("create_topic", json!({ "topic": topic, "partitions": 1 }));
     }
-    // From now on an entry is about the topic, and nobody else is named in it.
+    // The topic now has an ACL, which allows no other user.
     let told = acl(&node, &["add", "eve", "read,write", "-t", "closed"]);
     assert!(told.starts_with("User:eve may READ topic closed\n"), "{told}");
     for client in &mut clients {

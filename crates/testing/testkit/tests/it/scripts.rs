@@ -1,7 +1,8 @@
-//! Keld's own scripts by link name, beside Kafka's from its jars, on one node: the same lines.
+//! Runs Keld's replacements for Kafka's scripts (through symlinks) and the originals against one
+//! node, and compares their output.
 //!
-//! `{n}` in a name is a letter of its own for either program, so that both can create and delete
-//! on the same node; it is `N` in what is compared.
+//! `{n}` in a name expands to a different letter for each implementation, so that both can create
+//! and delete resources on the same node. It is normalized to `N` for comparison.
 
 use crate::schema::Message;
 use crate::seeded::Seeded;
@@ -17,7 +18,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// A script: its name and Kafka's main.
+/// A script's name and Kafka's main class for it.
 struct Script(&'static str, &'static str);
 
 const TOPICS: Script = Script("kafka-topics", "org.apache.kafka.tools.TopicCommand");
@@ -73,25 +74,26 @@ const VERIFIED_SHARES: Script =
 enum Compare {
     /// Status, standard output and standard error.
     All,
-    /// The same, lines in any order: Kafka's is that of a hash map.
+    /// Like `All`, ignoring line order, because Kafka prints in hash order.
     Lines,
-    /// The same without what stands before a line: Kafka indents by the place in its hash map.
+    /// Like `Lines`, ignoring indentation, which in Kafka depends on hash order.
     Entries,
-    /// Status and the first line of each stream: below it stands Kafka's help, or where in Java
-    /// it failed, and Keld's own help or hint. Where Kafka says only what failed in Java, Keld may
-    /// say it without the class, or give its hint.
+    /// The status and the first line of each stream. Later lines hold help, a Java stack trace or
+    /// Keld's hint. If Kafka prints only a Java exception, Keld may omit the class name or print
+    /// its hint.
     Message,
-    /// As [`Message`](Self::Message), words in any order: Kafka lists a set, by chance.
+    /// Like [`Message`](Self::Message), ignoring word order, because Kafka prints an unordered set.
     Words,
-    /// Status and standard output, lines in any order: on the other stream Kafka logs.
+    /// The status and standard output, ignoring line order. Kafka logs to standard error.
     Logged,
-    /// Status and standard output without its figures, which are of this run.
+    /// The status and standard output, ignoring numbers, which vary between runs.
     Measured,
 }
 
 type Step = steps::Step<&'static Script, Compare>;
 
-/// Words of a command: `{b}` is the address, `{f}` a folder with files, `{n}` the program's letter.
+/// A command line. `{b}` is the address, `{f}` a directory of files and `{n}` the implementation's
+/// letter.
 fn step(script: &'static Script, line: &str) -> Step {
     Step::new(script, line, Compare::All)
 }
@@ -332,7 +334,7 @@ fn groups() -> Vec<Step> {
     ]
 }
 
-/// Share groups are made by their first offsets.
+/// Setting offsets creates the share groups.
 fn share_groups() -> Vec<Step> {
     let group = |rest: &str| step(&SHARE_GROUPS, &format!("--bootstrap-server {{b}} {rest}"));
     let wrong = |rest: &str| group(rest).by(Compare::Message);
@@ -365,7 +367,7 @@ fn share_groups() -> Vec<Step> {
     ]
 }
 
-/// The tools for clusters; on one node, so what moves is an order or nothing.
+/// Cluster admin tools. With one node, reassignments move no data.
 fn cluster() -> Vec<Step> {
     let reassign = |rest: &str| step(&REASSIGN, &format!("--bootstrap-server {{b}} {rest}"));
     let elect = |rest: &str| step(&ELECTION, &format!("--bootstrap-server {{b}} {rest}"));
@@ -419,7 +421,7 @@ fn cluster() -> Vec<Step> {
     ]
 }
 
-/// What is asked of one open transaction, `shown` in partition 0 of the topic of that name.
+/// Commands for one open transaction, `shown`, on partition 0 of the topic with that name.
 fn transactions() -> Vec<Step> {
     let transactions =
         |rest: &str| step(&TRANSACTIONS, &format!("--bootstrap-server {{b}} {rest}"));
@@ -445,7 +447,7 @@ fn transactions() -> Vec<Step> {
     ]
 }
 
-/// What measures, and what goes through whole lists.
+/// Performance tools and bulk operations.
 fn measuring() -> Vec<Step> {
     let b = "--bootstrap-server {b}";
     let delete = |rest: &str| step(&DELETE_RECORDS, &format!("{b} {rest}"));
@@ -513,7 +515,8 @@ fn measuring() -> Vec<Step> {
     ]
 }
 
-/// An application that has read, and topics as Streams would have made them.
+/// The Streams reset tool, on committed offsets and internal topics like those of a Streams
+/// application.
 fn streams() -> Vec<Step> {
     let b = "--bootstrap-server {b}";
     let reset = |rest: &str| {
@@ -541,10 +544,10 @@ fn streams() -> Vec<Step> {
     ]
 }
 
-/// One of the two programs.
+/// Kafka's or Keld's implementation of the scripts.
 enum Program {
     Kafka(Tools),
-    /// The folder with the links.
+    /// The directory with the symlinks.
     Keld(PathBuf),
 }
 
@@ -647,7 +650,7 @@ fn programs(folder: &Path) -> [Program; 2] {
     [Program::Kafka(tools), Program::Keld(folder.to_owned())]
 }
 
-/// The output without what is of this node, this time and this program.
+/// Removes the parts of the output that depend on the node, the time or the implementation.
 fn normal(node: &TestNode, letter: &str, output: &ToolOutput) -> ToolOutput {
     let clean = |text: &str| {
         let directory = node.directory().to_string_lossy();
@@ -725,7 +728,7 @@ fn is_same(compare: Compare, one: &ToolOutput, two: &ToolOutput) -> bool {
         }
 }
 
-/// Numbers become one letter, whatever they are.
+/// Replaces each number with `#`.
 fn without_figures(text: &str) -> String {
     let mut shown = String::new();
     for letter in text.chars() {
@@ -824,7 +827,7 @@ fn the_scripts_say_what_kafkas_say() {
     assert!(different.is_empty(), "{} differ:\n{}", different.len(), different.join("\n"));
 }
 
-/// Every file of every partition that a node left, and files with records of every kind.
+/// Dumps every partition file that a node wrote, and files with every record type.
 #[test]
 fn the_dump_of_every_file_is_kafkas() {
     let mut node = TestNode::started(Broker::under_test(), NodeOptions::default())
@@ -921,7 +924,7 @@ fn the_dump_of_every_file_is_kafkas() {
     }
 }
 
-/// The schemas of a group.
+/// The message schemas in the subdirectory `group`.
 fn messages_of(group: &str) -> Vec<Message> {
     let schemas = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../formats/wire/schemas");
     let files = fs::read_dir(schemas.join(group)).expect("schemas");
@@ -936,7 +939,7 @@ pub(crate) fn coordinator_records() -> Vec<KeyAndValue> {
     keyed_records(&messages_of("coordinator_records"), |_| true)
 }
 
-/// The metadata as a file system, the whole of it and parts.
+/// Compares the two metadata shells on the whole tree and on parts of it.
 fn shells_agree(programs: &mut [Program; 2], node: &TestNode, folder: &Path) {
     let log = node.log_dir().join("__cluster_metadata-0/00000000000000000000.log");
     let log = log.to_string_lossy().into_owned();
@@ -949,7 +952,7 @@ fn shells_agree(programs: &mut [Program; 2], node: &TestNode, folder: &Path) {
     ] {
         let words = ["--snapshot", &log].into_iter().chain(command.split(' '));
         let arguments: Vec<String> = words.map(str::to_owned).collect();
-        // Kafka's does not wait until its loader has read the whole log.
+        // Kafka's shell does not wait until it has loaded the whole log.
         eventually(&format!("both shells say the same to {command}"), || {
             let [kafka, keld] =
                 programs.each_mut().map(|program| program.run(&SHELL, &arguments, "", folder));
@@ -959,7 +962,8 @@ fn shells_agree(programs: &mut [Program; 2], node: &TestNode, folder: &Path) {
     }
 }
 
-/// A log for each decoder with records of every kind and version: option, file, records.
+/// Writes one log per decoder, with every record type and version. Returns each decoder's flag,
+/// file and record count.
 fn written(folder: &Path) -> Vec<(&'static str, PathBuf, usize)> {
     let read = messages_of;
     let logs = [
@@ -1027,7 +1031,7 @@ fn framed_records(messages: &[Message]) -> Vec<KeyAndValue> {
             }
         }
     }
-    // Frames of the past and the future, a type that does not exist, bytes that are too many.
+    // Unsupported frame versions, an unknown type, trailing bytes and a truncated frame.
     let broken: [&[u8]; 5] =
         [&[0, 20, 0, 0], &[2, 20, 0, 0], &[1, 99, 0, 0], &[1, 20, 0, 0, 7], &[1]];
     records.extend(broken.map(|value| (None, Some(Bytes::copy_from_slice(value)))));
@@ -1068,7 +1072,8 @@ fn remote_records(messages: &[Message]) -> Vec<KeyAndValue> {
             let schema = Schema { message, version: 0 };
             let shape = Shape { unknown_tags: false, elements_max: 3 };
             let mut value = schema.random(&mut Seeded::of(&message.name, seed), shape);
-            // What the classes of tiered storage refuse stays out: their words are Java's.
+            // Avoid values that Kafka's tiered storage classes reject, because those errors are
+            // Java-specific.
             for (field, value) in schema.present(&message.fields).zip(&mut value.fields) {
                 match field.name.as_str() {
                     "StartOffset" => *value = Value::Int(5),

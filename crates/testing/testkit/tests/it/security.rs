@@ -1,5 +1,5 @@
-//! Protected listeners, as stock clients, Kafka's files and other nodes use them: TLS with and without
-//! certificates of clients, and every mechanism of SASL.
+//! Secured listeners with stock clients, Kafka property files and other nodes: TLS, mTLS and every
+//! SASL mechanism.
 
 mod cluster;
 mod console;
@@ -30,7 +30,7 @@ const CLIENTS: [Client; 5] = [
     Client::Platformatic,
 ];
 
-/// Writes and reads a few records over connections that are protected so.
+/// Produces and consumes a few records with the given security settings.
 fn writes_and_reads(driver: &mut Driver, bootstrap: &str, protection: &Value) {
     driver.call("connect", json!({ "bootstrap": bootstrap, "protection": protection }));
     let topic = unique("protected");
@@ -42,7 +42,7 @@ fn writes_and_reads(driver: &mut Driver, bootstrap: &str, protection: &Value) {
     assert_eq!(found[2]["value"], records[2]["value"], "{protection}");
 }
 
-/// Writes a transaction over the connections that are open.
+/// Writes a transaction over the driver's existing connections.
 fn transacts(driver: &mut Driver, place: &Place) {
     let (topic, id) = (unique("protected"), coordinated(&place.node));
     driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
@@ -54,7 +54,8 @@ fn transacts(driver: &mut Driver, place: &Place) {
     driver.call("end", json!({ "producer": id, "commit": true }));
 }
 
-/// One node with all listeners, all clients side by side: what works, then what must not.
+/// Runs all clients in parallel against one node with all listeners, first with valid credentials
+/// and then with invalid ones.
 #[test]
 fn stock_clients_get_in_by_every_mechanism_and_not_without() {
     let place = Place::start();
@@ -67,7 +68,7 @@ fn stock_clients_get_in_by_every_mechanism_and_not_without() {
                     writes_and_reads(&mut driver, &place.address(listener), &protection);
                     transacts(&mut driver, place);
                 }
-                // These ask on until their time is over where they are not told why.
+                // These clients retry until they time out if the failure has no error response.
                 let count = match client {
                     Client::ConfluentPython => 1,
                     Client::Java => 2,
@@ -76,7 +77,7 @@ fn stock_clients_get_in_by_every_mechanism_and_not_without() {
                 for (listener, protection) in place.wrong_ways().into_iter().take(count) {
                     let bootstrap = place.address(listener);
                     let connect = json!({ "bootstrap": bootstrap, "protection": protection });
-                    // Some libraries connect only when they are asked for something.
+                    // Some libraries connect only on the first request.
                     let refused = driver.try_call("connect", connect).is_err()
                         || driver.try_call("topics", json!({})).is_err();
                     assert!(refused, "{} got in by {protection}", client.name());
@@ -106,7 +107,7 @@ fn without_listeners_nobody_is_served_unless_that_is_asked_for() {
     let file = file.display().to_string();
     let (is_good, output) = keld(&["start", &file]);
     assert!(!is_good && output.contains("would let in everybody on every interface"), "{output}");
-    // It goes on to its data, of which there is none.
+    // Startup continues until it finds that the data directory is not formatted.
     let (is_good, output) = keld(&["start", &file, "--insecure"]);
     assert!(!is_good && output.contains("meta.properties"), "{output}");
 }
@@ -145,7 +146,7 @@ fn kafkas_property_files_work_with_the_tools() {
         "{output}"
     );
 
-    // Renewed without a restart: the old authority is not enough for the new certificate.
+    // The certificate reloads without a restart, and the new one has a different CA.
     place.renew_node_by("others");
     eventually("the new certificate is shown", || {
         let (is_good, output) = list("TLS", &format!("{stranger}security.protocol=SSL\n"));

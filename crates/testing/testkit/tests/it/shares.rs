@@ -1,4 +1,4 @@
-//! Kafka's own share consumers: records that members of a group share, and what became of each.
+//! Share groups with Kafka's share consumer: delivery and acknowledgement of records.
 
 use crate::support::unique;
 use keld_testkit::{Broker, Driver, NodeOptions, TestNode, eventually, setup, start_share_driver};
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Locks end soon, so that nobody has to wait for that.
+/// Starts a node that allows short record locks, so that tests do not wait long for expiry.
 fn node() -> TestNode {
     let options = NodeOptions::default()
         .with("group.share.min.record.lock.duration.ms", "1000")
@@ -48,7 +48,7 @@ fn produce(driver: &mut Driver, topic: &str, records: usize) {
     driver.call("produce", json!({ "topic": topic, "records": records }));
 }
 
-/// Has a member join that says itself what became of its records.
+/// Adds a member that acknowledges records explicitly.
 fn join(driver: &mut Driver, consumer: &str, (topic, group): &(String, String)) {
     let settings = json!({ "share.acknowledgement.mode": "explicit" });
     driver.call(
@@ -57,7 +57,7 @@ fn join(driver: &mut Driver, consumer: &str, (topic, group): &(String, String)) 
     );
 }
 
-/// Offsets and counts of what a member gets next.
+/// The offsets and delivery counts of a member's next records.
 #[track_caller]
 fn poll(driver: &mut Driver, consumer: &str, count: usize) -> Vec<(i64, i64)> {
     let found =
@@ -75,7 +75,7 @@ fn say(driver: &mut Driver, consumer: &str, topic: &str, kind: &str, offsets: &[
     );
 }
 
-/// Hands in what was said; what failed, by partition.
+/// Commits the acknowledgements, and returns the failures by partition.
 fn commit(driver: &mut Driver, consumer: &str) -> Value {
     driver.call("commit", json!({ "consumer": consumer }))
 }
@@ -94,12 +94,12 @@ fn members_accept_release_reject_and_renew() {
     say(&mut driver, "a", &topic, "reject", &[4]);
     say(&mut driver, "a", &topic, "renew", &[5]);
     assert_eq!(commit(&mut driver, "a"), json!({}));
-    // What is renewed is still the member's, and comes first.
+    // A renewed record stays locked to the member and is returned first.
     assert_eq!(poll(&mut driver, "a", 1), [(5, 1)]);
     say(&mut driver, "a", &topic, "accept", &[5]);
     assert_eq!(commit(&mut driver, "a"), json!({}));
     assert_eq!(poll(&mut driver, "a", 2), [(2, 2), (3, 2)]);
-    // As often as the group delivers a record.
+    // These records have reached the delivery count limit.
     say(&mut driver, "a", &topic, "release", &[2, 3]);
     assert_eq!(commit(&mut driver, "a"), json!({}));
     produce(&mut driver, &topic, 1);
@@ -119,7 +119,7 @@ fn what_a_member_does_not_finish_goes_to_another() {
     let queue = queue(&mut driver, 4, configs);
     let topic = queue.0.clone();
 
-    // One that is killed with all of it.
+    // A member is killed while it holds all records.
     let mut killed = members_of(&node);
     join(&mut killed, "killed", &queue);
     assert_eq!(poll(&mut killed, "killed", 4).len(), 4);
@@ -127,7 +127,7 @@ fn what_a_member_does_not_finish_goes_to_another() {
     killed.kill();
     assert_eq!(poll(&mut driver, "a", 4), [(0, 2), (1, 2), (2, 2), (3, 2)]);
 
-    // One that takes too long.
+    // A member's locks expire.
     join(&mut driver, "b", &queue);
     let held = poll(&mut driver, "b", 1);
     assert!(held.iter().all(|(_, deliveries)| *deliveries > 2), "{held:?}");
@@ -141,7 +141,7 @@ fn what_a_member_does_not_finish_goes_to_another() {
     }
     assert_eq!(commit(&mut driver, "b"), json!({}));
 
-    // A leader that is killed, and knows afterwards what was said.
+    // Acknowledgements survive a kill of the leader.
     node.kill();
     node.start().expect("the node starts again");
     let mut found = BTreeMap::new();
@@ -161,7 +161,7 @@ fn what_a_member_does_not_finish_goes_to_another() {
     assert_eq!(found.keys().copied().collect::<Vec<_>>(), others);
 }
 
-/// Runs the binary; what it printed.
+/// Runs the binary and returns its output.
 #[track_caller]
 fn keld(words: &[&str]) -> String {
     let binary = setup::keld_binary().expect("the binary");
@@ -237,7 +237,7 @@ fn what_a_group_gives_up_is_told_of_and_can_come_back() {
     let found = driver.call("poll", json!({ "consumer": "a", "count": 1, "timeout_ms": 20_000 }));
     assert_eq!((&found[0]["offset"], &found[0]["value"]), (&json!(3), &json!("1")));
 
-    // Whole records, into a topic that the first letter brings into being.
+    // Copy full records to a topic that the first dead-letter record creates.
     let copies = unique("dlq.copies");
     let configs = json!({
         "errors.deadletterqueue.topic.name": copies,

@@ -1,4 +1,4 @@
-//! Commands that two programs are given one after the other, to compare what they say.
+//! Command steps that run on two implementations, so that their output can be compared.
 
 use keld_testkit::{ToolOutput, eventually};
 
@@ -6,11 +6,11 @@ use keld_testkit::{ToolOutput, eventually};
 #[derive(Clone, Debug)]
 pub(crate) struct Step<T, C> {
     pub(crate) tool: T,
-    /// Its words; some stand for what each run has of its own.
+    /// The command line, with placeholders for values specific to each run.
     pub(crate) line: String,
     pub(crate) stdin: &'static str,
     pub(crate) compare: C,
-    /// The answer needs time: repeated until the output holds this.
+    /// If set, the command is repeated until its output contains this text.
     until: Option<&'static str>,
 }
 
@@ -34,7 +34,7 @@ impl<T, C> Step<T, C> {
         self
     }
 
-    /// The words, with those replaced that stand for others.
+    /// The arguments with their placeholders replaced.
     pub(crate) fn arguments(&self, own: &[(&str, &str)]) -> Vec<String> {
         let replaced = |word: &str| {
             own.iter().fold(word.to_owned(), |word, (name, value)| word.replace(name, value))
@@ -42,7 +42,7 @@ impl<T, C> Step<T, C> {
         self.line.split_whitespace().map(replaced).collect()
     }
 
-    /// Runs it, again and again where the answer needs time.
+    /// Runs the command, repeating it if `until` is set.
     pub(crate) fn run(&self, mut once: impl FnMut() -> ToolOutput) -> ToolOutput {
         let Some(wanted) = self.until else { return once() };
         eventually(&format!("{wanted} by {}", self.line), || {

@@ -1,5 +1,5 @@
-//! Kafka Streams in a group of its own protocol (KIP-1071): the broker makes its topics and assigns its
-//! tasks.
+//! Kafka Streams with the streams group protocol (KIP-1071), in which the broker creates internal
+//! topics and assigns tasks.
 
 use crate::programs::{PATIENCE, coordinator};
 use crate::support::{start, unique};
@@ -23,10 +23,10 @@ const TASKS: usize = 2 * PARTITIONS;
 
 struct Application {
     cluster: TestCluster,
-    /// For the state of its processes.
+    /// The state directory of the application's processes.
     folder: tempfile::TempDir,
     group: String,
-    /// How often each word was written, and what the application says.
+    /// The expected count of each word, and the count that the application reported.
     expected: BTreeMap<String, usize>,
     counted: BTreeMap<String, usize>,
 }
@@ -103,7 +103,8 @@ impl Application {
         answer.groups.into_iter().next().ok_or_else(|| "no group".to_owned())
     }
 
-    /// Waits until so many members share all tasks, with a spare copy of each state elsewhere.
+    /// Waits until `members` members share all tasks, with a standby replica of each state on
+    /// another member.
     fn is_shared_by(&self, members: usize) {
         eventually_within(&format!("{members} members share the tasks"), PATIENCE, || {
             let group = self.described()?;
@@ -125,7 +126,7 @@ impl Application {
         });
     }
 
-    /// What Kafka's tool and Keld's say of the group, line by line.
+    /// The output lines of Kafka's tool and Keld's for the group.
     fn told(&self, tools: &mut Tools, what: &str) -> [Vec<String>; 2] {
         let line = format!("--bootstrap-server {} {what}", self.cluster.bootstrap());
         let arguments: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
@@ -150,7 +151,7 @@ impl Application {
 fn words_are_counted_exactly_once_though_processes_and_coordinators_die() {
     let mut application = Application::new();
     let mut driver = start(Client::FranzGo, &application.cluster.bootstrap());
-    // With as many replicas as the cluster's default has.
+    // Use the cluster's default replication factor.
     let topic = |name: &str, num_partitions| CreatableTopic {
         name: name.into(),
         num_partitions,
@@ -210,7 +211,7 @@ fn words_are_counted_exactly_once_though_processes_and_coordinators_die() {
         String::from_utf8(output.stdout).expect("UTF-8")
     };
     keld(&format!("{resets} --execute --delete-all-internal-topics"));
-    // The controller answers; the broker that the client asks hears of it a moment later.
+    // The broker applies the deletion shortly after the controller responds.
     eventually("the application's own topics are gone", || {
         let topics = driver.call("topics", json!({}));
         if topics == json!(["counts", "words"]) { Ok(()) } else { Err(topics) }

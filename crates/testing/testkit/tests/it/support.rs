@@ -1,4 +1,4 @@
-//! What the suites share: names, records, and waiting for groups.
+//! Shared test helpers: unique names, sample records and waiting for group assignments.
 
 use keld_testkit::{Client, Driver, TestNode, eventually, to_hex};
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ pub(crate) fn unique(stem: &str) -> String {
     format!("{stem}-{}", NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// The broker under test, or a panic that says why not.
+/// Starts the broker under test. Panics on failure.
 #[track_caller]
 pub(crate) fn node() -> TestNode {
     match TestNode::under_test() {
@@ -19,7 +19,7 @@ pub(crate) fn node() -> TestNode {
     }
 }
 
-/// A client's driver connected to `bootstrap`, or a panic that says why not.
+/// Starts a client driver connected to `bootstrap`. Panics on failure.
 #[track_caller]
 pub(crate) fn start(client: Client, bootstrap: &str) -> Driver {
     match client.start(bootstrap) {
@@ -87,7 +87,7 @@ pub(crate) fn produce(
     offsets(&done)
 }
 
-/// The offsets in the answer to `produce`.
+/// The offsets in the result of `produce`.
 pub(crate) fn offsets(done: &Value) -> Vec<i64> {
     done["offsets"].as_array().expect("offsets").iter().filter_map(Value::as_i64).collect()
 }
@@ -126,7 +126,7 @@ pub(crate) fn poll(driver: &mut Driver, consumer: &str, count: usize) -> Vec<Val
     found
 }
 
-/// What is equal between a record as it was sent and as it was read: everything but its place.
+/// A record without its position, for comparing sent and consumed records.
 pub(crate) fn content(record: &Value) -> Value {
     json!({
         "key": record["key"],
@@ -136,7 +136,7 @@ pub(crate) fn content(record: &Value) -> Value {
     })
 }
 
-/// One member of a group: which driver, and the name of its consumer there.
+/// A group member: a driver and the name of its consumer.
 pub(crate) struct Member<'a> {
     pub(crate) driver: &'a mut Driver,
     pub(crate) consumer: String,
@@ -166,7 +166,7 @@ pub(crate) fn until_assigned(
     records
 }
 
-/// What a member holds, sorted.
+/// A member's assigned partitions, sorted.
 pub(crate) fn assignment(member: &mut Member<'_>) -> Vec<(String, i64)> {
     let found = member.driver.call("assignment", json!({ "consumer": member.consumer }));
     let mut pairs: Vec<(String, i64)> = found

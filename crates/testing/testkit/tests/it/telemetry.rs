@@ -1,4 +1,4 @@
-//! Metrics and spans by OTLP, read by OpenTelemetry's own definitions.
+//! OTLP metrics and spans, decoded with OpenTelemetry's own definitions.
 
 use crate::console::{http, keld};
 use crate::dashboards::scrape;
@@ -9,7 +9,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
-/// A collector, and what it was told.
+/// A collector process and the messages that it received.
 struct Collector {
     _process: Killed,
     port: String,
@@ -17,7 +17,7 @@ struct Collector {
 }
 
 impl Collector {
-    /// Refuses so many requests first.
+    /// Starts a collector that rejects its first `refused` requests.
     #[expect(clippy::disallowed_methods, reason = "it is listened to beside the test")]
     fn start(refused: u32) -> Self {
         let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
@@ -40,7 +40,7 @@ impl Collector {
         Self { _process: Killed(process), port, told }
     }
 
-    /// Parts of messages of one signal; each line has a resource with one scope.
+    /// The items received for one signal. Each message has one resource with one scope.
     fn told(&self, path: &str, scopes: &str, items: &str) -> Vec<Value> {
         let told = self.told.lock().expect("no panic").clone();
         let of = told.into_iter().filter(|line| line["path"] == path).flat_map(|line| {
@@ -87,7 +87,7 @@ fn a_collector_gets_metrics_and_spans_within_the_traces_of_clients() {
         let span = eventually(&format!("the span of {api} is there"), || {
             let spans = collector.told("/v1/traces", "scopeSpans", "spans");
             let name = format!("{api} orders");
-            // Bytes stand in base64.
+            // Bytes are base64-encoded.
             let is_it =
                 |span: &&Value| span["name"] == *name && span["parentSpanId"] == "APBnqgupArc=";
             spans.iter().find(is_it).cloned().ok_or(format!("{} others", spans.len()))
@@ -109,7 +109,7 @@ fn a_collector_gets_metrics_and_spans_within_the_traces_of_clients() {
                 ["sum", "histogram"].iter().find_map(|kind| told[kind]["dataPoints"].as_array());
             let is_it = |point: &&Value| attribute(point, "api") == Some("Produce".into());
             let point = points.into_iter().flatten().find(is_it).cloned().ok_or("no point")?;
-            // Numbers of 64 bits are texts.
+            // 64-bit integers are encoded as strings.
             match point["asInt"].as_str().or(point["count"].as_str()) {
                 None | Some("0") => Err("nothing yet".to_owned()),
                 Some(_) => Ok((told, point)),

@@ -1,4 +1,4 @@
-//! Kafka's own tools and kcat: the same commands on Keld and on Apache Kafka, the same output.
+//! Kafka's tools and kcat must print the same output against Keld and Apache Kafka.
 
 use crate::support::unique;
 use crate::{steps, tasks};
@@ -33,13 +33,13 @@ enum Compare {
     Output,
     /// Status and output, lines in any order.
     Lines,
-    /// The status only: the output is of this node, this time.
+    /// The status only, because the output depends on the node and the time.
     Status,
 }
 
 type Step = steps::Step<&'static str, Compare>;
 
-/// Words of a command: `{b}` is the address, `{f}` a folder for files.
+/// A command line. `{b}` is the address and `{f}` a directory for files.
 fn step(main: &'static str, line: &str) -> Step {
     Step::new(main, line, Compare::Output)
 }
@@ -153,7 +153,7 @@ fn records_and_offsets() -> Vec<Step> {
     ]
 }
 
-/// Of the seven records in `first` one was deleted: who waits for more waits in vain.
+/// One of the seven records in `first` was deleted, so a consumer must not wait for more than six.
 fn groups() -> Vec<Step> {
     let b = "--bootstrap-server {b}";
     let group = |rest: &str| step(GROUP, &format!("{b} {rest}"));
@@ -221,7 +221,7 @@ fn node() -> Vec<Step> {
         step(FEATURE, &format!("{b} upgrade --metadata 4.4-IV2")),
         step(FEATURE, &format!("{b} downgrade --metadata 3.3")),
         step(FEATURE, "version-mapping --release-version 4.4"),
-        // The quorum is a static one: its voters move into its log.
+        // The upgrade moves the static quorum's voters into the metadata log.
         step(FEATURE, &format!("{b} upgrade --release-version 4.4")),
         step(FEATURE, &format!("{b} describe")).until("kraft.version").by(Compare::Lines),
         step(FEATURE, &format!("{b} upgrade --release-version 4.4")),
@@ -231,11 +231,11 @@ fn node() -> Vec<Step> {
     ]
 }
 
-/// The commands on a node, with everything that is this node's own replaced.
+/// Runs the commands on a node and normalizes node-specific output.
 fn run(broker: Broker) -> (TestNode, Vec<ToolOutput>) {
     // A JVM for each node: a tool's thread that outlives its node must not disturb the other.
     let tools = &mut tools();
-    // What `docs/cli.md` shows of rights needs it.
+    // The ACL examples in `docs/cli.md` need an authorizer.
     let options = NodeOptions::default()
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .with("super.users", "User:ANONYMOUS");
@@ -280,7 +280,7 @@ fn normal(node: &TestNode, output: &ToolOutput) -> ToolOutput {
             line.split([' ', '\t'])
                 .filter(|word| !word.is_empty())
                 .scan("", |before, word| {
-                    // Random ids, times of now, random names, lengths of the metadata log.
+                    // Mask random IDs, current timestamps, random names and metadata log lengths.
                     let digits = word.bytes().all(|byte| byte.is_ascii_digit());
                     let shown = match *before {
                         "TopicId:" if word.len() == 22 => "<id>",
@@ -297,10 +297,10 @@ fn normal(node: &TestNode, output: &ToolOutput) -> ToolOutput {
                 .collect::<Vec<String>>()
                 .join(" ")
         };
-        // What the JVM's logging says of itself is not of the broker.
+        // Drop messages from the JVM's logging framework.
         text.lines()
             .filter(|line| !line.starts_with("SLF4J") && !line.contains("StatusConsoleListener"))
-            // Options of Keld's own, which it shows like any other.
+            // Drop Keld-specific options.
             .filter(|line| !line.trim_start().starts_with("keld."))
             .map(|line| words(&without_sizes(line)))
             .collect::<Vec<String>>()
@@ -309,7 +309,7 @@ fn normal(node: &TestNode, output: &ToolOutput) -> ToolOutput {
     output.with_text(clean)
 }
 
-/// The sizes of logs in JSON: deltas of timestamps take as many bytes as the producer took time.
+/// Masks log sizes in JSON. They vary because timestamp deltas have a variable-length encoding.
 fn without_sizes(line: &str) -> String {
     let mut parts = line.split("\"size\":");
     let mut out = parts.next().unwrap_or_default().to_owned();
@@ -353,7 +353,7 @@ fn kafkas_tools_say_the_same() {
     files(&keld, &mut tools());
 }
 
-/// What `docs/cli.md` shows is a client's work, and works on Apache Kafka as it stands there.
+/// The examples in `docs/cli.md` are client-side, so they also work unchanged against Apache Kafka.
 fn everyday_tasks(kafka: &TestNode) {
     let folder = kafka.directory().join("everyday");
     fs::create_dir_all(&folder).expect("a folder");
@@ -361,7 +361,7 @@ fn everyday_tasks(kafka: &TestNode) {
     tasks::do_all(&keld, &folder, &kafka.bootstrap());
 }
 
-/// What must hold by itself, not only be equal.
+/// Checks that the output is correct, not only equal on both brokers.
 fn proofs(outputs: &[ToolOutput]) {
     let found = |main: &str, text: &str| {
         all_steps()
@@ -410,7 +410,7 @@ fn files(node: &TestNode, tools: &mut Tools) {
     let second = log("second-0", "log");
     let records = dump(&["--print-data-log", "--deep-iteration", "--files", &second]);
     assert!(records.contains("payload: three"), "{records}");
-    // An index begins with its first entry: a log of one small batch may have none.
+    // An index file is created with its first entry, so a log with one small batch may have none.
     for (ending, check) in [("index", "--index-sanity-check"), ("timeindex", "--verify-index-only")]
     {
         let file = log("second-0", ending);
@@ -427,7 +427,7 @@ fn files(node: &TestNode, tools: &mut Tools) {
     let mut commits = String::new();
     for partition in 0..10 {
         let file = log(&format!("__consumer_offsets-{partition}"), "log");
-        // A log's file begins with its first record.
+        // A segment file is created with its first record.
         if Path::new(&file).exists() {
             commits.push_str(&dump(&["--offsets-decoder", "--files", &file]));
         }

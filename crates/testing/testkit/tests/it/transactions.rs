@@ -1,4 +1,4 @@
-//! Transactions of the stock clients: what is committed is read once, what is not by nobody.
+//! Transactions with stock clients: committed records are read once, and uncommitted records never.
 
 mod own;
 mod two_phase;
@@ -37,8 +37,8 @@ suite! {
     platformatic: Platformatic,
 }
 
-/// A transactional id whose coordinator is there: it is elected when it is first asked for, and not
-/// every client has the patience.
+/// Returns a transactional ID whose coordinator is ready. The coordinator is elected on first use,
+/// and not every client waits long enough.
 pub(crate) fn coordinated(node: &TestNode) -> String {
     let id = unique("id");
     let request = InitProducerIdRequest {
@@ -83,8 +83,8 @@ fn written(stems: &[&str]) -> Vec<String> {
     stems.iter().flat_map(|stem| -> Vec<String> { of(stem) }).collect()
 }
 
-/// Who reads what a client has committed: itself, but for one that leaves out only the last of
-/// several aborted transactions of a producer.
+/// Starts a consumer of the same client. Platformatic is replaced by franz-go, because it skips
+/// only a producer's last aborted transaction.
 fn reader(client: Client, node: &TestNode) -> Driver {
     let reads = if client == Client::Platformatic { Client::FranzGo } else { client };
     start(reads, &node.bootstrap())
@@ -126,7 +126,7 @@ fn commits_aborts_and_is_fenced(client: Client) {
         .map(|isolation| end(&node, &topic, 0, isolation));
     assert!(ends[1] < ends[0], "an open transaction holds back who reads committed records");
 
-    // A second producer of the name ends what the first has open.
+    // A second producer with the same transactional ID aborts the first one's open transaction.
     driver.call("transactor", json!({ "producer": "b", "transactional_id": id }));
     begin(&mut driver, "b");
     let fenced = driver.call_err("end", json!({ "producer": "a", "commit": true })).to_lowercase();
@@ -145,7 +145,7 @@ fn commits_aborts_and_is_fenced(client: Client) {
     assert_eq!(values(&found), all);
 }
 
-/// Where a partition ends for a reader.
+/// A partition's end offset at the given isolation level.
 pub(crate) fn end(node: &TestNode, topic: &str, partition: i32, isolation: IsolationLevel) -> i64 {
     let request = ListOffsetsRequest {
         replica_id: -1,
@@ -165,8 +165,8 @@ pub(crate) fn end(node: &TestNode, topic: &str, partition: i32, isolation: Isola
     answer.topics[0].partitions[0].offset
 }
 
-/// A program that reads records, writes others and commits its offsets with them is killed in the
-/// middle of transactions; each time another one goes on under its names.
+/// Kills a consume-transform-produce application during transactions. Each time, a new instance
+/// continues with the same IDs.
 fn copies_exactly_once_though_it_is_killed(client: Client) {
     const KILLS: usize = 2;
     let node = node();

@@ -1,4 +1,4 @@
-//! `keld why` on real nodes: each cause is brought about, and named.
+//! `keld why` on real nodes: each cause is provoked and must be diagnosed.
 
 use crate::console::keld;
 use crate::support::unique;
@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::io::Write as _;
 use std::process::{Child, Command, Stdio};
 
-/// Somebody who writes records with one key until he is dropped.
+/// A producer that writes records with one key until it is dropped.
 struct Writer([Child; 2]);
 
 impl Writer {
@@ -45,7 +45,7 @@ fn why(bootstrap: &str, words: &[&str]) -> Value {
     serde_json::from_str(&answer).expect("JSON")
 }
 
-/// Asks until a cause is named; what is said of it.
+/// Repeats `keld why` until it reports the cause `kind`, and returns its description.
 #[track_caller]
 fn named(bootstrap: &str, words: &[&str], kind: &str) -> String {
     eventually(&format!("{words:?} is held up by: {kind}"), || {
@@ -77,7 +77,7 @@ fn what_a_topic_waits_for_is_named() {
     }
     drop(writer);
 
-    // A producer that has written something in a transaction, and then says nothing.
+    // A producer that writes in a transaction and then goes idle.
     keld(&bootstrap, &["topic", "create", "payments"], "");
     let id = unique("silent");
     let mut open = Command::new(setup::keld_binary().expect("the binary"))
@@ -112,7 +112,7 @@ fn what_a_topic_waits_for_is_named() {
 
 #[test]
 fn a_follower_that_stands_still_is_named() {
-    // It stays in sync for as long as this takes.
+    // Long timeouts keep the paused follower in the ISR during the test.
     let plan = ClusterPlan::keld(3)
         .with("broker.session.timeout.ms", "300000")
         .with("replica.lag.time.max.ms", "300000");
@@ -130,7 +130,7 @@ fn a_follower_that_stands_still_is_named() {
     let follower = named(&bootstrap, &["orders", "--is", "topic"], "follower");
     assert!(follower.contains(&format!("wait for broker {still}")), "{follower}");
     cluster.resume(still);
-    // What waited for it is told of once it is answered.
+    // The delayed request is reported once it completes.
     eventually("the slowest request has waited for replicas", || {
         let slow = keld(&bootstrap, &["cluster", "slow", "-o", "json"], "");
         let slow: Value = serde_json::from_str(&slow).expect("JSON");

@@ -1,4 +1,4 @@
-//! Nodes that die, stop, stand still and come back.
+//! Nodes that are killed, stopped, paused and restarted.
 
 use super::{Stage, create, hold, ok};
 use crate::support::{Member, numbered, produce, start, unique, until_assigned};
@@ -7,13 +7,13 @@ use keld_wire::messages::FindCoordinatorRequest;
 use serde_json::json;
 use std::time::Duration;
 
-/// A clean stop is shown to clients for at most so long.
+/// Maximum unavailability that clients see during a clean shutdown.
 const STOP_SILENCE_MS: u64 = 3000;
-/// A kill is, with sessions of three seconds.
+/// Maximum unavailability after a kill, with a 3 s session timeout.
 const KILL_SILENCE_MS: u64 = 15_000;
-/// A request that a leader has and does not answer holds its client up for half a minute at most.
+/// An unanswered request blocks its client for at most the 30 s request timeout.
 const HELD_SILENCE_MS: u64 = 35_000;
-/// Longer than a session of these clusters, and than a replica may lag.
+/// Longer than these clusters' session timeout and maximum replica lag.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
 #[test]
@@ -28,7 +28,8 @@ fn the_leader_is_killed() {
     assert!(silence.length_ms < KILL_SILENCE_MS, "{silence:?}");
 }
 
-/// They are so many that they rest in their followers' sessions: a record and a new leader wake them.
+/// With this many partitions, they go idle in the followers' fetch sessions. A record or a leader
+/// change must wake them.
 #[test]
 fn the_leader_of_many_idle_partitions_is_killed() {
     let mut stage = Stage::start(ClusterPlan::keld(3));
@@ -90,7 +91,7 @@ fn the_active_controller_is_killed() {
         stage.flows();
         stage.cluster.restart(controller);
     }
-    // The one that decides now still can: a broker leaves, another leads.
+    // The new controller works: it elects a new leader when a broker stops.
     let leader = stage.leader(0);
     stage.cluster.stop(leader);
     assert_ne!(stage.leader(0), leader);
@@ -185,7 +186,7 @@ fn a_follower_is_killed_again_and_again() {
     stage.finish();
 }
 
-/// Who has just come into sync leads at once, with whatever it was told of the high watermark.
+/// A replica that has just joined the ISR becomes leader, with a possibly stale high watermark.
 #[test]
 fn leaders_die_as_soon_as_others_are_in_sync_again() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));
@@ -209,7 +210,7 @@ fn a_follower_stands_still_for_longer_than_it_may_lag() {
     let controller = stage.cluster.await_controller(None);
     let brokers = stage.cluster.brokers();
     let follower = brokers.into_iter().find(|id| *id != controller).expect("three brokers");
-    // What it has of requests to partitions that it leads waits until it goes on.
+    // Requests for the partitions that the paused node leads block until it resumes.
     let states = stage.cluster.await_whole(&stage.topic);
     let others = states.iter().filter(|state| state.leader != follower).map(|state| state.index);
     stage.cluster.pause(follower);
@@ -240,7 +241,7 @@ fn two_of_five_nodes_are_killed() {
     let other = if leader == controller { other.expect("five nodes") } else { controller };
     stage.cluster.kill(leader);
     stage.cluster.kill(other);
-    // A partition with only one replica left takes nothing; with two it does.
+    // A partition with one replica left rejects writes. With two it accepts them.
     let states = stage.cluster.await_partitions("who is left leads", &stage.topic, |state| {
         ![leader, other].contains(&state.leader) && state.leader >= 0
     });
@@ -253,7 +254,8 @@ fn two_of_five_nodes_are_killed() {
     stage.finish();
 }
 
-/// What a group has committed outlives its coordinator, and its member goes on with the next one.
+/// Committed offsets survive the loss of the coordinator, and the member continues with the new
+/// one.
 #[test]
 fn the_coordinator_of_a_group_is_killed() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));

@@ -1,4 +1,4 @@
-//! Disks that are full, and files of followers that are cut short or damaged.
+//! Full disks, and truncated or corrupt files on followers.
 
 use super::{Stage, create, ok};
 use crate::raw;
@@ -7,7 +7,7 @@ use keld_testkit::{ClusterPlan, SmallDisk, eventually, now_ms};
 use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 
-/// The disk of a broker that leads and follows fills up and has space again.
+/// The disk of a broker with both leader and follower replicas fills up and is then freed.
 #[test]
 fn a_disk_fills_up_and_has_space_again() {
     let disk = SmallDisk { megabytes: 48, filler_megabytes: 24 };
@@ -46,7 +46,7 @@ fn last_segment(folder: &Path) -> PathBuf {
     segments.pop().expect("a segment")
 }
 
-/// Kills a follower of the first partition once there is something in its log; tells where that is.
+/// Kills a follower of partition 0 once its log has records. Returns its ID and log directory.
 fn kill_follower(stage: &mut Stage) -> (i32, PathBuf) {
     let follower = stage.follower(0);
     let folder = ok(stage.cluster.log_directory(follower, &stage.topic, 0));
@@ -65,15 +65,15 @@ fn a_followers_segment_is_cut_short() {
     let segment = last_segment(&folder);
     let length = fs::metadata(&segment).expect("a file").len();
     let file = OpenOptions::new().write(true).open(&segment).expect("opens");
-    // In the middle of a batch, most likely, and far before the end.
+    // Truncate well before the end, most likely in the middle of a batch.
     file.set_len(length * 2 / 3 - 1).expect("is cut");
     stage.cluster.restart(follower);
     stage.await_in_sync(follower, true);
     stage.finish();
 }
 
-/// A follower that finds damage in its log does not serve it; the others go on. With the damaged
-/// replica removed it takes everything from its leader.
+/// A follower does not serve a corrupt log, and the other replicas continue. Once the corrupt
+/// replica is deleted, the follower copies everything from the leader.
 #[test]
 fn a_followers_segment_is_damaged() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));
@@ -98,7 +98,7 @@ fn a_followers_segment_is_damaged() {
     stage.finish();
 }
 
-/// What is made from the log is made anew from it.
+/// Indexes and checkpoints are rebuilt from the log.
 #[test]
 fn a_follower_comes_back_without_indexes_and_checkpoints() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));

@@ -1,4 +1,4 @@
-//! Five nodes, of which any two may be gone; and replicas that are gone one after the other.
+//! Five-node clusters, which tolerate two failures, and replicas that fail one after another.
 
 use super::{Stage, create, hold, ok};
 use crate::raw;
@@ -6,7 +6,7 @@ use crate::support::unique;
 use keld_testkit::{Client, ClusterPlan, eventually, now_ms};
 use std::time::Duration;
 
-/// A clean stop is shown to clients for at most so long.
+/// Maximum unavailability that clients see during a clean shutdown.
 const STOP_SILENCE_MS: u64 = 3000;
 
 #[test]
@@ -28,7 +28,8 @@ fn each_of_five_nodes_is_stopped_and_killed_in_turn() {
     stage.finish();
 }
 
-/// Two nodes see each other but not the other three: the three go on, the two decide nothing.
+/// Two nodes are partitioned from the other three. The majority continues, and the minority commits
+/// nothing.
 #[test]
 fn two_of_five_nodes_are_cut_off_together() {
     let stage = Stage::start(ClusterPlan::keld(5));
@@ -63,15 +64,15 @@ fn a_node_is_wiped_while_another_is_killed() {
     stage.cluster.kill(wiped);
     stage.cluster.wipe(wiped);
     stage.cluster.restart(wiped);
-    // It may have everything again, or nothing: what was acknowledged is with the third.
+    // The wiped node may or may not have caught up. The third replica has all acknowledged records.
     stage.cluster.kill(leader);
     stage.cluster.restart(leader);
     stage.flows();
     stage.finish();
 }
 
-/// The replicas of a partition die one after the other until none is left. Only one that has all
-/// that was acknowledged may lead it again.
+/// All replicas of a partition are killed in turn. Only a replica with all acknowledged records may
+/// become leader again.
 #[test]
 fn all_replicas_die_one_after_the_other() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(5));
@@ -81,7 +82,7 @@ fn all_replicas_die_one_after_the_other() {
     let in_sync = |stage: &Stage, wanted: &[i32]| {
         stage.cluster.await_partitions("who is in sync", &topic, |state| state.isr == wanted);
     };
-    // A probe of one record, acknowledged by all that are in sync.
+    // Produces one probe record with `acks=all`.
     let write = |stage: &Stage| {
         let leader = stage.cluster.await_leader(&topic, 0, None);
         let address = stage.cluster.node(leader).bootstrap();
@@ -96,7 +97,7 @@ fn all_replicas_die_one_after_the_other() {
     let mut last = written(&stage);
     stage.cluster.kill(replicas[2]);
     in_sync(&stage, &replicas[..2]);
-    // The first to go lacks these.
+    // The replica that failed first lacks these records.
     for _ in 0..3 {
         last = written(&stage);
     }
@@ -116,7 +117,7 @@ fn all_replicas_die_one_after_the_other() {
     stage.finish();
 }
 
-/// Clean stops are hardly seen, by any client.
+/// Clean shutdowns cause little unavailability for any client.
 #[test]
 fn leaders_of_five_nodes_are_stopped_one_after_the_other() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(5)).with(Client::Java);

@@ -1,4 +1,4 @@
-//! Mirrors on several brokers, whose leaders die while records come.
+//! Mirrors on several brokers, whose leaders are killed while records arrive.
 
 use super::{ok, share};
 use crate::links::{alone, link_at, shell, stored};
@@ -60,7 +60,7 @@ fn mirrors_go_on_while_their_leaders_die() {
     assert_eq!(own, [200], "behind four rounds of fifty");
 }
 
-/// Waits until a link says this of a partition.
+/// Waits until the link's description contains `words`.
 #[track_caller]
 fn until_told(link: &str, at: &str, words: &str) {
     eventually(&format!("it is told that {words}"), || {
@@ -69,8 +69,8 @@ fn until_told(link: &str, at: &str, words: &str) {
     });
 }
 
-/// What links keep in the metadata is no obstacle to the other program, and what clients write to a
-/// mirror there is not lost.
+/// Kafka can run on metadata that contains links, and records that clients write to a mirror under
+/// Kafka are not lost.
 #[test]
 fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
     let _share = share();
@@ -94,7 +94,7 @@ fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
     topics.iter().for_each(|topic| until_equal(&cluster, &[2], topic, &from));
     link_at(&at, &format!("failover west {early}"));
 
-    // The controller is Kafka's: mirrors go on, and can be failed over.
+    // With a Kafka controller, mirrors continue and can be failed over.
     let hand_over = |cluster: &mut TestCluster, ids: &[i32], broker| {
         for id in ids {
             cluster.stop(*id);
@@ -108,7 +108,7 @@ fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
     until_equal(&cluster, &[2], late, &from);
     link_at(&at, &format!("failover west {late}"));
 
-    // All of it is Kafka's.
+    // All nodes now run Kafka.
     hand_over(&mut cluster, &[2], Broker::Kafka);
     let mut kafka = start(Client::Java, &at);
     for (topic, count) in [(early, 10), (late, 15), (forgotten, 10)] {
@@ -121,7 +121,7 @@ fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
     }
     drop(kafka);
 
-    // Back with Keld what clients wrote meanwhile is not cut.
+    // After the switch back to Keld, records that clients wrote meanwhile are not truncated.
     hand_over(&mut cluster, &[1, 2], Broker::Keld);
     until_told("west", &at, "clients wrote to it");
     link_at(&at, &format!("failover west {forgotten}"));
@@ -129,7 +129,7 @@ fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
     read(&mut here, forgotten, 0, json!({ "at": "earliest" }), 12);
     assert_eq!(produce(&mut here, forgotten, 0, &numbered(1, "by-keld")), [12]);
 
-    // A cluster that loses records by an unclean election is followed by its mirror, which says so.
+    // If the source loses records in an unclean election, the mirror follows it and reports that.
     cluster.add_node(&NodePlan::new(Broker::Keld, Roles::Broker));
     cluster.await_brokers(&[2, 3]);
     let lossy = unique("lossy");

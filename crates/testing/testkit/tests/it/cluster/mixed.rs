@@ -1,5 +1,5 @@
-//! Nodes of Keld and of Apache Kafka in one cluster, with data flowing and leaders moving from one
-//! kind to the other; the replicas' logs are compared byte for byte at the end.
+//! Keld and Apache Kafka nodes in one cluster, with leadership moving between them under load. The
+//! replicas' logs are compared byte for byte at the end.
 
 use super::{Stage, ok, reassign, tool};
 use keld_testkit::{Broker, Client, ClusterPlan, NodePlan, Roles, TestCluster, Tools};
@@ -7,13 +7,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const ELECT: &str = "org.apache.kafka.tools.LeaderElectionCommand";
 
-/// One of these at a time: together they start JVMs on two processors faster than sessions allow.
+/// Serializes these tests. Starting their JVMs in parallel on two CPUs causes session timeouts.
 fn turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A controller and a broker of one kind, to which two brokers of the other kind come.
+/// Starts a controller and a broker of kind `first`, and adds two brokers of kind `others`.
 fn joined(first: Broker, others: Broker) -> Stage {
     let nodes = vec![NodePlan::new(first, Roles::Controller), NodePlan::new(first, Roles::Broker)];
     let mut cluster = ok(TestCluster::start(ClusterPlan::new(nodes)));
@@ -69,8 +69,7 @@ fn brokers_of_kafka_join_a_controller_and_a_broker_of_keld() {
     leaders_move(joined(Broker::Keld, Broker::Kafka));
 }
 
-/// Node by node the whole cluster goes from one program to the other, and back; at the metadata
-/// version that the older release gave it.
+/// A rolling migration from Kafka to Keld and back, at the older Kafka release's metadata version.
 #[test]
 fn a_cluster_of_older_kafka_becomes_one_of_keld_and_kafka_again() {
     let _turn = turn();

@@ -1,4 +1,4 @@
-//! Links between nodes that carry nothing, in one direction or both, or too late, or break.
+//! Network faults between nodes: one-way and two-way partitions, latency and connection resets.
 
 use super::{Stage, hold};
 use keld_testkit::{Client, ClusterPlan, eventually};
@@ -19,17 +19,17 @@ impl Cut {
     }
 }
 
-/// How long both sides take what clients send before a cut is healed.
+/// How long both sides receive client requests before the partition is healed.
 const APART: Duration = Duration::from_secs(1);
 
-/// The leader of a partition is cut off until another leads, and further; then the cut is healed.
-/// Clients reach every node all the time, so some of them still write to the old leader, which can
-/// acknowledge nothing; they wait for its answer until their requests time out, after half a minute.
+/// Isolates a partition's leader until after another is elected, then heals the network. Clients
+/// can reach every node, so some still write to the old leader. It cannot acknowledge, so their
+/// requests time out after 30 s.
 fn leader_is_cut_off(cut: Cut) {
     let stage = Stage::start(ClusterPlan::keld(3));
     let leader = stage.leader(0);
     cut.off(&stage, leader);
-    // What the others say, not the one that knows of nothing.
+    // Ask another node, because the isolated one has stale metadata.
     let other = stage.cluster.ids().into_iter().find(|id| *id != leader).expect("three nodes");
     eventually("another leads", || {
         let states = stage.cluster.partitions_seen_by(other, &stage.topic);
@@ -118,7 +118,7 @@ fn links_are_slow() {
     for _ in 0..4 {
         stage.flows();
     }
-    // Slow is not dead: nobody was fenced.
+    // Latency alone must not get a broker fenced.
     assert_eq!(leaders, (0..3).map(|partition| stage.leader(partition)).collect::<Vec<i32>>());
     stage.cluster.network().heal();
     stage.finish();

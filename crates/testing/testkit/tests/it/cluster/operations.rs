@@ -1,4 +1,4 @@
-//! What operators do to a cluster that is at work.
+//! Administrative operations on a cluster under load.
 
 use super::{Stage, add_partitions, create, ok, reassign, tool};
 use crate::raw;
@@ -24,7 +24,7 @@ fn a_fourth_broker_is_added_and_takes_partitions() {
     let fourth = stage.cluster.add_node(&NodePlan::new(Broker::Keld, BROKER));
     stage.cluster.await_brokers(&stage.cluster.brokers());
     let topic = stage.topic.clone();
-    // Each partition leaves its present leader for the new broker.
+    // Reassign each partition from its current leader to the new broker.
     let entries: Vec<String> = stage
         .cluster
         .await_whole(&topic)
@@ -75,7 +75,7 @@ fn a_broker_is_emptied_and_removed() {
     stage.finish();
 }
 
-/// Its replicas are made anew elsewhere, at a throttled rate, by Keld's own verb.
+/// `keld cluster drain` recreates the dead broker's replicas elsewhere, at a throttled rate.
 #[test]
 fn a_dead_broker_is_drained() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(4));
@@ -124,8 +124,8 @@ fn preferred_leaders_are_elected() {
     assert!(silence.length_ms < 3000, "{silence:?}");
 }
 
-/// With two of three replicas gone nothing is acknowledged, and the reason is said; with them back
-/// everything goes on.
+/// With two of three replicas down, `acks=all` fails with the right error. Writes resume when they
+/// return.
 #[test]
 fn too_few_replicas_refuse_acks_of_all() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));
@@ -154,8 +154,8 @@ fn too_few_replicas_refuse_acks_of_all() {
     stage.finish();
 }
 
-/// A node that was away while a topic was deleted and made again does not take the old records for
-/// the new topic's.
+/// A node that was down while a topic was deleted and recreated does not serve the old records in
+/// the new topic.
 #[test]
 fn a_topic_is_made_anew_while_a_replica_is_away() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));
@@ -189,7 +189,7 @@ fn a_topic_is_made_anew_while_a_replica_is_away() {
 fn replicas_are_taken_away_and_given_back() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));
     let replicas = stage.cluster.await_whole(&stage.topic)[0].replicas.clone();
-    // The leader is among those that go.
+    // The leader is one of the removed replicas.
     reassign(&stage.cluster, &stage.topic, 0, Some(replicas[1..].to_vec()));
     stage.cluster.await_partitions("two replicas", &stage.topic, |state| {
         state.index != 0 || state.replicas.len() == 2 && state.is_whole()
@@ -203,8 +203,7 @@ fn replicas_are_taken_away_and_given_back() {
     stage.finish();
 }
 
-/// A reassignment to a broker that is not there goes nowhere until it is cancelled, and does no
-/// harm.
+/// A reassignment to an offline broker makes no progress and does no harm until it is cancelled.
 #[test]
 fn a_reassignment_is_cancelled() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(4));
@@ -224,7 +223,7 @@ fn a_reassignment_is_cancelled() {
     let after = stage.cluster.await_partitions("it is undone", &stage.topic, |state| {
         state.index != 0 || state.replicas.len() == 3
     });
-    // In another order, as with Kafka, which takes the newcomer out and leaves the rest.
+    // The order may differ, as in Kafka, which only removes the added replica.
     let sorted = |replicas: &[i32]| replicas.iter().copied().collect::<BTreeSet<i32>>();
     assert_eq!(sorted(&after[0].replicas), sorted(&states[0].replicas));
     stage.cluster.restart(away);
@@ -232,7 +231,7 @@ fn a_reassignment_is_cancelled() {
     stage.finish();
 }
 
-/// A quorum that began with one voter gets two more, and does without the first.
+/// A single-voter quorum gains two voters and survives the loss of the first.
 #[test]
 fn controllers_are_added_and_the_first_is_killed() {
     let mut tools = ok(Tools::start());
@@ -247,7 +246,7 @@ fn controllers_are_added_and_the_first_is_killed() {
     }
     stage.cluster.kill(1);
     stage.cluster.await_controller(Some(1));
-    // It decides: a broker leaves, another leads.
+    // The quorum works: it elects a new leader when a broker stops.
     let leader = stage.leader(0);
     stage.cluster.stop(leader);
     assert_ne!(stage.leader(0), leader);

@@ -1,5 +1,5 @@
-//! Nodes that stand still for 15 seconds, as with a moved virtual machine or a stuck disk: five
-//! sessions of these clusters, and less than a client waits for an answer.
+//! Nodes that pause for 15 s, as in a VM migration or a disk stall. That is five session timeouts
+//! in these clusters, and less than a client's request timeout.
 
 use super::{Stage, hold};
 use keld_testkit::{Broker, Client, ClusterPlan, NodePlan, Roles};
@@ -7,15 +7,14 @@ use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_secs(15);
 
-/// A client's request to a leader that stands still is answered after the pause, or not at all; then
-/// half a minute has passed.
+/// A request to a paused leader is answered after the pause or times out after 30 s.
 const SILENCE_MS: u64 = 35_000;
 
-/// The controllers decide nothing that clients wait for.
+/// Client requests do not wait for the controllers.
 const CONTROLLER_SILENCE_MS: u64 = 3000;
 
-/// The node's partitions are led by others at the end of the pause; then it goes on, with all that
-/// it was doing, and must do nothing as the leader that it was.
+/// Pauses a node until other nodes lead its partitions. It then resumes its in-flight work and must
+/// not act as the former leader.
 fn stands_still(stage: &mut Stage, node: i32) {
     stage.cluster.pause(node);
     stage.cluster.await_partitions("others lead", &stage.topic, |state| {
@@ -56,7 +55,7 @@ fn the_active_controller_stands_still_for_15_seconds() {
     let next = stage.cluster.await_controller(Some(controller));
     hold("it stands still", PAUSE, || true);
     stage.cluster.resume(controller);
-    // The one that comes back is told that it leads no more, and nobody lost anything by it.
+    // The resumed controller learns that it is no longer active, and no partition is affected.
     stage.flows();
     assert_eq!(stage.cluster.await_controller(Some(controller)), next);
     assert_eq!(stage.cluster.await_whole(&stage.topic), before);
@@ -79,7 +78,7 @@ fn a_follower_stands_still_for_15_seconds() {
     assert!(silence.length_ms < SILENCE_MS, "{silence:?}");
 }
 
-/// Two of five brokers at once, one after the other goes on.
+/// Two of five brokers pause together and resume one at a time.
 #[test]
 fn two_of_five_brokers_stand_still_for_15_seconds() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(5));
@@ -101,7 +100,7 @@ fn two_of_five_brokers_stand_still_for_15_seconds() {
     assert!(silence.length_ms < SILENCE_MS, "{silence:?}");
 }
 
-/// It runs a quarter of the time, as on a machine with too many others: slow is not dead.
+/// The leader runs only a quarter of the time, as on an overloaded host, and must not be fenced.
 #[test]
 fn a_leader_that_runs_in_fits_stays_the_leader() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));

@@ -1,12 +1,12 @@
-//! Nodes that die while replicas move or partitions are added.
+//! Nodes that are killed during partition reassignments or while partitions are added.
 //!
-//! A reassignment is held up by cutting the newcomer off from the brokers that have the records,
-//! while the controller still hears it: so it is under way for as long as a scenario wants.
+//! A scenario stalls a reassignment by isolating the new replica from the other brokers but not
+//! from the controller. The reassignment then stays in progress for as long as needed.
 
 use super::{Stage, add_partitions, reassign};
 use keld_testkit::{Broker, ClusterPlan, NodePlan, PartitionState, Roles, eventually};
 
-/// Partition 0 on its way from its leader to a broker that gets no records yet.
+/// A stalled reassignment of partition 0 from its leader to another broker.
 struct Move {
     leader: i32,
     newcomer: i32,
@@ -14,7 +14,7 @@ struct Move {
 }
 
 impl Move {
-    /// Begins it. There must be a broker without a replica of partition 0.
+    /// Starts the reassignment. One broker must have no replica of partition 0.
     #[track_caller]
     fn held_up(stage: &Stage) -> Self {
         let brokers = stage.cluster.brokers();
@@ -30,7 +30,7 @@ impl Move {
         this
     }
 
-    /// The newcomer is a replica, but has nothing.
+    /// Waits until the new broker is a replica but is not in sync.
     #[track_caller]
     fn is_under_way(&self, stage: &Stage) {
         stage.cluster.await_partitions("it is under way", &stage.topic, |state| {
@@ -42,8 +42,8 @@ impl Move {
         state.replicas.len() == 4 && !state.isr.contains(&self.newcomer)
     }
 
-    /// Lets the records through and waits until the partition is where it was to go, with the
-    /// replica that left gone from its disk.
+    /// Heals the network, and waits until the reassignment completes and the removed replica is
+    /// deleted from disk.
     #[track_caller]
     fn ends(&self, stage: &Stage) {
         stage.cluster.network().heal();
@@ -69,7 +69,7 @@ fn the_leader_is_killed_while_its_partition_moves() {
     stage.flows();
     stage.cluster.kill(moving.leader);
     stage.await_other_leader(0, moving.leader);
-    // Two old replicas are left, which is enough; the move goes on without the one that dies.
+    // The two remaining replicas are enough for the reassignment to continue.
     stage.flows_to(&[0]);
     moving.ends(&stage);
     stage.cluster.restart(moving.leader);
@@ -91,7 +91,7 @@ fn the_broker_that_a_partition_moves_to_is_killed() {
     stage.finish();
 }
 
-/// What it already has may be lost: it begins again.
+/// The new replica can lose its partial copy and start again.
 #[test]
 fn the_broker_that_a_partition_moves_to_is_wiped() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(4));
@@ -105,7 +105,7 @@ fn the_broker_that_a_partition_moves_to_is_wiped() {
     stage.finish();
 }
 
-/// The next controller finishes what the one before began.
+/// The next controller completes the reassignment.
 #[test]
 fn the_controller_is_killed_while_a_partition_moves() {
     let mut nodes = vec![NodePlan::new(Broker::Keld, Roles::Controller); 3];
@@ -115,7 +115,8 @@ fn the_controller_is_killed_while_a_partition_moves() {
     let controller = stage.cluster.await_controller(None);
     stage.cluster.kill(controller);
     stage.cluster.await_controller(Some(controller));
-    // The newcomer hears of no other broker: where it leads, nothing goes on.
+    // The new replica is isolated from the other brokers, so partitions that it leads make no
+    // progress.
     stage.flows_to(&[0]);
     moving.is_under_way(&stage);
     moving.ends(&stage);
@@ -124,8 +125,7 @@ fn the_controller_is_killed_while_a_partition_moves() {
     stage.finish();
 }
 
-/// A node that was away when partitions were added, some of them on it, takes part in them once it
-/// is back.
+/// A node that was down while partitions were assigned to it hosts them after it restarts.
 #[test]
 fn partitions_are_added_while_a_replica_is_away() {
     let mut stage = Stage::start(ClusterPlan::keld_apart(3));

@@ -1,10 +1,10 @@
-//! Nodes that do not belong: they are told why and end, and nothing changes for the cluster.
+//! Nodes that must not join: they report the reason and exit, and the cluster is unaffected.
 
 use super::{Stage, ok};
 use keld_testkit::{Broker, CLUSTER_ID, ClusterPlan, NodePlan, Roles};
 use std::fs;
 
-/// How long such a node tries, in milliseconds.
+/// How long such a node tries to register, in milliseconds.
 const PATIENCE_MS: &str = "3000";
 
 fn stranger(properties: &[(&str, &str)]) -> NodePlan {
@@ -15,7 +15,7 @@ fn stranger(properties: &[(&str, &str)]) -> NodePlan {
     plan
 }
 
-/// Starts the stranger, which must end with a failure and these words.
+/// Starts the node and asserts that it fails with `words` in its output.
 fn is_refused(stage: &mut Stage, id: i32, words: &[&str]) {
     ok(stage.cluster.spawn(id));
     let status = ok(stage.cluster.node_mut(id).wait_for_exit());

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const PARTITIONS: i32 = 3;
-/// Records of each round.
+/// Records per round.
 const ROUND: usize = 300;
 
-/// A third of a round to each partition.
+/// Produces a third of a round to each partition.
 fn produce(driver: &mut Driver, topic: &str, round: usize) {
     for partition in 0..PARTITIONS {
         let numbers = (round * ROUND..(round + 1) * ROUND)
@@ -22,7 +22,7 @@ fn produce(driver: &mut Driver, topic: &str, round: usize) {
     }
 }
 
-/// Waits until each record of so many rounds was somebody's.
+/// Waits until a member has processed every record of `rounds` rounds.
 fn await_handled(driver: &mut Driver, rounds: usize) {
     eventually(&format!("{rounds} rounds are handled"), || {
         let worked = driver.call("worked", json!({}));
@@ -66,7 +66,7 @@ fn a_share_group_goes_on_while_each_broker_dies() {
     }
     driver.call("rest", json!({}));
 
-    // Nothing that was accepted comes again, whoever leads and keeps the state now.
+    // Accepted records are not redelivered after the leaders and coordinators change.
     produce(&mut driver, &topic, 4);
     driver.call("join", json!({ "consumer": "last", "group": group, "topics": [topic] }));
     let poll = json!({ "consumer": "last", "count": ROUND, "timeout_ms": 60_000 });

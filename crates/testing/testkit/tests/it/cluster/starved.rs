@@ -1,4 +1,4 @@
-//! A machine that has far more to do than it can: what is slow is not dead.
+//! CPU starvation: slow nodes must not be treated as failed.
 
 use super::{MACHINE, Stage, hold, ok};
 use keld_testkit::{Client, ClusterPlan, TestCluster, Tools};
@@ -9,10 +9,10 @@ use std::time::Duration;
 
 const DUMP: &str = "org.apache.kafka.tools.DumpLogSegments";
 
-/// Processes that compute for nothing, beside three nodes and their clients.
+/// Number of busy-loop processes that compete with the three nodes and their clients.
 const SPINNERS: usize = 8;
 
-/// Longer than a session.
+/// Longer than the session timeout.
 const TIME: Duration = Duration::from_secs(12);
 
 struct Spinners(Vec<Child>);
@@ -33,8 +33,7 @@ impl Drop for Spinners {
     }
 }
 
-/// What a controller writes when it takes a broker for dead, or alive again, or changes who leads a
-/// partition or is in sync.
+/// Metadata records for fencing and unfencing a broker, and for leader and ISR changes.
 const CHANGES: [&str; 5] = [
     "PARTITION_CHANGE_RECORD",
     "BROKER_REGISTRATION_CHANGE_RECORD",
@@ -43,11 +42,11 @@ const CHANGES: [&str; 5] = [
     "UNFENCE_BROKER_RECORD",
 ];
 
-/// All that was decided so far, as Kafka's own tool reads it from the log of the metadata.
+/// The controller's decisions so far, read from the metadata log by Kafka's dump tool.
 #[derive(PartialEq, Eq, Debug)]
 struct Decisions {
     changes: Vec<String>,
-    /// Of the quorum: higher after each election of a controller.
+    /// The quorum epoch, which increases with each controller election.
     epoch: Option<i32>,
 }
 
@@ -76,15 +75,15 @@ impl Decisions {
     }
 }
 
-/// With the timeouts that a cluster has by default. No broker is fenced, no replica falls out of
-/// sync, no leader changes, neither of a partition nor of the quorum.
+/// With the default timeouts, no broker is fenced, no replica leaves the ISR, and no partition or
+/// quorum leader changes.
 #[test]
 fn nobody_is_taken_for_dead_on_a_starved_machine() {
     let plan = ClusterPlan::keld(3)
         .with("broker.session.timeout.ms", "9000")
         .with("broker.heartbeat.interval.ms", "2000")
         .with("replica.lag.time.max.ms", "30000");
-    // Scenarios that measure time wait until this is over, and this until they are.
+    // Never run at the same time as scenarios that measure time.
     let _alone = MACHINE.write().unwrap_or_else(PoisonError::into_inner);
     let mut tools = ok(Tools::start());
     let mut stage = Stage::set(ok(TestCluster::start(plan)), None).with(Client::Java);

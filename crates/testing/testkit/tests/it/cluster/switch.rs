@@ -1,14 +1,14 @@
-//! Nodes in network namespaces of their own, as machines on a switch: plugs are pulled and packets
-//! lost by the kernel. Nobody is told, and connections stay open on both sides.
+//! Nodes in separate network namespaces on a virtual switch. The kernel drops packets silently, so
+//! connections stay open on both sides.
 
 use super::{Stage, hold, share};
 use keld_testkit::{ClusterPlan, PartitionState, TestCluster, eventually, in_own_network};
 use std::time::Duration;
 
-/// How long both sides are apart after the others have gone on.
+/// How long the network partition lasts after the other nodes have taken over.
 const APART: Duration = Duration::from_secs(1);
 
-/// The scenario's own process shares the machine, too.
+/// The scenario's subprocess also counts as a user of `MACHINE`.
 #[track_caller]
 fn on_switch(scenario: impl FnOnce()) {
     let _share = share();
@@ -19,7 +19,7 @@ fn stage(nodes: usize) -> Stage {
     Stage::start(ClusterPlan::keld(nodes).on_switch())
 }
 
-/// Waits until a node says that every partition is as wanted.
+/// Waits until `node` reports the wanted state for every partition.
 #[track_caller]
 fn await_seen(
     cluster: &TestCluster,
@@ -34,7 +34,7 @@ fn await_seen(
     });
 }
 
-/// Pulls the plug of a node until the others lead everything without it, and further.
+/// Disconnects a node until after the other nodes lead all partitions.
 fn is_unplugged(mut stage: Stage, node: i32) {
     stage.cluster.unplug(node);
     stage.cluster.await_partitions("the others lead", &stage.topic, |state| {
@@ -46,8 +46,8 @@ fn is_unplugged(mut stage: Stage, node: i32) {
     stage.finish();
 }
 
-/// Nobody is fenced, so no partition gets another leader: those that follow this one tell clients that
-/// there is none, who would not ask again for a while if they were sent to it.
+/// With the controller paused, no broker is fenced and no leader is elected. Followers report that
+/// there is no leader, because clients sent to the dead one would not refresh metadata for a while.
 #[test]
 fn a_killed_leader_is_named_to_nobody_while_the_controller_stands_still() {
     on_switch(|| {
@@ -88,7 +88,8 @@ fn the_active_controller_is_unplugged() {
     });
 }
 
-/// Loses packets in one direction between a leader and the other nodes; clients reach all.
+/// Drops packets in one direction between a leader and the other nodes. Clients can reach all
+/// nodes.
 fn one_direction_is_lost(leader_sends: bool) {
     let mut stage = stage(3);
     let leader = stage.leader(0);
@@ -134,7 +135,7 @@ fn a_loose_plug_goes_out_and_in() {
     });
 }
 
-/// Nobody reaches anybody for longer than a session; then everything goes on.
+/// All nodes are isolated for longer than the session timeout, and then recover.
 #[test]
 fn all_plugs_are_pulled_at_once() {
     on_switch(|| {
@@ -148,7 +149,7 @@ fn all_plugs_are_pulled_at_once() {
     });
 }
 
-/// Two of five, among them the controller that decides, and three lose what they send each other.
+/// Partitions two of five nodes, including the active controller, from the other three.
 #[test]
 fn five_nodes_are_split() {
     on_switch(|| {

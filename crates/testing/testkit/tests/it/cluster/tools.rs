@@ -1,8 +1,8 @@
-//! Kafka's tools for operators on three nodes: voters added and removed, replicas moved at a
-//! throttled rate, leaders elected, replicas compared, and what is wrong told.
+//! Kafka's admin tools on three nodes: voter changes, throttled reassignments, leader elections,
+//! replica verification and problem reports.
 //!
-//! `KELD_TEST_BROKER=kafka` runs them on three nodes of Apache Kafka, which shows that what is
-//! expected here is what Kafka says.
+//! `KELD_TEST_BROKER=kafka` runs them on three Apache Kafka nodes, to confirm that the expectations
+//! match Kafka.
 
 use super::ok;
 use crate::support::unique;
@@ -25,7 +25,7 @@ const LOG_DIRS: &str = "org.apache.kafka.tools.LogDirsCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.ConsoleProducer";
 const VERIFICATION: &str = "org.apache.kafka.tools.ReplicaVerificationTool";
 
-/// Elections and fencing on a busy machine.
+/// Allows for elections and fencing on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Three nodes and a JVM with the tools.
@@ -48,7 +48,7 @@ impl Desk {
     fn try_with(&mut self, main: &str, line: &str, stdin: &str) -> ToolOutput {
         let words = line.split(' ').map(str::to_owned);
         let at = ["--bootstrap-server".to_owned(), self.cluster.bootstrap()];
-        // Its verbs come first.
+        // This tool needs its subcommand first.
         let arguments: Vec<String> = if main == CLUSTER {
             words.chain(at).collect()
         } else {
@@ -57,7 +57,7 @@ impl Desk {
         self.tools.run(main, &arguments, stdin)
     }
 
-    /// The output of a tool that must do what it is asked to.
+    /// The output of a tool that must succeed.
     #[track_caller]
     fn run(&mut self, main: &str, line: &str) -> String {
         let output = self.try_with(main, line, "");
@@ -65,7 +65,7 @@ impl Desk {
         output.stdout
     }
 
-    /// All words of a tool that must refuse what it is asked to.
+    /// The standard output and standard error of a tool that must fail.
     #[track_caller]
     fn refused(&mut self, main: &str, line: &str) -> String {
         let output = self.try_with(main, line, "");
@@ -73,7 +73,7 @@ impl Desk {
         output.stdout + &output.stderr
     }
 
-    /// The output of a tool, once it is as wanted.
+    /// Repeats a tool until its output satisfies `wanted`.
     #[track_caller]
     fn until(&mut self, main: &str, line: &str, wanted: impl Fn(&str) -> bool) -> String {
         eventually_within(line, PATIENCE, || {
@@ -85,7 +85,7 @@ impl Desk {
         })
     }
 
-    /// The path of a file that holds a text.
+    /// Writes `text` to a file and returns its path.
     #[track_caller]
     fn file(&self, name: &str, text: &str) -> String {
         let path = self.folder.path().join(name);
@@ -108,7 +108,7 @@ impl Desk {
     }
 }
 
-/// Has every one of these; else says which is missing.
+/// Asserts that `output` contains every string in `wanted`.
 #[track_caller]
 fn assert_has(output: &str, wanted: &[&str]) {
     for text in wanted {
@@ -154,7 +154,7 @@ fn plan(topic: &str, replicas: &str) -> String {
     )
 }
 
-/// What the topic and the brokers say of throttles.
+/// The throttle configuration of the topic and the brokers.
 #[track_caller]
 fn throttles(desk: &mut Desk, topic: &str) -> String {
     let topic = format!("--describe --entity-type topics --entity-name {topic}");
@@ -163,8 +163,8 @@ fn throttles(desk: &mut Desk, topic: &str) -> String {
     text
 }
 
-/// Begun at a rate at which it takes hours, cancelled, begun again, hurried on, and verified, which
-/// takes the throttles away.
+/// Starts a reassignment with a very low throttle, cancels it, restarts it and raises the throttle.
+/// Verification then removes the throttles.
 #[test]
 fn replicas_are_moved_at_a_throttled_rate_by_kafkas_tool() {
     let mut desk = Desk::started();
@@ -236,7 +236,7 @@ fn replicas_are_moved_at_a_throttled_rate_by_kafkas_tool() {
     assert_has(&described, &["Replicas: 2,3"]);
 }
 
-/// What is wrong is told by topic, and what can be done is done, or refused with the reason.
+/// Problems are reported per topic, and each election succeeds or fails with a reason.
 #[test]
 fn leaders_are_elected_and_a_lost_broker_is_told_of_by_kafkas_tools() {
     let mut desk = Desk::started();
@@ -288,14 +288,14 @@ fn leaders_are_elected_and_a_lost_broker_is_told_of_by_kafkas_tools() {
     desk.refused(CLUSTER, "unregister --id 9");
 }
 
-/// A tool that goes on until it is ended.
+/// A tool that runs until it is killed.
 struct Running {
     child: Child,
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended by itself; both calls then say so, and that is fine.
+        // Ignore errors, because the tool may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

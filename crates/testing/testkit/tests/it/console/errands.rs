@@ -1,4 +1,4 @@
-//! What a visitor does with records, with clients that run, and with links.
+//! Console tests for records, running clients and cluster links.
 
 use super::{Visitor, ask, keld, token};
 use crate::links::{alone, link};
@@ -10,9 +10,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Older records, those from an offset and from a time on; then the oldest go.
+/// Pages to older records, seeks by offset and by time, then deletes the oldest records.
 pub(super) fn leaf_through(visitor: &mut Visitor, bootstrap: &str) {
-    // One a minute from 2026-01-01T00:00Z on, which is one o'clock where the browser is.
+    // One record per minute from 2026-01-01T00:00Z, which is 01:00 in the browser's time zone.
     let record = |number: i64| {
         let timestamp = 1_767_225_600_000 + number * 60_000;
         format!("{}\n", json!({ "value": format!("number {number}."), "timestamp": timestamp }))
@@ -48,7 +48,7 @@ pub(super) fn leaf_through(visitor: &mut Visitor, bootstrap: &str) {
     assert_eq!(left(), "number 118.\nnumber 119.\n");
 }
 
-/// Opens the dialog that writes a record of a topic with one partition again.
+/// Opens the dialog that resends a record of a single-partition topic.
 #[track_caller]
 fn open_again(visitor: &mut Visitor, topic: &str, offset: usize) {
     visitor.go(&format!("topics/{topic}?from=offset&at={offset}"));
@@ -67,7 +67,7 @@ fn stored(bootstrap: &str, topic: &str, offset: usize) -> Value {
     record
 }
 
-/// What is written again is the same to the byte, but for what was changed.
+/// A resent record is byte-identical except for the edited parts.
 pub(super) fn write_again(visitor: &mut Visitor, bootstrap: &str, registry: &str) {
     let register = |fields: Value| {
         let schema = json!({ "type": "record", "name": "Key", "fields": fields }).to_string();
@@ -120,7 +120,7 @@ pub(super) fn write_again(visitor: &mut Visitor, bootstrap: &str, registry: &str
     assert_eq!(written(visitor, 7), wanted);
 }
 
-/// A record of 10 MB stays in its box and is written again; searches that nobody reads make room.
+/// A 10 MB record fits the layout and can be resent. Abandoned searches release their slots.
 pub(super) fn bear_much(visitor: &mut Visitor, bootstrap: &str, address: &str) {
     keld(bootstrap, &["topic", "create", "large", "-c", "max.message.bytes=20000000"], "");
     keld(bootstrap, &["produce", "large"], &"small\n".repeat(10_000));
@@ -131,7 +131,7 @@ pub(super) fn bear_much(visitor: &mut Visitor, bootstrap: &str, address: &str) {
     let (status, _) = ask(address, &head("POST /console/api/record"), &body);
     assert!(status.contains("200"), "{status}");
 
-    // Each finds more than a connection holds and has more to tell, so it stays until it is dropped.
+    // Each search's results exceed the socket buffer, so it runs until its connection is dropped.
     let search = head("GET /console/api/records?topic=large&find=text&count=2&bytes=20000000");
     let begun = |_| {
         let mut stream = TcpStream::connect(address).expect("connected");
@@ -141,7 +141,7 @@ pub(super) fn bear_much(visitor: &mut Visitor, bootstrap: &str, address: &str) {
         assert!(lines.any(|line| line == "event: begin"));
         stream
     };
-    // Four run at a time: the next four begin only if all of those have made room.
+    // At most four searches run at once, so the next four start only if these release their slots.
     drop([0, 1, 2, 3].map(begun));
     drop([4, 5, 6, 7].map(begun));
 
@@ -156,7 +156,7 @@ pub(super) fn bear_much(visitor: &mut Visitor, bootstrap: &str, address: &str) {
     assert_eq!(visitor.act("flaws", json!({})), json!([]));
 }
 
-/// Groups of each protocol, with members, and a transaction that is open.
+/// Shows groups of each protocol with their members, and an open transaction.
 pub(super) fn see_clients(visitor: &mut Visitor, bootstrap: &str) {
     let mut driver = start(Client::FranzGo, bootstrap);
     for protocol in ["classic", "consumer"] {
@@ -196,7 +196,7 @@ pub(super) fn see_clients(visitor: &mut Visitor, bootstrap: &str) {
     assert_eq!(kinds, json!(["classic", "consumer", "share"]));
 }
 
-/// Two links to another cluster: one is paused and handed over, the other is taken over.
+/// Creates two links to another cluster. One is paused and promoted, and the other is failed over.
 pub(super) fn follow_links(visitor: &mut Visitor, node: &TestNode) {
     let west = alone("d2VzdC13ZXN0LXdlc3QtMQ");
     let (there, here) = (west.bootstrap(), node.bootstrap());

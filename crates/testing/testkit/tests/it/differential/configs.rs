@@ -154,8 +154,8 @@ pub(crate) fn run(pair: &mut Pair) {
     }
 }
 
-/// Waits until both brokers know of all changes. Kafka's answers one before its broker has it; but
-/// they come in order, so a broker that knows of one more knows of those before.
+/// Waits until both brokers have applied all changes. Kafka responds before its broker applies a
+/// change. Changes apply in order, so it is enough to wait for one more.
 fn settle(pair: &mut Pair) {
     let value = pair.requests().to_string();
     let last = [("flush.ms", SET, Some(value.as_str()))];

@@ -1,5 +1,5 @@
-//! Consumer groups of the newer protocol: ConsumerGroupHeartbeat, ConsumerGroupDescribe, and what
-//! the other group APIs say of them.
+//! Consumer protocol groups (KIP-848): ConsumerGroupHeartbeat, ConsumerGroupDescribe, and their
+//! behaviour in the other group APIs.
 
 use super::engine::{Pair, Side, versions};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use keld_wire::{ApiKey, Response, Str};
 
 type Heartbeat = ConsumerGroupHeartbeatRequest;
 
-/// A member that joins.
+/// The heartbeat of a joining member.
 fn joining(group: &str, member: &str) -> Heartbeat {
     Heartbeat {
         group_id: group.into(),
@@ -31,7 +31,7 @@ fn joining(group: &str, member: &str) -> Heartbeat {
     }
 }
 
-/// A member that reports nothing but its epoch.
+/// A heartbeat that contains only the member's epoch.
 fn reporting(group: &str, member: &str, epoch: i32) -> Heartbeat {
     Heartbeat {
         group_id: group.into(),
@@ -234,7 +234,7 @@ fn static_members(pair: &mut Pair, version: i16) {
     describe(pair, "static one removed", group);
 }
 
-/// Members of the classic protocol, and groups of it.
+/// Interactions with classic members and classic groups.
 fn of_other_protocols(pair: &mut Pair) {
     let version = 1;
     pair.ask("of a classic group", version, |_| reporting("joined-9", "a", 1));

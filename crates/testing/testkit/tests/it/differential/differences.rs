@@ -9,7 +9,7 @@ pub(crate) struct Deliberate {
     used: bool,
 }
 
-/// The lines of such a list: `step | path | reason`, with `*` for any text.
+/// Parses lines of the form `step | path | reason`, where `*` matches any text.
 pub(crate) fn read(text: &str) -> Vec<Deliberate> {
     text.lines()
         .filter(|line| !line.trim().is_empty() && !line.starts_with('#'))
@@ -26,7 +26,7 @@ pub(crate) fn read(text: &str) -> Vec<Deliberate> {
         .collect()
 }
 
-/// Whether a listed difference covers this one; notes that it was used.
+/// Whether an entry matches this difference. Marks the entry as used.
 pub(crate) fn covers(list: &mut [Deliberate], step: &str, path: &str) -> bool {
     let found = list.iter_mut().find(|one| matches(&one.step, step) && matches(&one.path, path));
     match found {
@@ -38,12 +38,12 @@ pub(crate) fn covers(list: &mut [Deliberate], step: &str, path: &str) -> bool {
     }
 }
 
-/// Lines that covered nothing.
+/// Entries that matched no difference.
 pub(crate) fn unused(list: &[Deliberate]) -> Vec<String> {
     list.iter().filter(|one| !one.used).map(|one| one.line.clone()).collect()
 }
 
-/// Whether `text` fits `pattern`, in which `*` stands for any text.
+/// Whether `text` matches `pattern`, where `*` matches any text.
 fn matches(pattern: &str, text: &str) -> bool {
     let mut pieces = pattern.split('*');
     let first = pieces.next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Sends each request to both brokers and compares what comes back.
+//! Sends each request to both brokers and compares the responses.
 
 use super::differences::{self, Deliberate};
 use super::tree::flatten;
@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// Fields whose value is the machine's or the clock's; only whether they are set is compared.
+/// Fields that depend on the machine or the clock. Only whether they are set is compared.
 const SIGN_ONLY: [&str; 12] = [
     "total_bytes",
     "usable_bytes",
@@ -27,17 +27,17 @@ const SIGN_ONLY: [&str; 12] = [
     "transaction_start_time_ms",
 ];
 
-/// Longest wait for an answer; a broker that gives none (Kafka, to null records) is silent.
+/// Response timeout. After it the outcome is `Silent`, as when Kafka receives null records.
 const SILENCE: Duration = Duration::from_secs(8);
 
-/// One of the two brokers, with what it gave out by itself.
+/// One of the two brokers, with the IDs and values that it generated.
 pub(crate) struct Side {
     pub(crate) node: TestNode,
     connection: Option<Connection>,
-    /// From where it connects.
+    /// The client's source address.
     host: Ipv4Addr,
     correlation_id: i32,
-    /// The port of the listener for logins, if there is one.
+    /// The port of the SASL listener, if there is one.
     login_port: u16,
     uuids: BTreeMap<String, Uuid>,
     texts: BTreeMap<String, Str>,
@@ -46,10 +46,10 @@ pub(crate) struct Side {
 
 /// A request and its version.
 pub(crate) type Step = (Request, i16);
-/// The next request of a conversation, by what was answered to the one before.
+/// Builds the next request of a conversation from the previous response.
 pub(crate) type Talk = Box<dyn FnMut(Option<&Response>) -> Option<Step>>;
 
-/// What came back.
+/// The outcome of a request.
 #[derive(PartialEq, Debug)]
 enum Outcome {
     Answer(BTreeMap<String, String>),
@@ -70,7 +70,7 @@ impl Side {
             .with("group.share.assignment.interval.ms", "0")
             .with("group.streams.assignment.interval.ms", "0")
             .with("group.streams.initial.rebalance.delay.ms", "0")
-            // Old records stay, however long the script takes.
+            // Delay retention so that old records survive the whole script.
             .with("log.initial.task.delay.ms", "3600000")
             .with("log.segment.delete.delay.ms", "600000");
         let has_logins = properties.iter().any(|(name, _)| name.starts_with("listener.name.login"));
@@ -92,17 +92,17 @@ impl Side {
         }
     }
 
-    /// Remembers an id that the broker made up; answers show its name instead.
+    /// Stores a broker-generated ID. Comparisons use `name` in its place.
     pub(crate) fn keep_uuid(&mut self, name: &str, value: Uuid) {
         self.uuids.insert(name.to_owned(), value);
     }
 
-    /// Remembers a text that the broker made up.
+    /// Stores a broker-generated string.
     pub(crate) fn keep_text(&mut self, name: &str, value: &Str) {
         self.texts.insert(name.to_owned(), value.clone());
     }
 
-    /// Remembers a number that the broker made up; answers show the number itself.
+    /// Stores a broker-generated number. Comparisons use the number itself.
     pub(crate) fn keep_number(&mut self, name: &str, value: impl Into<i64>) {
         self.numbers.insert(name.to_owned(), value.into());
     }
@@ -129,7 +129,7 @@ impl Side {
         })
     }
 
-    /// Sends a request and reads its answer.
+    /// Sends a request and reads its response.
     fn ask(&mut self, request: &Request, version: i16) -> Result<Response, Outcome> {
         self.correlation_id += 1;
         let id = self.correlation_id;
@@ -156,7 +156,7 @@ impl Side {
         }
     }
 
-    /// Sends a request until its answer satisfies `ready`.
+    /// Repeats a request until its response satisfies `ready`.
     pub(crate) fn until<R: Into<Request>>(
         &mut self,
         name: &str,
@@ -173,7 +173,7 @@ impl Side {
         });
     }
 
-    /// Sends bytes on a connection of their own and reads what comes back.
+    /// Sends raw bytes on a new connection and reads the outcome.
     fn raw(&self, bytes: &[u8], finish: bool) -> Outcome {
         let mut connection = Connection::open(&self.node.bootstrap())
             .unwrap_or_else(|error| panic!("connect: {error}"));
@@ -193,7 +193,7 @@ impl Side {
         }
     }
 
-    /// Talks on a connection of its own with the listener for logins, until somebody has enough.
+    /// Runs a conversation on a new connection to the SASL listener until either side ends it.
     fn converse(&self, mut talk: Talk) -> Vec<(String, Outcome)> {
         let address = format!("127.0.0.1:{}", self.login_port);
         let mut connection =
@@ -212,7 +212,7 @@ impl Side {
                     answer = Some(response);
                 }
                 Ok(other) => panic!("{label}: {other:?}"),
-                // Kafka lets some connections end and forgets others.
+                // Kafka closes some of these connections and ignores others.
                 Err(_) => {
                     outcomes.push((label, Outcome::Closed));
                     break;
@@ -222,7 +222,7 @@ impl Side {
         outcomes
     }
 
-    /// The fields of an answer with this side's own values replaced by names.
+    /// The fields of a response, with broker-specific values replaced by names.
     fn fields(&self, response: &Response) -> BTreeMap<String, String> {
         let mut debug = format!("{response:#?}");
         for (name, value) in &self.texts {
@@ -245,7 +245,7 @@ impl Side {
         let mut fields = flatten(&debug);
         for (path, value) in &mut fields {
             let name = path.rsplit('.').next().unwrap_or_default();
-            // The two logs of metadata hold the same changes in other records.
+            // The two metadata logs encode the same changes in different records.
             let sign_only = SIGN_ONLY.contains(&name)
                 || of_metadata_log
                     && ["log_end_offset", "high_watermark", "leader_epoch"].contains(&name);
@@ -266,7 +266,7 @@ impl Side {
     }
 }
 
-/// A node that also has a listener where clients log in by SASL, and its port.
+/// Starts a node with an additional SASL listener, and returns it with that listener's port.
 fn with_logins(broker: Broker, options: NodeOptions) -> (TestNode, u16) {
     let fail = |error| -> ! { panic!("start {broker:?}: {error:#}") };
     let mut node = TestNode::prepared(broker, options).unwrap_or_else(|error| fail(error));
@@ -294,7 +294,7 @@ fn with_logins(broker: Broker, options: NodeOptions) -> (TestNode, u16) {
     (node, port)
 }
 
-/// A text with every number that is a time of this year or later replaced.
+/// Masks every number in `text` that looks like a current or future timestamp.
 fn without_clock(text: &str) -> String {
     let mut result = String::new();
     let mut digits = String::new();
@@ -320,7 +320,7 @@ fn outcome_of(error: &std::io::Error) -> Outcome {
     }
 }
 
-/// Both brokers, and what was found so far.
+/// Both brokers and the differences found so far.
 pub(crate) struct Pair {
     keld: Side,
     kafka: Side,
@@ -330,7 +330,7 @@ pub(crate) struct Pair {
     unexplained: Vec<String>,
 }
 
-/// What the script found.
+/// The result of the script.
 pub(crate) struct Report {
     pub(crate) requests: usize,
     pub(crate) unexplained: Vec<String>,
@@ -338,8 +338,7 @@ pub(crate) struct Report {
 }
 
 impl Pair {
-    /// Starts both brokers with these settings beside the usual ones, and the differences that are
-    /// meant.
+    /// Starts both brokers with additional `properties` and a list of deliberate differences.
     pub(crate) fn start(properties: &[(&str, &str)], differences: &str) -> Self {
         Self {
             keld: Side::start(Broker::under_test(), properties),
@@ -351,7 +350,7 @@ impl Pair {
         }
     }
 
-    /// Connects anew, from another address of this machine.
+    /// Reconnects from another local address.
     pub(crate) fn come_from(&mut self, host: Ipv4Addr) {
         for side in [&mut self.keld, &mut self.kafka] {
             side.host = host;
@@ -369,12 +368,12 @@ impl Pair {
         [&mut self.keld, &mut self.kafka]
     }
 
-    /// How many fields have differed that may not.
+    /// Number of unexpected field differences so far.
     pub(crate) fn faults(&self) -> usize {
         self.unexplained.len()
     }
 
-    /// How many answers have differed, deliberately or not.
+    /// Number of responses that differed, deliberately or not.
     pub(crate) fn differences(&self) -> usize {
         self.different
     }
@@ -389,7 +388,7 @@ impl Pair {
         self.ask_then(name, version, build, |_, _| ());
     }
 
-    /// Sends a request to both, keeps what it gives out, compares.
+    /// Sends a request to both brokers, stores the generated values and compares the responses.
     pub(crate) fn ask_then<R: Into<Request>>(
         &mut self,
         name: &str,
@@ -400,8 +399,8 @@ impl Pair {
         self.ask_patiently(name, version, build, |_| false, keep);
     }
 
-    /// Sends a request to both, again while a broker is `busy` with what was asked before, and
-    /// compares what it says then.
+    /// Sends a request to both brokers, retries while a response is `busy`, and compares the final
+    /// responses.
     pub(crate) fn ask_patiently<R: Into<Request>>(
         &mut self,
         name: &str,
@@ -430,7 +429,7 @@ impl Pair {
         self.compare(&label, [&outcomes[0], &outcomes[1]]);
     }
 
-    /// Sends a request to both until their answer satisfies `ready`, then compares.
+    /// Repeats a request on both brokers until the responses satisfy `ready`, then compares them.
     pub(crate) fn ask_until<R: Into<Request>>(
         &mut self,
         name: &str,
@@ -444,7 +443,7 @@ impl Pair {
         self.ask(name, version, build);
     }
 
-    /// Sends a request to which there is no answer; the connection must stay usable.
+    /// Sends a request that has no response. The connection must stay usable.
     pub(crate) fn tell<R: Into<Request>>(&mut self, version: i16, build: impl Fn(&Side) -> R) {
         self.requests += 1;
         for side in [&mut self.keld, &mut self.kafka] {
@@ -457,7 +456,7 @@ impl Pair {
         }
     }
 
-    /// Has the same conversation with the listeners for logins of both, and compares each answer.
+    /// Runs the same conversation with both SASL listeners and compares each response.
     pub(crate) fn converse(&mut self, name: &str, talk: impl Fn() -> Talk) {
         let [ours, theirs] = [self.keld.converse(talk()), self.kafka.converse(talk())];
         for ((label, one), (_, other)) in ours.iter().zip(&theirs) {
@@ -466,8 +465,8 @@ impl Pair {
         }
     }
 
-    /// Sends bytes as they are, each on a new connection, and compares what comes back; then a
-    /// valid request must work. `finish` says that nothing more will be sent.
+    /// Sends raw bytes to each broker on a new connection and compares the outcomes. A valid
+    /// request must succeed afterwards. `finish` signals that nothing more will be sent.
     pub(crate) fn raw(&mut self, name: &str, bytes: &[u8], finish: bool) {
         self.requests += 1;
         let label = format!("raw {name}");
@@ -518,7 +517,7 @@ impl Pair {
         }
     }
 
-    /// Ends both brokers and sums up.
+    /// Stops both brokers and returns the report.
     pub(crate) fn finish(self) -> Report {
         Report {
             requests: self.requests,

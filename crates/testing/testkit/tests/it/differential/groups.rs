@@ -243,7 +243,7 @@ fn bad_joins(pair: &mut Pair) {
         ),
     ];
     for (name, request) in cases {
-        // Each in a group of its own: a member that was let in would hold the next one up.
+        // Use a separate group for each case, because an accepted member would delay the next join.
         let group_id = if request.group_id.is_empty() { Str::default() } else { name.into() };
         let request = JoinGroupRequest { group_id, ..request };
         pair.ask_then(name, 9, |_| request.clone(), keep_member);
@@ -267,7 +267,7 @@ fn bad_joins(pair: &mut Pair) {
     });
 }
 
-/// A live member, and what it and strangers may do.
+/// Requests from a live member and from unknown members.
 fn members(pair: &mut Pair) {
     let group = "live";
     pair.ask_then("id", 9, |_| join(9, group, Str::default()), keep_member);

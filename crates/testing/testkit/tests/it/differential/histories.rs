@@ -1,5 +1,5 @@
-//! Random histories of groups and transactions: what members and producers say in turn, right, late
-//! or wrong. The same is said to both brokers; a history ends with the first difference.
+//! Random sequences of valid, stale and invalid group and transaction requests. Both brokers
+//! receive the same sequence, and a history ends at the first difference.
 
 mod classic;
 mod consumers;
@@ -19,14 +19,14 @@ use keld_wire::messages::offset_fetch_request::{
 use keld_wire::messages::{DeleteGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
 use keld_wire::{Response, Str};
 
-/// Histories of each kind.
+/// Number of histories of each kind.
 const HISTORIES: u64 = 50;
-/// What is said in one.
+/// Number of steps per history.
 const STEPS: usize = 16;
 /// Topics, and how many partitions each has.
 const TOPICS: [(&str, i32); 2] = [("history-one", 3), ("history-two", 2)];
 
-/// One history: its name, its dice, and both brokers.
+/// One history: its name, its random generator and both brokers.
 struct History<'a> {
     pair: &'a mut Pair,
     dice: Seeded,
@@ -34,12 +34,12 @@ struct History<'a> {
 }
 
 impl History<'_> {
-    /// One of several.
+    /// Picks a random element.
     fn one<T: Copy>(&mut self, of: &[T]) -> T {
         of[self.dice.below(of.len())]
     }
 
-    /// Topics that somebody reads: both, one, or none.
+    /// A random subscription: both topics, one or none.
     fn topics(&mut self) -> Vec<Str> {
         let both = TOPICS.map(|(name, _)| Str::from(name));
         match self.dice.below(8) {
@@ -96,10 +96,10 @@ impl History<'_> {
     }
 }
 
-/// Tells one history.
+/// Runs one history.
 type Tell = fn(&mut History<'_>);
 
-/// Partitions of both topics as one number, a bit each.
+/// Encodes partitions of both topics as a bit mask.
 fn as_number<'a>(side: &Side, assigned: impl Iterator<Item = (Uuid, &'a [i32])>) -> i64 {
     let mut number = 0;
     for (id, partitions) in assigned {
@@ -110,7 +110,7 @@ fn as_number<'a>(side: &Side, assigned: impl Iterator<Item = (Uuid, &'a [i32])>)
     number
 }
 
-/// The partitions of each topic that a number stands for.
+/// Decodes a bit mask into the partitions of each topic.
 fn partitions_of(side: &Side, number: i64) -> Vec<(Uuid, Vec<i32>)> {
     let each = TOPICS.iter().enumerate().map(|(place, (name, count))| {
         let has = |partition: &i32| number >> (8 * place + *partition as usize) & 1 == 1;

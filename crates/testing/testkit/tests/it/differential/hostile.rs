@@ -1,4 +1,4 @@
-//! Hostile frames: what is no request at all. Each is followed by a valid one that works.
+//! Malformed frames. After each one, a valid request must succeed.
 
 use super::engine::Pair;
 

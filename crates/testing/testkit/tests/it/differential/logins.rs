@@ -1,4 +1,4 @@
-//! Clients that do not get in, and what they are told of it.
+//! Authentication failures and their error responses.
 
 use super::engine::{Pair, Step, Talk};
 use keld_security::sasl::scram::ScramHash;
@@ -6,7 +6,7 @@ use keld_security::sasl::{ClientExchange, ClientLogin};
 use keld_wire::Response;
 use keld_wire::messages as wire;
 
-/// The settings of a listener for logins with one user, `anna`, whose password is `secret`.
+/// Settings of a SASL listener with one user, `anna`, whose password is `secret`.
 pub(crate) const SETTINGS: [(&str, &str); 5] = [
     ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
     (
@@ -37,7 +37,7 @@ fn message(bytes: &[u8], version: i16) -> Step {
     (request.into(), version)
 }
 
-/// Says all of it, whatever is answered.
+/// Sends all steps regardless of the responses.
 fn recite<const COUNT: usize>(steps: [Step; COUNT]) -> Talk {
     let mut steps = steps.into_iter();
     Box::new(move |_| steps.next())
@@ -61,7 +61,7 @@ fn mechanisms(pair: &mut Pair) {
     }
 }
 
-/// Requests that may not come yet, or not any more.
+/// Requests that are invalid in the current authentication state.
 fn out_of_turn(pair: &mut Pair) {
     let others: [Step; 7] = [
         (wire::MetadataRequest::default().into(), 9),
@@ -134,7 +134,7 @@ fn scram(pair: &mut Pair) {
     }
 }
 
-/// A client that plays by the rules.
+/// A client that follows the SCRAM protocol.
 fn answering(hash: ScramHash, login: ClientLogin) -> Talk {
     let (mut client, first) = ClientExchange::begin(login, "fyko+d2lbbFgONRv9qkxdawL");
     let mut opening = vec![message(&first, 2), handshake(hash.mechanism(), 1)];

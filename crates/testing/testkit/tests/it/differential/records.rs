@@ -43,7 +43,7 @@ pub(super) fn batch(
     builder.finish().expect("a batch")
 }
 
-/// The batch with bytes replaced and its CRC made right again.
+/// Replaces bytes in a batch and recomputes its CRC.
 fn changed(batch: &Bytes, at: usize, bytes: &[u8]) -> Bytes {
     let mut all = batch.to_vec();
     all[at..at + bytes.len()].copy_from_slice(bytes);
@@ -164,7 +164,7 @@ pub(crate) fn run(pair: &mut Pair) {
         },
         keep_ids,
     );
-    // Kafka answers to the creation before its partitions have leaders.
+    // Kafka responds to CreateTopics before the partitions have leaders.
     for (name, partition) in [
         ("records", 0),
         ("records", 1),

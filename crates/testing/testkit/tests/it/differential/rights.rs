@@ -1,7 +1,7 @@
-//! Requests of a client that may do some things and not others, as ACLs say.
+//! Requests from a client with limited ACLs.
 //!
-//! Everybody of a plain listener is `User:ANONYMOUS`, so it is addresses that tell the operator from
-//! the guest.
+//! All clients of a plaintext listener are `User:ANONYMOUS`, so the ACLs distinguish the operator
+//! from the guest by address.
 
 use super::engine::{Pair, Side, versions};
 use super::records::{batch, fetch, from, list, produce};
@@ -33,8 +33,8 @@ use std::net::Ipv4Addr;
 const OPERATOR: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const GUEST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// The topics there are. The guest may read, write, describe and nothing; `both` he may read, which
-/// is denied again.
+/// The first four topics grant the guest READ, WRITE, DESCRIBE and nothing. On `both`, READ is
+/// allowed and also denied.
 const TOPICS: [&str; 6] = ["read", "write", "describe", "hidden", "both", "team.a"];
 
 fn acl(host: Ipv4Addr, resource: (ResourceType, &str), operation: AclOperation) -> Acl {
@@ -49,7 +49,7 @@ fn acl(host: Ipv4Addr, resource: (ResourceType, &str), operation: AclOperation) 
     }
 }
 
-/// What the operator may do: everything. What the guest may do: little.
+/// ACLs that give the operator full access and the guest limited access.
 fn acls() -> Vec<Acl> {
     use AclOperation as Op;
     use ResourceType::{Cluster, Group, Topic, TransactionalId};
@@ -79,7 +79,7 @@ fn create_acls(acls: &[Acl]) -> wire::CreateAclsRequest {
     }
 }
 
-/// Without an authorizer there is nothing to show and to change.
+/// Without an authorizer, ACLs cannot be described or changed.
 pub(crate) fn without_authorizer(pair: &mut Pair) {
     pair.ask("without authorizer", 3, |_| AclFilter::ALL.to_request());
     pair.ask("without authorizer", 3, |_| create_acls(&acls()[..2]));
@@ -105,7 +105,7 @@ pub(crate) fn run(pair: &mut Pair) {
     entries(pair);
 }
 
-/// Topics, with everybody allowed everything, and then the entries.
+/// Creates the topics while access is unrestricted, then the ACLs.
 fn operator(pair: &mut Pair) {
     let topics = || TOPICS.iter().map(|name| topic(name, 1)).collect();
     pair.ask_then("topics", 7, |_| create(topics()), keep_ids);
@@ -494,7 +494,7 @@ fn administration(pair: &mut Pair) {
     pair.ask("refused", 3, |_| delete_all());
 }
 
-/// What the operator sees and deletes.
+/// Describes and deletes ACLs as the operator.
 fn entries(pair: &mut Pair) {
     let on = |name: &str| AclFilter { name: Some(name.to_owned()), ..AclFilter::ALL };
     for name in ["read", "team.", CLUSTER_NAME, "nothing"] {

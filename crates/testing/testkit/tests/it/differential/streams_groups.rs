@@ -1,5 +1,5 @@
-//! Streams groups: StreamsGroupHeartbeat, StreamsGroupDescribe, StreamsGroupTopologyDescriptionUpdate,
-//! and what the other group APIs say of them.
+//! Streams groups: StreamsGroupHeartbeat, StreamsGroupDescribe,
+//! StreamsGroupTopologyDescriptionUpdate, and their behaviour in the other group APIs.
 
 use super::engine::{Pair, versions};
 use super::topics::{create, keep_ids, topic};
@@ -18,7 +18,7 @@ use keld_wire::{ApiKey, Response, Str};
 
 type Heartbeat = StreamsGroupHeartbeatRequest;
 
-/// Reads a topic.
+/// A subtopology with one source topic.
 fn reading(id: &str, source: &str) -> Subtopology {
     Subtopology {
         subtopology_id: id.into(),
@@ -35,7 +35,7 @@ fn topology(subtopologies: Vec<Subtopology>) -> Option<Topology> {
     Some(Topology { epoch: 0, subtopologies, ..Topology::default() })
 }
 
-/// A member that joins and reads `records`.
+/// The heartbeat of a joining member that reads `records`.
 fn joining(group: &str, member: &str) -> Heartbeat {
     Heartbeat {
         group_id: group.into(),
@@ -50,7 +50,7 @@ fn joining(group: &str, member: &str) -> Heartbeat {
     }
 }
 
-/// A member that reports nothing but its epoch.
+/// A heartbeat that contains only the member's epoch.
 fn reporting(group: &str, member: &str, epoch: i32) -> Heartbeat {
     Heartbeat {
         group_id: group.into(),

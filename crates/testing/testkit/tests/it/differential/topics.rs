@@ -367,7 +367,7 @@ fn coordinators(pair: &mut Pair) {
         }
         _ => false,
     };
-    // The internal topic comes with the first question.
+    // The first request creates the internal topic.
     pair.ask_until(
         "first",
         3,

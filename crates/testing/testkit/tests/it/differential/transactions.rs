@@ -1,9 +1,9 @@
-//! Transactions: InitProducerId by name, AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit,
-//! EndTxn, WriteTxnMarkers, DescribeTransactions, ListTransactions, and how producers and readers
-//! fare meanwhile.
+//! Transactions: InitProducerId with a transactional ID, AddPartitionsToTxn, AddOffsetsToTxn,
+//! TxnOffsetCommit, EndTxn, WriteTxnMarkers, DescribeTransactions, ListTransactions, and their
+//! effect on produce and fetch.
 //!
-//! A coordinator writes markers after it has answered: what depends on them is asked for when the
-//! transaction is said to be complete.
+//! A coordinator writes markers after it responds, so checks that depend on them wait until the
+//! transaction is complete.
 
 use super::engine::{Pair, Side, versions};
 use super::topics::{create, topic};
@@ -30,14 +30,14 @@ use keld_wire::messages::{
 };
 use keld_wire::{ApiKey, Records, Response, Str};
 
-/// The topic that all of it happens in.
+/// The topic for all transaction requests.
 const TOPIC: &str = "transacted";
 
-/// The last version of each API for producers of brokers that do not add partitions themselves.
+/// The last API versions in which the producer adds partitions explicitly.
 const PRODUCE_ANNOUNCED: i16 = 11;
 const END_ANNOUNCED: i16 = 4;
 
-/// The producer that was given out last.
+/// The most recently assigned producer ID and epoch.
 pub(crate) fn producer(side: &Side) -> (i64, i16) {
     let epoch = i16::try_from(side.number("transactional epoch")).expect("an epoch");
     (side.number("transactional producer"), epoch)
@@ -186,7 +186,7 @@ fn committed(group: &str, require_stable: bool) -> OffsetFetchRequest {
     }
 }
 
-/// What a reader is given from the start of partition 0.
+/// A fetch from the start of partition 0.
 fn fetch(isolation_level: i8) -> FetchRequest {
     FetchRequest {
         isolation_level,
@@ -230,7 +230,7 @@ pub(crate) fn run(pair: &mut Pair) {
             }
         },
     );
-    // The internal topic comes with the first question.
+    // The first request creates the internal topic.
     pair.ask_until(
         "of transactions",
         4,
@@ -291,7 +291,7 @@ fn introductions(pair: &mut Pair) {
     }
 }
 
-/// Partitions are announced: what producers did before `transaction.version` 2.
+/// Producers add partitions explicitly, as before `transaction.version` 2.
 fn announced(pair: &mut Pair) {
     let id = "announced";
     pair.ask_then("announced", 4, |_| introduce(id), keep_producer);
@@ -376,7 +376,7 @@ fn announced(pair: &mut Pair) {
     pair.ask("commit what is aborted", END_ANNOUNCED, |side| end(side, id, true));
 }
 
-/// Partitions are added by being written to, and each end makes another epoch.
+/// Writes add partitions implicitly, and each commit or abort bumps the epoch.
 fn written(pair: &mut Pair) {
     let id = "written";
     pair.ask_then("written", 5, |_| introduce(id), keep_producer);
@@ -424,7 +424,8 @@ fn written(pair: &mut Pair) {
     pair.ask_then("abort nothing", 5, |side| end(side, id, false), keep_producer);
     settle(pair, id);
 
-    // A newer producer of the name ends what is open, and fences the older.
+    // A new producer with the same transactional ID aborts the open transaction and fences the old
+    // one.
     pair.ask("to be ended", 12, |side| write(side, id, 0));
     let keep_fenced = |side: &mut Side, response: &Response| {
         if matches!(response, Response::InitProducerId(found) if found.error_code.is_none()) {
@@ -495,7 +496,7 @@ fn offsets(pair: &mut Pair) {
     pair.ask("as before", 9, |_| committed(group, true));
 }
 
-/// Markers as coordinators write them, from outside: of the coordinators' own epoch, as a later one
+/// Sends WriteTxnMarkers as a client. It uses the coordinators' current epoch, because a later one
 /// would fence them.
 fn markers(pair: &mut Pair) {
     let id = "marked";

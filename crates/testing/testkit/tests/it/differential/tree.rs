@@ -1,7 +1,7 @@
-//! The fields of an answer as paths with values, read from its `Debug` form.
+//! Flattens a response's `Debug` output into paths and values.
 //!
-//! Elements of lists are named by their key field where they have one, so that the order in which
-//! a broker lists topics or configurations does not matter, and a missing one stands out.
+//! List elements are identified by their key field if they have one. The order of topics or
+//! configurations then does not matter, and a missing element is easy to spot.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +96,7 @@ fn walk(tree: &Tree, path: String, fields: &mut BTreeMap<String, String>) {
                 fields.insert(path, "[]".to_owned());
                 return;
             }
-            // Partitions come in the order of a hash table.
+            // Partitions are listed in hash order.
             let mut items: Vec<&Tree> = items.iter().collect();
             if path.ends_with("partitions") {
                 items.sort_by_key(|item| match item {

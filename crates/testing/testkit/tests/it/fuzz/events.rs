@@ -1,4 +1,4 @@
-//! What pipes read: of programs, machines, databases, and of those who declare them.
+//! Fuzzes the input of pipes: application events, log lines, database changes and pipe definitions.
 
 use super::fuzz;
 use keld_pipes::postgres::Changes;
@@ -11,7 +11,7 @@ fn texts(samples: &[&str]) -> Vec<Vec<u8>> {
     samples.iter().map(|sample| sample.as_bytes().to_vec()).collect()
 }
 
-/// Takes an event to its bytes; its level.
+/// Serializes an event and returns its level.
 fn written(event: Event) -> String {
     let item = event.into_item(NOW_NS / 1_000_000);
     assert!(item.bytes().is_some());

@@ -1,4 +1,4 @@
-//! A member of a streams group whose coordinator moves, without an application behind it.
+//! A simulated streams group member whose coordinator is migrated.
 
 use keld_testkit::{TestNode, ask, eventually};
 use keld_wire::Str;
@@ -12,7 +12,7 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    /// A member that has its tasks: the partitions of a topic.
+    /// Joins the group and waits for the tasks of the topic's partitions.
     pub(super) fn joined(node: &TestNode, group: &str, topic: &str) -> Self {
         let mut worker = Self { group: group.into(), topic: topic.into(), epoch: 0 };
         eventually("the member has tasks", || {
@@ -24,7 +24,7 @@ impl Worker {
         worker
     }
 
-    /// The new coordinator knows it, and finds no reason to assign anew.
+    /// Asserts that the new coordinator knows the member and keeps its assignment.
     pub(super) fn goes_on(&self, node: &TestNode) {
         let answer = eventually("the member is known", || self.report(node));
         assert!(answer.member_epoch == self.epoch && answer.active_tasks.is_none(), "{answer:?}");

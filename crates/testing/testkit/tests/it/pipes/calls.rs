@@ -1,4 +1,4 @@
-//! Calls by gRPC, by TLS and without it, and events that get what a topic says of their keys.
+//! gRPC ingestion with and without TLS, and event enrichment by key from a topic.
 
 use super::{certify, create, node_with, read, values};
 use crate::registry::call;
@@ -11,7 +11,7 @@ use std::process::Command;
 
 const TOKEN: &str = "very-secret";
 
-/// What each kind of call comes to.
+/// The result of each kind of gRPC call.
 fn calls(at: &[String], authority: &Path) -> Value {
     let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
     let mut command = Command::new(python);
@@ -21,7 +21,7 @@ fn calls(at: &[String], authority: &Path) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {errors}"))
 }
 
-/// A topic whose first customer is in JSON and whose second one has a schema.
+/// Creates a topic with one customer in plain JSON and one encoded with a schema.
 fn customers(node: &TestNode, folder: &Path) {
     keld(node, &["topic", "create", "customers", "-c", "cleanup.policy=compact"], "")
         .expect("made");
@@ -74,7 +74,7 @@ fn calls_by_grpc_are_answered_and_events_get_what_a_topic_says_of_their_keys() {
     assert_eq!(letters.len(), 20);
     assert!(letters[0].contains("topic customers has no record of the key 2"), "{letters:?}");
 
-    // Changed while it runs; a key that is not there changes nothing.
+    // The lookup topic changes while the pipe runs. An unknown key leaves the event unchanged.
     let step = "step.1=enrich customers by .attrs.by as .attrs.customer";
     let at = create(&node, "web", &["source=http", "source.listen=127.0.0.1:0", "to=web", step]);
     let post = |by: u64| {
@@ -96,7 +96,7 @@ fn calls_by_grpc_are_answered_and_events_get_what_a_topic_says_of_their_keys() {
     let settings = ["source=generate", "step.1=enrich large by .a as .b", "enrich.bytes.max=65536"];
     let mut words = vec!["pipe", "create", "full"];
     settings.iter().for_each(|setting| words.extend(["-c", setting]));
-    // It may run for a moment.
+    // The pipe may run briefly before it fails.
     keld(&node, &words, "").ok();
     eventually("the bound is told", || {
         let said = keld(&node, &["pipe", "explain", "full"], "").expect("known");

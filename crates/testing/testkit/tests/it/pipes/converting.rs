@@ -1,4 +1,4 @@
-//! Events become what a schema says, and a stock deserializer reads them.
+//! Pipes encode events with a schema, and a stock deserializer reads them.
 
 use super::{create, node_with, read};
 use crate::registry::{call, registry};
@@ -34,7 +34,7 @@ fn events_are_written_by_the_latest_schema_of_a_subject() {
     let message =
         "syntax = \"proto3\"; package shop; message Order { int64 id = 1; string note = 2; }";
     let mut at = String::new();
-    // Protobuf's JSON has numbers of 64 bits as texts.
+    // Protobuf's JSON mapping encodes 64-bit integers as strings.
     for (format, schema, id) in [
         ("protobuf", message.to_owned(), json!("7")),
         ("json", object.to_string(), json!(7)),

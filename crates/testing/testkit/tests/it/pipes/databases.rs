@@ -1,4 +1,4 @@
-//! PostgreSQL is followed while it, and the node that does so, are killed.
+//! PostgreSQL CDC while the database and the node are killed.
 
 use super::postgres::{Database, PASSWORD};
 use super::{create, node, try_read};
@@ -7,18 +7,18 @@ use keld_testkit::eventually;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Rows that are there before, and rounds of changes afterwards.
+/// Number of initial rows, and of later rounds of changes.
 const ROWS: usize = 3000;
 const ROUNDS: usize = 30;
 
-/// What the records of a topic add up to: rows by key, and how often each kind of change was told.
+/// Replays change records. Returns the resulting rows by key and the count of each kind of change.
 fn added_up(lines: &[String]) -> (BTreeMap<i64, String>, BTreeMap<String, usize>) {
     let (mut rows, mut counts) = (BTreeMap::new(), BTreeMap::new());
     for line in lines {
         let (key, value) = line.split_once('\t').expect("a key");
         let key: Value = serde_json::from_str(key).expect("JSON");
         let id = key["id"].as_i64().expect("an id");
-        // What lets compaction forget a key.
+        // A tombstone.
         if value.is_empty() {
             assert!(!rows.contains_key(&id), "{id} was not deleted before");
             continue;
@@ -60,7 +60,7 @@ fn tables_are_followed_change_by_change_through_kills() {
         let count = read(&node).0.len();
         (count == ROWS).then_some(()).ok_or(count)
     });
-    // And back into another database, whose table refuses one row.
+    // Write the changes to another database, whose table rejects one row.
     database.sql("CREATE DATABASE copy");
     let table =
         "CREATE TABLE orders (id int PRIMARY KEY, note text, total numeric(9,2), CHECK (id <> 7))";
@@ -117,7 +117,7 @@ fn tables_are_followed_change_by_change_through_kills() {
         "{letters:?}"
     );
 
-    // A column comes, which the copy does not have at first.
+    // Add a column that the copy initially lacks.
     let change =
         "ALTER TABLE orders ADD colour text; INSERT INTO orders VALUES (9000, 'new', 1, 'red')";
     database.sql(change);
@@ -132,7 +132,7 @@ fn tables_are_followed_change_by_change_through_kills() {
         (found == "red\n").then_some(()).ok_or(found)
     };
     eventually("the new column is copied", || copied(9000));
-    // Nobody keeps what was changed since.
+    // Without the replication slot, later changes are not retained.
     drop_slot(&database);
     database.sql("INSERT INTO orders VALUES (9001, 'new', 1, 'red')");
     eventually("the table is read anew", || copied(9001));

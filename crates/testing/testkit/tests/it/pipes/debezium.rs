@@ -1,4 +1,5 @@
-//! Debezium runs on Keld, exactly once, and a pipe beside it tells the same of the same tables.
+//! Runs Debezium on Keld with exactly-once delivery, and checks that a pipe emits the same events
+//! for the same tables.
 
 use super::postgres::{Database, PASSWORD};
 use super::{node, try_read};
@@ -7,7 +8,7 @@ use keld_testkit::{Program, TestNode, eventually_within};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A worker starts on a busy machine.
+/// Allows for a Connect worker to start on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(150);
 
 /// Types, and a value of each.
@@ -35,7 +36,7 @@ const COLUMNS: [(&str, &str); 19] = [
 
 const TABLES: [&str; 2] = ["plain", "whole"];
 
-/// What consumers take of the records of a topic, once there are so many.
+/// Waits for `count` records, and returns the fields that consumers rely on.
 fn told(node: &TestNode, topic: &str, count: usize) -> Vec<Value> {
     let lines = eventually_within(&format!("{count} records in {topic}"), PATIENCE, || {
         let lines = try_read(node, topic, "%k\t%s\n")?;
@@ -45,7 +46,7 @@ fn told(node: &TestNode, topic: &str, count: usize) -> Vec<Value> {
         let (key, value) = line.split_once('\t').expect("a key");
         let value: Value = serde_json::from_str(value).unwrap_or_default();
         let source = &value["source"];
-        // Each has a snapshot of its own.
+        // Debezium and the pipe take separate snapshots.
         let place =
             (value["op"] != "r").then(|| [&source["txId"], &source["lsn"], &source["ts_ms"]]);
         let table = [&source["db"], &source["schema"], &source["table"]];
@@ -99,6 +100,6 @@ fn a_pipe_tells_what_debezium_tells() {
              DELETE FROM {table} WHERE id = 1"
         ));
     }
-    // Another key is a deletion and a new row, and each deletion has its tombstone.
+    // A key change emits a delete and an insert, and each delete has a tombstone.
     compare(9);
 }

@@ -1,4 +1,4 @@
-//! Nodes are killed while events come and go: each is counted.
+//! Kills nodes while pipes run, and accounts for every event.
 
 use super::{Killed, create, node, read};
 use crate::registry::call;
@@ -14,11 +14,11 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-/// Lines between two renamings.
+/// Lines between file rotations.
 const ROTATION: u64 = 1500;
 
-/// Writes numbered lines, and gives the file another name now and then, until it shall stop; how many.
-/// `copied` says how many came out at the other end: some are always on their way, and not too many.
+/// Writes numbered lines and rotates the file until `is_over`. Returns the line count. `copied`
+/// counts delivered lines, so that some lines are always in flight, but not too many.
 fn write_lines(folder: &Path, copied: impl Fn() -> usize, is_over: &AtomicBool) -> u64 {
     let path = folder.join("shop.log");
     let (mut number, mut rotation) = (0, 0);
@@ -38,7 +38,7 @@ fn write_lines(folder: &Path, copied: impl Fn() -> usize, is_over: &AtomicBool) 
     number
 }
 
-/// Ends the load also where the test fails.
+/// Stops the load on drop, even if the test fails.
 struct Over<'a>(&'a AtomicBool);
 
 impl Drop for Over<'_> {
@@ -47,7 +47,8 @@ impl Drop for Over<'_> {
     }
 }
 
-/// Sends numbered events, each until it is answered, until it shall stop; how many.
+/// Sends numbered events until `is_over`, retrying each until it is acknowledged. Returns the
+/// count.
 fn send(at: &str, answered: &AtomicU64, is_over: &AtomicBool) -> u64 {
     let mut number = 0;
     while !is_over.load(Ordering::Relaxed) {
@@ -62,7 +63,7 @@ fn send(at: &str, answered: &AtomicU64, is_over: &AtomicBool) -> u64 {
     number
 }
 
-/// The numbers at the end of texts, with how often each is there.
+/// Counts the occurrences of each trailing number in `texts`.
 fn numbers(texts: &[String]) -> BTreeMap<u64, u32> {
     let mut found = BTreeMap::new();
     for text in texts {
@@ -83,10 +84,10 @@ fn lines_and_events_are_whole_after_the_node_was_killed() {
     let port = free_port().expect("a port");
     let at = format!("127.0.0.1:{port}");
     create(&node, "web", &["source=http", &format!("source.listen={at}"), "to=web"]);
-    // Also under their new names: some are renamed before anybody could look.
+    // Match rotated names too, because some files are rotated before the pipe sees them.
     let paths = format!("source.paths={}/*.log*", logs.display());
     create(&node, "lines", &["source=file", &paths, "to=lines", "step.1=project .msg"]);
-    // Where they are before the first line comes.
+    // Wait until the pipe is running before the load starts.
     eventually("the topic is there", || {
         fs::write(logs.join("first.log"), "first 0\n").expect("written");
         keld(&node, &["topic", "describe", "lines"], "").map(drop)
@@ -144,7 +145,7 @@ fn lines_and_events_are_whole_after_the_node_was_killed() {
         texts.iter().filter_map(number).collect()
     };
     assert_eq!(came("web"), (0..events).collect(), "an event that was answered is missing");
-    // It sends what it has, and tells how much it was.
+    // Closing its input makes the sender flush and print its count.
     drop(caller.0.stdin.take());
     let mut count = String::new();
     let output = caller.0.stdout.take().expect("piped");
@@ -152,7 +153,7 @@ fn lines_and_events_are_whole_after_the_node_was_killed() {
     let count = count.trim().parse().expect("a number");
     assert_eq!(came("calls"), (0..count).collect(), "an event that was called in is missing");
 
-    // A file is emptied by its writer; letters are of another encoding, or come in halves.
+    // Test a truncated file, another encoding, and a character split across writes.
     let cut = logs.join("cut.log");
     let expect = |text: &str| {
         eventually("the line is there", || {
@@ -185,10 +186,10 @@ fn another_node_goes_on_with_the_next_event() {
         nodes.retain(|node| node["state"] == "running");
         nodes.first().and_then(|node| node["node"].as_str()?.parse::<i32>().ok()).ok_or("nowhere")
     };
-    // Where new ones always come, librdkafka finds no end.
+    // librdkafka never reaches the end of a partition that keeps growing.
     let made = |cluster: &TestCluster, from: i32| {
         let words = ["consume", &*name, "-o", "beginning", "-e", "--read-committed"];
-        // The topic comes with the first event.
+        // The first event creates the topic.
         let said = keld(cluster.node(from), &words, "").unwrap_or_default();
         said.lines().map(str::to_owned).collect::<Vec<_>>()
     };

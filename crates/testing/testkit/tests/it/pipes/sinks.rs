@@ -1,4 +1,5 @@
-//! Receivers that fail, refuse some, point elsewhere, and are killed; and pipes as connectors.
+//! Sinks whose receivers fail, reject records, redirect or are killed, and pipes managed as Connect
+//! connectors.
 
 use super::{certify, node, protect, read};
 use crate::registry::call;
@@ -18,7 +19,7 @@ use std::thread;
 /// A request: its head, and its values.
 type Asked = (String, Vec<Value>);
 
-/// Takes one request and answers it.
+/// Reads one request and responds.
 fn serve(stream: TcpStream, answer: impl Fn(&[Value]) -> String) -> Option<Asked> {
     let mut reader = BufReader::new(stream);
     let (mut head, mut length) = (String::new(), 0);
@@ -75,7 +76,7 @@ fn a_sink_that_fails_gets_everything_and_what_it_refuses_is_kept() {
         });
         let _over = Over { is_over: &is_over, at };
         let topic = check(&node, &safe, &certs, &taken);
-        // Many are on their way when the node is killed.
+        // Kill the node while many records are in flight.
         let lines: String = (40..MANY).map(|n| format!("{}\n", json!({ "n": n }))).collect();
         keld(&node, &["produce", &topic], &lines).expect("written");
         node.kill();
@@ -92,7 +93,7 @@ fn a_sink_that_fails_gets_everything_and_what_it_refuses_is_kept() {
     assert!(!node.output().contains("very-secret"));
 }
 
-/// Ends the receiver also where the test fails.
+/// Stops the receiver on drop, even if the test fails.
 struct Over<'a> {
     is_over: &'a AtomicBool,
     at: SocketAddr,
@@ -101,15 +102,15 @@ struct Over<'a> {
 impl Drop for Over<'_> {
     fn drop(&mut self) {
         self.is_over.store(true, Ordering::Relaxed);
-        // It looks at that with the next connection.
+        // The receiver checks the flag on its next connection.
         drop(TcpStream::connect(self.at));
     }
 }
 
-/// Numbers that are sent in all.
+/// Total number of records sent.
 const MANY: i64 = 3000;
 
-/// Sends numbers from 0 to 39, of which a step leaves out 7 and the receiver refuses 13. Gives the topic.
+/// Sends the numbers 0 to 39. A transform drops 7 and the receiver rejects 13. Returns the topic.
 fn check(node: &TestNode, at: &str, certs: &Path, taken: &Mutex<Vec<i64>>) -> String {
     let topic = unique("out");
     keld(node, &["topic", "create", &topic], "").expect("made");
@@ -165,7 +166,7 @@ fn check(node: &TestNode, at: &str, certs: &Path, taken: &Mutex<Vec<i64>>) -> St
     topic
 }
 
-/// Documents, one of which does not fit.
+/// Number of documents, one of which is invalid.
 const DOCUMENTS: usize = 600;
 
 #[test]
@@ -200,7 +201,7 @@ fn opensearch_has_each_document_once_after_it_was_killed() {
     let trust = format!("sink.tls.authorities={}/ca.pem", certs.display());
     let words = ["pipe", "create", &topic, "-c", &from, "-c", "sink=opensearch", "-c", &url];
     let words = [&words[..], &["-c", &trust]].concat();
-    // It may not listen yet.
+    // OpenSearch may not be listening yet.
     keld(&node, &words, "").ok();
     eventually("documents are there", || {
         count().and_then(|it| (it > 0).then_some(()).ok_or(it.to_string()))

@@ -1,5 +1,5 @@
-//! Schemas of all shapes, and what Apache Avro says of them: their texts to the byte, and which of
-//! them read each other. One start of Java for all.
+//! Compares the text forms and compatibility of random schemas with Apache Avro, in a single JVM
+//! run.
 
 use crate::seeded::Seeded;
 use keld_schemas::{Format, Policy, Schema};
@@ -15,10 +15,10 @@ const PAIRS: u64 = 10_000;
 const PRIMITIVES: [&str; 8] =
     ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
 
-/// Makes schemas out of few names, so that two of them have something to do with each other.
+/// Generates schemas from a small set of names, so that pairs are often related.
 struct Maker<'a> {
     random: &'a mut Seeded,
-    /// What is defined already and may be called by its name.
+    /// Names that are already defined and can be referenced.
     defined: Vec<String>,
 }
 
@@ -136,7 +136,7 @@ fn schema(random: &mut Seeded) -> String {
     Maker { random, defined: Vec::new() }.schema(4).to_string()
 }
 
-/// What Apache Avro answers to each line.
+/// Apache Avro's result for each input line.
 fn ask(lines: &[String]) -> Vec<String> {
     let (jars, classes) =
         (setup::avro_jars().expect("Avro"), setup::avro_oracle().expect("the oracle"));
@@ -176,7 +176,8 @@ fn apache_avro_agrees_about_texts_and_compatibility() {
     for (line, answer) in lines.iter().zip(&answers) {
         let (reader, writer) = line.split_once('\t').expect("two schemas");
         let parts: Vec<&str> = answer.split('\t').collect();
-        // A field that the writer has by its name and by an alias is nobody's to compare.
+        // Skip pairs where a field matches the writer's both by name and by alias, which is
+        // ambiguous.
         if answer.contains("matches multiple fields") {
             continue;
         }

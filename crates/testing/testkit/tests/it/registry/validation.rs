@@ -1,4 +1,4 @@
-//! Topics whose records the broker holds to their schemas, written by stock clients.
+//! Broker-side schema validation of records from stock clients.
 
 use super::{node_with_registry, registry};
 use keld_testkit::{Client, Serializer};

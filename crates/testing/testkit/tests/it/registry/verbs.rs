@@ -1,4 +1,4 @@
-//! The command line with schemas, and what the registry refuses to write.
+//! Schema support in the command line, and writes that the registry rejects.
 
 use super::{call, node_with_registry, registry};
 use crate::transactions::verbs::keld;
@@ -24,7 +24,7 @@ fn the_command_line_reads_and_writes_every_format() {
     ];
     for (format, schema) in formats {
         succeeds(&node, &format!("topic create {format}"), "");
-        // As Windows saves it.
+        // With a BOM and CRLF, as Windows editors save it.
         let schema = format!("\u{feff}{schema}\r\n");
         let line = format!("schema register {format}-value - --format {format}");
         assert!(succeeds(&node, &line, &schema).contains("version 1 has id"), "{format}");
@@ -34,7 +34,7 @@ fn the_command_line_reads_and_writes_every_format() {
         let words = ["produce", "-t", format, "--value-format", "auto"];
         let refused = keld(&node, &words, "{\"id\":\n").expect_err("no JSON");
         assert!(refused.contains("is not JSON"), "{refused}");
-        // Somebody wrote without a schema.
+        // A record produced without a schema.
         succeeds(&node, &format!("produce -t {format}"), "plain\n");
         assert_eq!(succeeds(&node, &format!("{consume} auto"), ""), "{\"id\":7}\nplain\n");
         let decoded = succeeds(&node, &format!("{consume} avro"), "");
@@ -80,7 +80,7 @@ fn what_cannot_be_kept_is_refused_and_leaves_nothing() {
         let schema = json!({ "type": "fixed", "name": "F", "size": 1, "doc": "x".repeat(bytes) });
         json!({ "schema": schema.to_string() })
     };
-    // More than the topic takes, and more than anybody would read.
+    // One schema exceeds the topic's size limit, and the other is larger still.
     for bytes in [2 << 20, 5 << 20] {
         assert_eq!(ask("POST", "/subjects/s/versions", &long(bytes)), (422, 42209));
     }

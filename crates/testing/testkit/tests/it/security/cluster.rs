@@ -1,5 +1,5 @@
-//! Three nodes that know each other by certificates, and clients by passwords: controllers and brokers
-//! speak TLS on both sides. One of the nodes is Apache Kafka.
+//! Three nodes, one of them Apache Kafka, that authenticate each other with mTLS and clients with
+//! passwords.
 
 use super::place::{PASSWORD, certify, listen};
 use crate::raw::ask;
@@ -9,10 +9,10 @@ use keld_wire::Response;
 use keld_wire::messages::MetadataRequest;
 use serde_json::json;
 
-/// What Apache Kafka wants to be named for each mechanism.
+/// The login module that Apache Kafka requires for each SCRAM mechanism.
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
-/// Waits until a node knows the partitions of a topic so: the leader of each, and how many are in sync.
+/// Waits until a node reports the wanted leader and ISR size for each partition.
 fn await_leaders(node: &TestNode, topic: &str, wanted: [(i32, usize); 2]) {
     eventually("the leaders are known", || {
         let all = MetadataRequest { topics: None, ..MetadataRequest::default() };

@@ -1,4 +1,4 @@
-//! People log in at the console as their clients do, and may do there what those may.
+//! Console users have the same credentials and permissions as their Kafka clients.
 
 use super::place::{PASSWORD, Place};
 use crate::console::{Visitor, console, keld};
@@ -42,7 +42,7 @@ fn whoever_may_not_read_a_topic_by_the_protocol_does_not_read_it_in_the_console(
     visitor.see("closed");
     assert_eq!(visitor.act("count", json!({ "selector": ".record > button" })), 0);
 
-    // Who is deleted is out at once, though his page is still open.
+    // A deleted user loses access immediately, even with the page still open.
     let scram = ["--delete-config", "SCRAM-SHA-512"];
     let anna = ["--entity-type", "users", "--entity-name", "anna"];
     keld(&bootstrap, &[&configs[..], &anna, &scram].concat(), "");
@@ -57,7 +57,7 @@ fn log_in(visitor: &mut Visitor, user: &str, password: &str) {
     visitor.press("Log in");
 }
 
-/// Logs out, and leaves the next one at the first page.
+/// Logs out and resets the console to its first page.
 fn log_out(visitor: &mut Visitor) {
     visitor.act("press", json!({ "name": "Log out", "within": "#side" }));
     visitor.see("With the name and the password of your Kafka clients");
@@ -66,7 +66,7 @@ fn log_out(visitor: &mut Visitor) {
     visitor.go("");
 }
 
-/// A super user makes a user, a role and rights, which hold, and takes all of them away again.
+/// A super user creates a user, a role and ACLs, checks that they apply, and removes them.
 fn govern(visitor: &mut Visitor, bootstrap: &str) {
     let rights = || keld(bootstrap, &["acl", "list"], "");
     let before = rights();
@@ -106,7 +106,7 @@ fn govern(visitor: &mut Visitor, bootstrap: &str) {
     visitor.see("User:eve");
     assert!(rights().contains("User:eve"));
     visitor.picture("rights-with-data");
-    // One is a right, and the other says who has a role.
+    // One entry is an ACL and the other is a role binding.
     for whom in ["User:eve", "User:dora"] {
         visitor.press(&format!("Remove the right of {whom}"));
         visitor.answer("Take it away");

@@ -1,15 +1,15 @@
-//! Delegation tokens, by Kafka's tool and Keld's, and logins that are renewed: on one node, whose log
-//! tells everything but secrets.
+//! Delegation tokens with Kafka's tool and Keld's, and reauthentication. The node's log must
+//! contain no secrets.
 
 use super::place::{PASSWORD, Place, keld};
 use super::writes_and_reads;
 use keld_testkit::{Client, Tools, eventually};
 use serde_json::json;
 
-/// The key of the cluster's tokens.
+/// The secret key for delegation tokens.
 const KEY: &str = "a-key-that-nobody-sees";
 
-/// The id and the secret in the table of a tool.
+/// Parses the token ID and secret from a tool's output table.
 fn token_of(output: &str) -> (String, String) {
     let row =
         output.lines().find(|line| line.contains("User:anna") && !line.starts_with("Calling"));
@@ -40,7 +40,7 @@ fn programs_log_in_by_tokens_of_their_users_and_logins_are_renewed() {
         keld(&[&fixed, words, &["--command-config", config]].concat())
     };
 
-    // Kafka's tool has one made, Keld's another; both are shown by both.
+    // Each tool creates one token, and both tools list both tokens.
     let mut tools = Tools::start().expect("Kafka's tools");
     let mut kafkas = |words: &[&str]| {
         let words = [words, &["--bootstrap-server", &address, "--command-config", &anna]].concat();
@@ -71,7 +71,7 @@ fn programs_log_in_by_tokens_of_their_users_and_logins_are_renewed() {
         if is_good && has_both(&shown) && has_both(&own) { Ok(()) } else { Err(own + &shown) }
     });
 
-    // A stock client logs in by it.
+    // A stock client authenticates with the token.
     let mut driver = Client::Java.start_unconnected().expect("a driver");
     let protection = |mechanism: &str, user: &str, password: &str, is_token: bool| {
         json!({ "protocol": "SASL_SSL", "ca": ca, "mechanism": mechanism, "user": user,
@@ -79,7 +79,7 @@ fn programs_log_in_by_tokens_of_their_users_and_logins_are_renewed() {
     };
     writes_and_reads(&mut driver, &address, &protection("SCRAM-SHA-256", &id, &secret, true));
 
-    // Whoever has only a token cannot have more of them; nor can whoever has shown nothing.
+    // Clients that authenticated with a token, and anonymous clients, cannot create tokens.
     let by_token = login("token.properties", &id, &secret, " tokenauth=true");
     let open = place.file("open.properties", "");
     let plain = place.node.bootstrap();
@@ -91,7 +91,7 @@ fn programs_log_in_by_tokens_of_their_users_and_logins_are_renewed() {
     let (is_good, output) = keld(&[&words[..], &create].concat());
     assert!(!is_good && output.contains(refused), "{output}");
 
-    // The same connection logs in anew, again and again.
+    // The same connection reauthenticates repeatedly.
     let user = protection("SCRAM-SHA-512", "anna", PASSWORD, false);
     driver.call("connect", json!({ "bootstrap": address, "protection": user }));
     eventually("logins are renewed", || {
@@ -100,7 +100,7 @@ fn programs_log_in_by_tokens_of_their_users_and_logins_are_renewed() {
         if renewed >= 2 { Ok(()) } else { Err(renewed) }
     });
 
-    // A token that has ended lets in nobody.
+    // An expired token is rejected.
     let list = || {
         keld(&[
             "kafka-topics",

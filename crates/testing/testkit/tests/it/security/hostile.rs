@@ -1,4 +1,4 @@
-//! Those who do not want to get in: a normal client notices nothing of them.
+//! Incomplete and invalid handshakes must not affect normal clients.
 
 use super::place::Place;
 use super::writes_and_reads;
@@ -7,7 +7,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// How a ClientHello begins.
+/// The first bytes of a ClientHello.
 const BEGUN: [u8; 6] = [22, 3, 1, 2, 0, 1];
 
 #[test]
@@ -15,7 +15,7 @@ fn half_handshakes_and_other_protocols_disturb_nobody() {
     let place = Place::start();
     let (tls, login) = (place.address("TLS"), place.address("LOGIN"));
 
-    // Who speaks plaintext to TLS is told so by an alert, and at once.
+    // A plaintext client on a TLS listener gets an alert immediately.
     let mut stream = TcpStream::connect(&tls).expect("connected");
     stream.set_read_timeout(Some(Duration::from_secs(5))).expect("a deadline");
     let mut request = 10_i32.to_be_bytes().to_vec();
@@ -25,7 +25,7 @@ fn half_handshakes_and_other_protocols_disturb_nobody() {
     stream.read_to_end(&mut answer).expect("an end");
     assert_eq!(answer.first(), Some(&21), "an alert of TLS: {answer:?}");
 
-    // Nothing is kept for a length that a stranger names.
+    // No memory is reserved for a length announced by an unauthenticated client.
     let open = place.address("OPEN");
     for length in [i32::MAX, 512 * 1024 + 1, -1] {
         for _ in 0..100 {
@@ -49,7 +49,7 @@ fn half_handshakes_and_other_protocols_disturb_nobody() {
     for (listener, protection) in place.ways() {
         writes_and_reads(&mut driver, &place.address(listener), &protection);
     }
-    // Each has six seconds.
+    // The handshake timeout is 6 s.
     let mut last = half.last().expect("some");
     last.set_read_timeout(Some(Duration::from_secs(1))).expect("a deadline");
     eventually("the last one is closed", || match last.read(&mut [0; 64]) {

@@ -1,4 +1,4 @@
-//! Tokens whose keys the node gets by https, from a provider that this test is.
+//! Tokens whose signing keys (JWKS) the node fetches over HTTPS from a mock identity provider.
 #![expect(
     clippy::disallowed_methods,
     reason = "how often the provider is asked depends on the time"
@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// After this time keys are got again for a token of an unknown one.
+/// Minimum time before an unknown key ID triggers another JWKS fetch.
 const PAUSE_MS: usize = 300;
 
 struct Provider {
@@ -33,7 +33,7 @@ struct Provider {
 }
 
 impl Provider {
-    /// With the certificate and the key of a file.
+    /// Creates a provider with the certificate and key in `file`.
     #[expect(deprecated, reason = "key exchange against quantum computers is in aws-lc-rs only")]
     fn new(port: u16, file: &str, keys: String) -> Self {
         let text = fs::read_to_string(file).expect("a file");
@@ -62,7 +62,7 @@ impl Provider {
             if self.is_over.load(Ordering::SeqCst) {
                 return;
             }
-            // Whoever does not get on is not waited for.
+            // Ignore connections that fail or stall.
             let _served = stream.and_then(|stream| self.answer(stream));
         }
     }
@@ -85,13 +85,13 @@ impl Provider {
     }
 }
 
-/// Ends a provider when the test does, however that is.
+/// Stops the provider on drop, even if the test fails.
 struct Until<'a>(&'a Provider);
 
 impl Drop for Until<'_> {
     fn drop(&mut self) {
         self.0.is_over.store(true, Ordering::SeqCst);
-        // It looks when somebody comes.
+        // The provider checks the flag on its next connection.
         let _seen = self.0.listener.local_addr().and_then(TcpStream::connect);
     }
 }
@@ -132,7 +132,7 @@ fn keys_are_got_by_https_and_got_again_for_new_tokens_but_not_for_each() {
         driver.try_call("connect", connect)?;
         driver.try_call("topics", json!({}))
     };
-    // The provider comes after the node, which asks again until it is there.
+    // The provider starts after the node, which retries until it is available.
     let (keys, first) = provider_of("1");
     let provider = Provider::new(port, &place.certificate("node"), keys);
     thread::scope(|scope| {

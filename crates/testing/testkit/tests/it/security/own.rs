@@ -1,4 +1,4 @@
-//! What a process asks of its own broker: its schema registry and its audit log get in as clients do.
+//! The Schema Registry and the audit log authenticate to their own broker like any client.
 
 use super::place::{keld, listen};
 use crate::registry::{call, registry};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
                      username=\"node\" password=\"n\" user_node=\"n\";";
 
-/// A node where nobody may do anything but the node itself.
+/// Starts a node on which only the node's own principal has access.
 fn closed() -> (TestNode, String) {
     let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
     let inner = format!("127.0.0.1:{}", free_port().expect("a port"));
@@ -55,7 +55,7 @@ fn the_registry_and_the_audit_log_get_in_where_strangers_do_not() {
         call(&registry(&node), "POST", "/subjects/orders-value/versions", &schema).expect("asked");
     assert_eq!((status, &answer["id"]), (200, &json!(1)), "{answer}");
 
-    // A stock consumer reads what happened.
+    // A stock consumer reads the audit events.
     let mut driver = Client::ConfluentPython.start_unconnected().expect("a driver");
     let login = json!({ "protocol": "SASL_PLAINTEXT", "mechanism": "PLAIN", "user": "node",
                         "password": "n" });
@@ -88,7 +88,7 @@ fn the_registry_and_the_audit_log_get_in_where_strangers_do_not() {
 
     gives_a_role_to_strangers(&node, &inner);
 
-    // The file has the same, whole when the node has stopped.
+    // The file has the same events, and is complete once the node stops.
     node.stop().expect("stopped");
     let file = node.directory().join("audit.json");
     let text = std::fs::read_to_string(file).expect("the file");
@@ -99,7 +99,7 @@ fn the_registry_and_the_audit_log_get_in_where_strangers_do_not() {
     assert!(lines.iter().any(|event| is_login(&event)), "{text}");
 }
 
-/// `keld role` and `keld secure` by the node's own login.
+/// Runs `keld role` and `keld secure` with the node's credentials.
 fn gives_a_role_to_strangers(node: &TestNode, inner: &str) {
     let config = node.directory().join("node.properties");
     let text = format!(
@@ -130,7 +130,8 @@ fn gives_a_role_to_strangers(node: &TestNode, inner: &str) {
     as_node(&["role", "delete", "readers"]);
     eventually("it is gone", || if seen().contains("orders") { Err("not yet") } else { Ok(()) });
 
-    // All is local, and nobody may do anything; but the file with the password can be read.
+    // The listeners are local and access is denied by default, but the file with the password is
+    // readable by others.
     let told = as_node(&["secure"]);
     assert!(told.contains("nothing is open that should not be"), "{told}");
     let file = node.properties_file().display().to_string();

@@ -1,4 +1,5 @@
-//! A node with one listener for each way in, certificates made by `keld cert`, and users.
+//! A test node with a listener for each authentication method, certificates from `keld cert`, and
+//! users.
 
 use keld_testkit::{Broker, CLUSTER_ID, NodeOptions, TestNode, eventually, free_port, setup};
 use ring::rand::SystemRandom;
@@ -20,7 +21,7 @@ pub(super) struct Place {
     pub(super) issuer: Issuer,
 }
 
-/// Runs the binary; whether it went well, and all that it said.
+/// Runs the binary, and returns whether it succeeded and all its output.
 pub(super) fn keld(arguments: &[&str]) -> (bool, String) {
     let binary = setup::keld_binary().expect("the binary");
     let output = Command::new(binary).args(arguments).output().expect("it runs");
@@ -28,13 +29,13 @@ pub(super) fn keld(arguments: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8_lossy(&text).into_owned())
 }
 
-/// Has certificates made; `arguments` come after the folder.
+/// Runs `keld cert --dir folder` with additional `arguments`.
 pub(crate) fn certify(folder: &str, arguments: &[&str]) {
     let (is_good, output) = keld(&[&["cert", "--dir", folder][..], arguments].concat());
     assert!(is_good, "{output}");
 }
 
-/// Sets `listeners`, and tells clients of all but the controller's.
+/// Sets `listeners`, and advertises all except the controller's.
 pub(super) fn listen(node: &mut TestNode, listeners: &str) {
     let for_clients: Vec<&str> =
         listeners.split(',').filter(|listener| !listener.starts_with("CONTROLLER")).collect();
@@ -47,7 +48,7 @@ impl Place {
         Self::start_with(&[])
     }
 
-    /// With options besides, in which `{certs}` is the folder of the certificates.
+    /// Starts with additional options, in which `{certs}` expands to the certificate directory.
     pub(super) fn start_with(options: &[(&str, &str)]) -> Self {
         let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
         let root = node.directory().display().to_string();
@@ -113,20 +114,20 @@ impl Place {
         self.node.directory().join("certs").join(format!("{name}.pem")).display().to_string()
     }
 
-    /// Writes a file beside the node's own.
+    /// Writes a file in the node's directory.
     pub(super) fn file(&self, name: &str, text: &str) -> String {
         let path = self.node.directory().join(name);
         fs::write(&path, text).expect("written");
         path.display().to_string()
     }
 
-    /// Puts another authority's certificate in place of the node's.
+    /// Replaces the node's certificate with one from another CA.
     pub(super) fn renew_node_by(&self, authority: &str) {
         let from: PathBuf = self.node.directory().join(authority).join("node.pem");
         fs::copy(from, self.certificate("node")).expect("copied");
     }
 
-    /// Every way in.
+    /// Valid client settings for every authentication method.
     pub(super) fn ways(&self) -> Vec<(&'static str, Value)> {
         let ca = self.certificate("ca");
         let login = |mechanism: &str| {
@@ -148,7 +149,7 @@ impl Place {
         ]
     }
 
-    /// Some that must fail: a password, and certificates that have expired or are a stranger's.
+    /// Client settings that must fail: a wrong password, and expired or untrusted certificates.
     pub(super) fn wrong_ways(&self) -> Vec<(&'static str, Value)> {
         let ca = self.certificate("ca");
         let wrong = |mechanism: &str| {
@@ -168,7 +169,8 @@ impl Place {
     }
 }
 
-/// Starts a node by settings of the manual, and asks it for its topics by a client's.
+/// Starts a node with settings from the guide, and lists its topics with the guide's client
+/// settings.
 pub(super) fn try_settings(node_s: &str, client_s: &str, certs: &str) {
     let mut node = TestNode::prepared(Broker::Keld, NodeOptions::default()).expect("a node");
     let inner = free_port().expect("a port");
@@ -209,7 +211,7 @@ pub(crate) fn provider() -> (String, String) {
     provider_of("1")
 }
 
-/// The same with a key of this id.
+/// Like `provider`, with a key ID.
 pub(super) fn provider_of(key_id: &str) -> (String, String) {
     let issuer = Issuer::new(key_id);
     (issuer.keys(), issuer.token("anna"))
@@ -237,12 +239,12 @@ impl Issuer {
         json!({ "keys": [key] }).to_string()
     }
 
-    /// A token for an hour.
+    /// A token that is valid for an hour.
     pub(super) fn token(&self, user: &str) -> String {
         self.token_until(user, keld_testkit::now_ms() / 1000 + 3600)
     }
 
-    /// One that ends at a second since 1970.
+    /// A token that expires at `until_s`, in seconds since the Unix epoch.
     pub(super) fn token_until(&self, user: &str, until_s: i64) -> String {
         let claims = json!({ "sub": user, "iss": "https://issuer.invalid", "aud": "keld",
             "iat": keld_testkit::now_ms() / 1000, "exp": until_s });

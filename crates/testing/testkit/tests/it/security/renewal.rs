@@ -1,4 +1,4 @@
-//! Logins that end: what is served until then, and who may go on with the connection.
+//! SASL session expiry and reauthentication.
 
 use super::place::{PASSWORD, Place};
 use bytes::Bytes;
@@ -10,10 +10,10 @@ use keld_wire::messages::{
 use keld_wire::{Request, Response, encode_request, parse_response};
 use std::io::{self, ErrorKind};
 
-/// How long a login by PLAIN holds.
+/// Session lifetime for PLAIN.
 const LIFETIME_MS: i64 = 1500;
 
-/// The node counts by another clock than the time of day.
+/// Tolerance for the difference between the node's clock and the wall clock.
 const DRIFT_MS: i64 = 100;
 
 /// A mechanism, and its only message.
@@ -28,7 +28,7 @@ impl Login {
         Self("OAUTHBEARER", format!("n,,\x01auth=Bearer {token}\x01\x01"))
     }
 
-    /// On a new connection; with the time that it holds.
+    /// Authenticates on a new connection, and returns it with the session lifetime.
     fn open(&self, place: &Place) -> (Connection, i64) {
         let mut connection = Connection::open(&place.address("OPEN")).expect("connects");
         let answer = self.on(&mut connection);
@@ -37,7 +37,7 @@ impl Login {
     }
 
     fn on(&self, connection: &mut Connection) -> SaslAuthenticateResponse {
-        // Not within a second of the one before.
+        // Reauthentication is allowed at most once per second.
         eventually("a login may begin", || match handshake(connection, self.0).expect("open") {
             ErrorCode::ILLEGAL_SASL_STATE => Err("too soon"),
             code => {
@@ -79,7 +79,7 @@ fn is_closed<T>(asked: io::Result<T>) -> bool {
     })
 }
 
-/// Asks until the connection is closed for it, which must not be before a time.
+/// Sends requests until the node closes the connection, which must not happen before `until_ms`.
 fn is_served_until(connection: &mut Connection, until_ms: i64) {
     eventually("a request ends the connection", || {
         if is_closed(connection.answers()) { Ok(()) } else { Err("it is open") }
@@ -106,11 +106,11 @@ fn a_login_ends_with_its_time_or_its_token_and_is_renewed_only_as_it_was() {
     is_served_until(&mut with_password, begun_ms + LIFETIME_MS);
     is_served_until(&mut with_token, until_s * 1000);
 
-    // Who asked for nothing meanwhile may go on with a new token.
+    // A connection that stayed idle can reauthenticate with a new token.
     assert_eq!(anna.on(&mut silent).error_code, ErrorCode::NONE);
     silent.answers().expect("served again");
 
-    // These have most of an hour left.
+    // These sessions have most of an hour left.
     let bob = Login::token(&place.issuer.token("bob"));
     for (connection, login, reason) in [
         (&mut by_bob, bob, "Cannot change principals"),
@@ -122,7 +122,7 @@ fn a_login_ends_with_its_time_or_its_token_and_is_renewed_only_as_it_was() {
     }
     let unknown = handshake(&mut by_unknown, "GSSAPI").expect("an answer");
     assert_eq!(unknown, ErrorCode::UNSUPPORTED_SASL_MECHANISM);
-    // After a refusal nothing is served, nor is there a second try.
+    // After a failed reauthentication, the connection allows neither requests nor another attempt.
     assert!(is_closed(by_bob.answers()));
     assert!(is_closed(anna.authenticate(&mut by_password)));
     assert!(is_closed(handshake(&mut by_unknown, "OAUTHBEARER")));

@@ -1,5 +1,4 @@
-//! What those get who ask by HTTP or by a command: no secrets, and nothing without a login where there
-//! is one.
+//! HTTP APIs and commands never reveal secrets, and require authentication where it is configured.
 
 use super::place::{PASSWORD, Place};
 use crate::console::{ask, http};
@@ -41,7 +40,7 @@ fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere
     let validate = "/connector-plugins/HttpSink/config/validate";
     assert_eq!(asked("PUT", validate, config.clone()).0, 200);
 
-    // No other receiver gets them, and no pipe reads the topic that has them.
+    // Secrets cannot be sent to another receiver, and no pipe can read the topic that stores them.
     for (change, reason) in [
         (json!({ "sink.url": format!("http://{place}/other") }), "has to be given again"),
         (json!({ "sink.url": format!("http://{place}/other?(hidden)") }), "give all of a URL"),
@@ -53,7 +52,7 @@ fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere
     let page = format!("DELETE /connectors/out HTTP/1.1\r\nHost: {at}\r\nOrigin: null");
     assert!(ask(&at, &page, "").0.contains("403"), "pages in a browser change nothing");
 
-    // Whoever sends back what he was shown leaves them as they are.
+    // Submitting the masked configuration keeps the stored secrets.
     let (_, mut shown) = asked("GET", path, Value::Null);
     shown["sink.format"] = "ndjson".into();
     assert_eq!(asked("PUT", path, shown).0, 200);
@@ -69,7 +68,7 @@ fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere
     });
     assert_eq!(head.matches(SECRET).count(), 2, "{head}");
 
-    // A pipe that fails for its URL names it.
+    // The error for an invalid URL includes that URL.
     let mut broken = config;
     broken["sink.url"] = format!("http://anna:{SECRET}@{place}/in").into();
     assert_eq!(asked("PUT", "/connectors/broken/config", broken).0, 201);
@@ -86,11 +85,11 @@ fn pages_of_other_sites_register_no_schemas() {
     for (subject, host, origin, site, wanted) in [
         ("elsewhere", &*at, "https://evil.example", "\r\nSec-Fetch-Site: cross-site", "403"),
         ("sandboxed", &at, "null", "", "403"),
-        // A name that was made to mean this machine.
+        // DNS rebinding.
         ("renamed", "evil.example", "http://evil.example", "", "403"),
         ("proxied", &at, "https://tools.example", "\r\nSec-Fetch-Site: same-origin", "200"),
     ] {
-        // Plain text is sent without asking first.
+        // Browsers send `text/plain` without a CORS preflight.
         let head = format!(
             "POST /subjects/{subject}/versions HTTP/1.1\r\nHost: {host}\r\n\
              Content-Type: text/plain\r\nOrigin: {origin}{site}"

@@ -1,7 +1,7 @@
-//! Everything at once that bad clients do, to a node with little memory: a normal client notices
-//! little of it, and nothing afterwards.
+//! Runs all kinds of abusive clients at once against a node with little memory. A normal client
+//! must be barely affected during the load, and unaffected after it.
 //!
-//! `KELD_TEST_ROUNDS` says how many times as many they are; `cargo xtask scenarios` sets it.
+//! `KELD_TEST_ROUNDS` multiplies the number of abusive clients. `cargo xtask scenarios` sets it.
 #![expect(clippy::disallowed_methods, reason = "how long a client waits is what is looked at")]
 
 use super::place::Place;
@@ -21,11 +21,11 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// What the node may have in memory, all in all.
+/// The node's total memory limit.
 const NODE_BYTES_MAX: u64 = 256 << 20;
-/// What a node gives to requests by itself where it may have that much.
+/// The default request memory budget for that memory limit.
 const REQUEST_BYTES_MAX: &str = "67108864";
-/// Slower answers than this are noticed by nobody, however quick the quiet ones are.
+/// Latency up to this value is acceptable, however low the baseline is.
 const UNNOTICED: Duration = Duration::from_millis(25);
 
 fn rounds() -> usize {
@@ -36,7 +36,7 @@ fn frame(request: &Request, version: i16) -> Bytes {
     encode_request(1, None, request, version).expect("encodes").to_bytes().expect("no files")
 }
 
-/// The most that a node had in memory since it started.
+/// The node's peak resident memory.
 fn peak_bytes(node: &TestNode) -> u64 {
     let pid = node.pid().expect("it runs");
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("its status");
@@ -45,7 +45,7 @@ fn peak_bytes(node: &TestNode) -> u64 {
     kib * 1024
 }
 
-/// A client as there should be more: it writes records, one after the other.
+/// A well-behaved client that produces one record at a time.
 struct Normal {
     connection: Connection,
     request: Bytes,
@@ -70,7 +70,7 @@ impl Normal {
         Self { connection, request: frame(&request.into(), 9) }
     }
 
-    /// How long 99 of 100 answers take at most, as long as this goes on and for 200 requests at least.
+    /// Measures p99 latency while `goes_on` holds, over at least 200 requests.
     fn slowest(&mut self, mut goes_on: impl FnMut() -> bool) -> Duration {
         let mut took = Vec::new();
         while took.len() < 200 || goes_on() {
@@ -84,17 +84,17 @@ impl Normal {
     }
 }
 
-/// The end of it all, which the bad ones wait for.
+/// The stop signal for the abusive clients.
 #[derive(Default)]
 struct End {
-    /// How many have begun what they are to do.
+    /// Number of abusive clients that have started.
     begun: AtomicUsize,
     has_come: Mutex<bool>,
     told: Condvar,
 }
 
 impl End {
-    /// Acts again and again, with a little time between, until the end has come.
+    /// Calls `act` at short intervals until the stop signal.
     fn wait(&self, mut act: impl FnMut()) {
         self.begun.fetch_add(1, Ordering::SeqCst);
         let mut has_come = self.has_come.lock().expect("nobody panicked");
@@ -109,7 +109,7 @@ impl End {
     }
 }
 
-/// Brings the end when the test has seen enough, or fails.
+/// Sends the stop signal on drop, even if the test fails.
 struct Until<'a>(&'a End);
 
 impl Drop for Until<'_> {
@@ -119,7 +119,7 @@ impl Drop for Until<'_> {
     }
 }
 
-/// A batch of 64 MiB in a few kilobytes.
+/// A batch of a few kilobytes that decompresses to 64 MiB.
 fn bomb() -> Bytes {
     let mut builder = BatchBuilder::new(Compression::Zstd);
     let zeros = vec![0_u8; 1 << 20];
@@ -129,19 +129,20 @@ fn bomb() -> Bytes {
     builder.finish().expect("a batch")
 }
 
-/// Those that begin something and do not go on with it. What they have open stays so until it is over.
+/// Opens `count` connections that send `begun` and then stall.
 fn begin(address: &str, count: usize, begun: &[u8]) -> Vec<TcpStream> {
     let connect = |_| {
         let mut stream = TcpStream::connect(address).expect("connected");
         stream.set_write_timeout(Some(Duration::from_secs(1))).expect("a deadline");
-        // It may be closed already, or nothing is read for want of memory.
+        // The node may have closed the connection, or stopped reading because its memory budget is
+        // exhausted.
         let _sent = stream.write_all(begun);
         stream
     };
     (0..count).map(connect).collect()
 }
 
-/// A login with a password that somebody guessed.
+/// Tries to authenticate with a wrong password.
 fn guess(address: &str) {
     let handshake = SaslHandshakeRequest { mechanism: "PLAIN".into(), ..Default::default() };
     let auth_bytes = Bytes::from_static(b"\0anna\0guessed");
@@ -149,7 +150,7 @@ fn guess(address: &str) {
     let Ok(mut connection) = Connection::open(address) else { return };
     for request in [frame(&handshake.into(), 1), frame(&authenticate.into(), 1)] {
         let asked = connection.send_raw(&request).and_then(|()| connection.receive());
-        // With everybody at the door some are turned away at once.
+        // Under this load the node closes some connections immediately.
         let Ok(answer) = asked else { return };
         assert!(answer.len() < 200, "nobody gets in so");
     }
@@ -161,7 +162,8 @@ fn a_node_with_256_mb_serves_a_normal_client_while_others_do_their_worst() {
         ("queued.max.request.bytes", REQUEST_BYTES_MAX),
         ("socket.request.max.bytes", REQUEST_BYTES_MAX),
         ("keld.http.listeners", ""),
-        // With the usual 50 the system has them wait for a second again and again, and they trickle in.
+        // With the default backlog of 50, connections retry after one-second delays and arrive too
+        // slowly.
         ("socket.listen.backlog.size", "4096"),
     ]);
     let (node, rounds) = (&place.node, rounds());
@@ -184,7 +186,7 @@ fn a_node_with_256_mb_serves_a_normal_client_while_others_do_their_worst() {
         let mut begun = 900_000_i32.to_be_bytes().to_vec();
         begun.resize(100_000, 0);
         let slow = begin(&plain, 100 * rounds, &begun);
-        // Those that were closed meanwhile cannot go on.
+        // Writes to connections that were closed meanwhile fail.
         end.wait(|| slow.iter().for_each(|mut stream| drop(stream.write(&[0]))));
     };
     let announcers = || {
@@ -194,7 +196,7 @@ fn a_node_with_256_mb_serves_a_normal_client_while_others_do_their_worst() {
         end.wait(|| ());
     };
     let bombers = || {
-        // Whether they are taken is the topic's limits' business.
+        // The topic's limits decide whether the batches are accepted.
         for _ in 0..10 * rounds {
             produce(&plain, topic, bomb.clone());
         }

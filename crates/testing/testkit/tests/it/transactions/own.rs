@@ -1,4 +1,4 @@
-//! The same by Keld's own client, in both generations of the protocol.
+//! Transactions with Keld's client, in both versions of the transaction protocol.
 
 use crate::support::unique;
 use keld_client::{
@@ -55,8 +55,8 @@ async fn values(client: &Client, topic: &TopicName, count: usize) -> Vec<String>
     values
 }
 
-/// Copies in transactions of seven records at most, of which each third is aborted and done again;
-/// then another producer of the name takes over.
+/// Copies records in transactions of up to seven, aborting and retrying every third. Then another
+/// producer with the same transactional ID takes over.
 async fn copy(client: Client) {
     let [from, to] = ["from", "to"].map(|stem| TopicName::new(unique(stem)));
     let admin = Admin::new(client.clone());
@@ -113,7 +113,7 @@ async fn copy(client: Client) {
     let mut newer = transactor(&client, &id).await.expect("takes over");
     let mut fenced = producer.commit().await.expect_err("a newer one is there");
     if let TransactionError::Abortable(_) = fenced {
-        // The record came too late already.
+        // The send was already fenced.
         fenced = producer.abort().await.expect_err("a newer one is there");
     }
     assert!(matches!(fenced, TransactionError::Fenced(_)), "{fenced}");

@@ -1,4 +1,4 @@
-//! Two-phase commit (KIP-939): transactions that an outside coordinator ends.
+//! Two-phase commit (KIP-939): transactions that an external coordinator completes.
 
 use super::{begin, write};
 use crate::support::{start, unique};
@@ -10,7 +10,7 @@ use keld_wire::messages::{
 };
 use serde_json::json;
 
-/// The first version of InitProducerId that can ask for it.
+/// The first version of InitProducerId that supports two-phase commit.
 const TWO_PHASE_VERSION: i16 = 6;
 
 /// The last version of AddPartitionsToTxn that clients speak.
@@ -72,7 +72,7 @@ fn a_transaction_that_others_end_does_not_time_out() {
     assert_eq!(&*prepared.transaction_state, "Ongoing");
     assert_eq!(prepared.transaction_timeout_ms, i32::MAX);
 
-    // The next producer of the name ends it.
+    // The next producer with the same transactional ID ends the transaction.
     driver.call("transactor", json!({ "producer": "next", "transactional_id": id }));
     assert_ne!(&*described(&node, &id).transaction_state, "Ongoing");
 }

@@ -36,7 +36,8 @@ fn read_committed(node: &TestNode, topic: &str) -> String {
     keld(node, &words, "").expect("works")
 }
 
-/// A record of a transaction that no coordinator has heard of, as old clients could leave one.
+/// Leaves a hanging transaction: a record that no coordinator knows about, as old clients could
+/// write.
 fn leave_hanging(node: &TestNode, topic: &str) {
     let producer = BatchProducer {
         id: ProducerId::new(123_456),

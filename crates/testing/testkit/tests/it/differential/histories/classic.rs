@@ -1,4 +1,4 @@
-//! One member of the older protocol, who sometimes forgets who it is.
+//! Histories of one classic protocol member that sometimes loses its member ID.
 
 use super::{History, STEPS};
 use crate::differential::engine::Side;
@@ -7,12 +7,12 @@ use keld_types::ErrorCode;
 use keld_wire::messages::{DescribeGroupsRequest, HeartbeatRequest, SyncGroupRequest};
 use keld_wire::{Response, Str};
 
-/// A member that has left has no id.
+/// Clears the member ID after a successful LeaveGroup.
 fn forget(side: &mut Side, response: &Response) {
     if let Response::LeaveGroup(found) = response
         && found.members.iter().all(|member| member.error_code == ErrorCode::NONE)
     {
-        // Its answer names it.
+        // The response still contains the old ID.
         let former = side.text("member");
         side.keep_text("former member", &former);
         side.keep_text("member", &Str::default());

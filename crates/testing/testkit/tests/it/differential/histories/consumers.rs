@@ -1,4 +1,4 @@
-//! Members of the newer protocol.
+//! Histories of consumer protocol (KIP-848) members.
 
 use super::{History, STEPS, as_number, partitions_of};
 use crate::differential::engine::Side;
@@ -7,10 +7,10 @@ use keld_wire::messages::{ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRe
 use keld_wire::{Response, Str};
 
 type Heartbeat = ConsumerGroupHeartbeatRequest;
-/// Makes a request out of what a broker gave out.
+/// Builds a request from broker-generated values.
 type Build = Box<dyn Fn(&Side) -> Heartbeat>;
 
-/// What a member was told last, by its key on either side.
+/// Stores a member's last heartbeat result under `key`.
 fn keep(side: &mut Side, response: &Response, key: &str) {
     let Response::ConsumerGroupHeartbeat(found) = response else { return };
     if !found.error_code.is_none() {
@@ -41,7 +41,7 @@ fn owned(side: &Side, key: &str) -> Vec<TopicPartitions> {
 
 pub(super) fn tell(history: &mut History<'_>) {
     let before = history.pair.differences();
-    // The uniform assignor is free to choose among equals, and chooses by ids and hash tables.
+    // Use `range`, because the uniform assignor breaks ties by IDs and hash order.
     let assignor = Some("range");
     for step in 0..STEPS {
         if history.pair.differences() > before {
@@ -50,7 +50,7 @@ pub(super) fn tell(history: &mut History<'_>) {
         let member = history.one(&["a", "b", "c"]);
         let key = format!("{} {member}", history.name);
         let (group, version) = (Str::from(&*history.name), history.one(&[0, 1]));
-        // The third member keeps its place by a name.
+        // The third member is static.
         let instance_id = (member == "c").then(|| Str::from("instance"));
         let base = Heartbeat {
             group_id: group.clone(),

@@ -28,7 +28,8 @@ fn keep(side: &mut Side, response: &Response, key: &str) {
     }
 }
 
-/// Has the state of every partition begun, which brokers do after they have answered.
+/// Waits until the state of every share partition is initialized, which brokers do after they
+/// respond.
 fn begin(history: &mut History<'_>) {
     let group = Str::from(&*history.name);
     let all: usize =

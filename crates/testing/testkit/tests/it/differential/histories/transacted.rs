@@ -1,4 +1,4 @@
-//! A producer with a name, and another that says it is the same.
+//! Histories of two producers with the same transactional ID.
 
 use super::{History, STEPS, TOPICS};
 use crate::differential::engine::Side;
@@ -11,10 +11,10 @@ use keld_wire::messages::{
 };
 use keld_wire::{Request, Response};
 
-/// Makes a request out of what a broker gave out.
+/// Builds a request from broker-generated values.
 type Build<'a> = Box<dyn Fn(&Side) -> Request + 'a>;
 
-/// Waits until no end of a transaction is under way.
+/// Waits until no commit or abort is in progress.
 fn settle(history: &mut History<'_>) {
     let id = history.name.clone();
     for side in history.pair.sides() {
@@ -83,7 +83,7 @@ pub(super) fn tell(history: &mut History<'_>) {
             _ => ("is described", 0, Box::new(|_| describe(&[&id]).into())),
         };
         let name = format!("{id} {step} {what}");
-        // Keld answers when what was under way has ended; Kafka has its clients ask again.
+        // Keld responds once the pending operation completes. Kafka makes the client retry.
         let busy = |response: &Response| {
             matches!(response, Response::InitProducerId(found)
                 if found.error_code == ErrorCode::CONCURRENT_TRANSACTIONS)
