@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use keld_broker::{AuditBatch, AuditLog, AuditPlace, Node};
+use keld_broker::{AuditBatch, AuditDestination, AuditLog, Node};
 use keld_client::{Admin, Client, ClientError, NewTopic, Producer, ProducerConfig, ProducerRecord};
 use keld_config::NodeConfig;
 use keld_env::Env;
@@ -76,7 +76,7 @@ fn append(file: &Path, text: &[u8]) -> io::Result<()> {
 async fn write_file(env: Env, log: Arc<AuditLog>, file: PathBuf) {
     let mut is_broken = false;
     loop {
-        let batch = log.next(AuditPlace::File).await;
+        let batch = log.next(AuditDestination::File).await;
         // A failed write may have left a partial line.
         let mut text = if is_broken { b"\n".to_vec() } else { Vec::new() };
         for line in &batch.lines {
@@ -97,7 +97,7 @@ async fn write_file(env: Env, log: Arc<AuditLog>, file: PathBuf) {
             tracing::error!(file = %file.display(), %error, "the audit log cannot be written");
         }
         is_broken = true;
-        log.lose(AuditPlace::File, &batch, |_| true);
+        log.lose(AuditDestination::File, &batch, |_| true);
         env.clock.sleep_until(env.clock.monotonic() + RETRY_BACKOFF).await;
     }
 }
@@ -107,7 +107,7 @@ async fn write_topic(client: Client, log: Arc<AuditLog>) {
     let topic = TopicName::new(TOPIC);
     let (mut producer, mut is_broken) = (None, false);
     loop {
-        let batch = log.next(AuditPlace::Topic).await;
+        let batch = log.next(AuditDestination::Topic).await;
         let failures = match ready(&client, &topic, &mut producer).await {
             Ok(producer) => send(producer, &topic, &batch).await,
             Err(error) => batch.lines.iter().map(|_| Some(error.to_string())).collect(),
@@ -120,7 +120,9 @@ async fn write_topic(client: Client, log: Arc<AuditLog>) {
             tracing::error!(topic = TOPIC, error, "the audit log cannot be written");
         }
         is_broken = true;
-        log.lose(AuditPlace::Topic, &batch, |place| matches!(failures.get(place), Some(Some(_))));
+        log.lose(AuditDestination::Topic, &batch, |place| {
+            matches!(failures.get(place), Some(Some(_)))
+        });
         env.clock.sleep_until(env.clock.monotonic() + RETRY_BACKOFF).await;
     }
 }

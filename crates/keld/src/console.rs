@@ -2,7 +2,7 @@
 
 use axum::Router;
 use keld_broker::Node;
-use keld_cli::Lent;
+use keld_cli::CliBackends;
 use keld_console::{About, Console, routes};
 
 use crate::{pipes, schema};
@@ -16,7 +16,7 @@ pub(crate) fn console(node: &Node) -> Option<Router> {
     let about = About {
         cluster_id: node.cluster_id().to_string(),
         version: env!("CARGO_PKG_VERSION"),
-        lent: Lent { registry: schema::open, pipes: pipes::open },
+        lent: CliBackends { registry: schema::open, pipes: pipes::open },
     };
     let bound = node.bound().into_iter().map(|bound| (bound.name.to_string(), bound.address));
     Some(routes(Console::new(&config, &bound.collect::<Vec<_>>(), about)))

@@ -14,7 +14,7 @@ use anyhow::Context as _;
 use keld_broker::Node;
 use keld_diagnostics::otlp;
 use keld_env::Env;
-use keld_pipes::Restarts;
+use keld_pipes::RestartBackoff;
 use keld_transport::https::{Endpoint, Request};
 
 use crate::pipes::NodePipes;
@@ -47,7 +47,7 @@ struct Sender {
     timeout: Duration,
     what: &'static str,
     /// The backoff state, while exports are failing.
-    failures: Option<Restarts>,
+    failures: Option<RestartBackoff>,
 }
 
 /// The outcome of an export request.

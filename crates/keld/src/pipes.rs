@@ -8,10 +8,12 @@ use anyhow::Context as _;
 use keld_broker::Node;
 use keld_cli::{PipeRefusal, Pipes};
 use keld_client::{Client, ClientError};
-use keld_connect::{About, Folders, KINDS, Place, Running, Store, routes};
+use keld_connect::{
+    AllowedDirectories, ConnectServerInfo, KINDS, PipeStore, PipeWorker, WorkerContext, routes,
+};
 use keld_env::{BoxFuture, Env};
 use keld_http::Site;
-use keld_pipes::{Change, Classes, Item, Kinds, Latest, Pipe, State, TOPIC};
+use keld_pipes::{Change, Classes, ConnectorTypes, Item, LookupTables, Pipe, State, TOPIC};
 use keld_types::TopicName;
 
 use crate::own_client::own_client;
@@ -21,18 +23,18 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The node's pipe runtime, if it has one.
 #[derive(Clone, Debug)]
-pub(crate) struct NodePipes(Option<(Running, Place)>);
+pub(crate) struct NodePipes(Option<(PipeWorker, WorkerContext)>);
 
 /// Runs the cluster's pipes on a node that has `keld.pipes.enable`.
 pub(crate) fn start(node: &Arc<Node>, env: &Env) -> NodePipes {
     let config = node.config();
     let client = config.pipes.is_enabled.then(|| own_client(node, env, "keld-pipes")).flatten();
     let Some(client) = client else { return NodePipes(None) };
-    let place = Place {
+    let place = WorkerContext {
         env: env.clone(),
         client,
         name: config.node_id.to_string(),
-        folders: Folders::Below(config.pipes.folders.clone()),
+        folders: AllowedDirectories::Below(config.pipes.folders.clone()),
         https: config.pipes.https.clone(),
     };
     let (node, clock) = (Arc::downgrade(node), Arc::clone(&env.clock));
@@ -57,7 +59,7 @@ pub(crate) async fn serve(node: &Node, env: &Env) -> anyhow::Result<()> {
     }
     let client = own_client(node, env, "keld-connect");
     let client = client.context("keld.connect.listeners is for nodes with the broker role")?;
-    let about = About {
+    let about = ConnectServerInfo {
         cluster_id: node.cluster_id().to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
@@ -95,12 +97,12 @@ struct ClusterPipes {
 }
 
 impl Pipes for ClusterPipes {
-    fn kinds(&self) -> Kinds {
+    fn kinds(&self) -> ConnectorTypes {
         KINDS
     }
 
     fn state(&self) -> BoxFuture<Result<State, ClientError>> {
-        let mut store = Store::new(&self.client);
+        let mut store = PipeStore::new(&self.client);
         Box::pin(async move {
             store.catch_up(Duration::ZERO).await?;
             Ok(store.state().clone())
@@ -108,7 +110,7 @@ impl Pipes for ClusterPipes {
     }
 
     fn change(&self, change: Change) -> BoxFuture<Result<bool, PipeRefusal>> {
-        let mut store = Store::new(&self.client);
+        let mut store = PipeStore::new(&self.client);
         Box::pin(async move { store.change(&change, KINDS).await })
     }
 
@@ -116,7 +118,7 @@ impl Pipes for ClusterPipes {
         keld_connect::sample(pipe, bytes, now_ns)
     }
 
-    fn latest(&self, pipe: &Pipe) -> BoxFuture<Result<Latest, String>> {
+    fn latest(&self, pipe: &Pipe) -> BoxFuture<Result<LookupTables, String>> {
         let (client, pipe) = (self.client.clone(), pipe.clone());
         Box::pin(async move { keld_connect::latest(&client, &pipe).await })
     }
@@ -129,9 +131,10 @@ impl Pipes for ClusterPipes {
         end: BoxFuture<()>,
     ) -> BoxFuture<State> {
         let (env, client) = (self.env.clone(), self.client.clone());
-        let place = Place { env, client, name, folders: Folders::Any, https: None };
+        let place =
+            WorkerContext { env, client, name, folders: AllowedDirectories::Any, https: None };
         Box::pin(async move {
-            let running = keld_connect::start_own(&place, pipes, classes);
+            let running = keld_connect::start_standalone(&place, pipes, classes);
             end.await;
             running.stop(&place).await;
             running.state(&place)

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Context;
-use keld_broker::{ExpectedSchema, Judge, Node, SchemaFault, Schemas};
+use keld_broker::{ExpectedSchema, Node, SchemaError, SchemaProvider, Validator};
 use keld_client::Client;
 use keld_config::{HostPort, HttpConfig, HttpListener, NodeConfig};
 use keld_env::{BoxFuture, Env};
 use keld_http::Site;
-use keld_registry::{About, Expected, Fault, Registry, routes};
+use keld_registry::{Registry, ServerInfo, ValidationError, ValidationSettings, routes};
 
 use crate::own_client::own_client;
 
@@ -28,7 +28,7 @@ pub(crate) fn for_development(config: &NodeConfig) -> HttpConfig {
 struct LazyRegistry {
     env: Env,
     client: Client,
-    about: About,
+    about: ServerInfo,
     started: OnceLock<Arc<Registry>>,
 }
 
@@ -36,7 +36,7 @@ impl LazyRegistry {
     /// `None` on a node without the broker role.
     fn of(node: &Node, env: &Env) -> Option<Self> {
         let client = own_client(node, env, "keld-registry")?;
-        let about = About {
+        let about = ServerInfo {
             cluster_id: node.cluster_id().to_string(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
@@ -49,15 +49,15 @@ impl LazyRegistry {
     }
 }
 
-impl Schemas for LazyRegistry {
-    fn judge<'a>(&'a self, expected: ExpectedSchema<'a>) -> Judge<'a> {
+impl SchemaProvider for LazyRegistry {
+    fn validator<'a>(&'a self, expected: ExpectedSchema<'a>) -> Validator<'a> {
         let ExpectedSchema { topic, is_key, naming, is_decoded } = expected;
-        let expected = Expected { topic, is_key, naming, is_decoded };
+        let expected = ValidationSettings { topic, is_key, naming, is_decoded };
         let mut judge = self.get().judge(expected);
         Box::new(move |data, header| {
             judge(data, header).map_err(|fault| match fault {
-                Fault::Unknown(reason) => SchemaFault::Unknown(reason),
-                Fault::Wrong(reason) => SchemaFault::Wrong(reason),
+                ValidationError::Unknown(reason) => SchemaError::Unknown(reason),
+                ValidationError::Wrong(reason) => SchemaError::Wrong(reason),
             })
         })
     }
@@ -81,7 +81,7 @@ pub(crate) async fn serve(
 ) -> anyhow::Result<Vec<SocketAddr>> {
     let lazy = LazyRegistry::of(node, env).map(Arc::new);
     if let Some(lazy) = &lazy {
-        node.lend_schemas(Arc::<LazyRegistry>::clone(lazy));
+        node.set_schema_provider(Arc::<LazyRegistry>::clone(lazy));
     }
     if config.listeners.is_empty() {
         return Ok(Vec::new());

@@ -8,17 +8,17 @@ use std::sync::Arc;
 use keld_cli::{RegistryCall, RegistryRefusal, SchemaRegistry};
 use keld_client::Client;
 use keld_env::{BoxFuture, Env};
-use keld_registry::{About, Answer, Call, Refusal, Registry};
+use keld_registry::{ApiRequest, Registry, RegistryError, ResponseBody, ServerInfo};
 use serde_json::Value;
 
 /// Opens the schemas of the cluster that `client` connects to.
 pub(crate) fn open(env: &Env, client: Client) -> Arc<dyn SchemaRegistry> {
-    Arc::new(InProcessRegistry(Registry::start(env, client, About::default())))
+    Arc::new(InProcessRegistry(Registry::start(env, client, ServerInfo::default())))
 }
 
 struct InProcessRegistry(Arc<Registry>);
 
-fn refused(refusal: Refusal) -> RegistryRefusal {
+fn refused(refusal: RegistryError) -> RegistryRefusal {
     RegistryRefusal { code: refusal.reason.code(), message: refusal.message }
 }
 
@@ -26,7 +26,7 @@ impl SchemaRegistry for InProcessRegistry {
     fn call(&self, call: RegistryCall) -> BoxFuture<Result<Value, RegistryRefusal>> {
         let RegistryCall { method, path, query, body } = call;
         let query = query.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let call = Call {
+        let call = ApiRequest {
             method: method.to_owned(),
             path,
             query: query.collect(),
@@ -35,9 +35,9 @@ impl SchemaRegistry for InProcessRegistry {
         let registry = Arc::clone(&self.0);
         Box::pin(async move {
             Ok(match registry.call(&call).await.map_err(refused)? {
-                Answer::Json(value) => value,
-                Answer::Text(text) => Value::String(text),
-                Answer::Empty => Value::Null,
+                ResponseBody::Json(value) => value,
+                ResponseBody::Text(text) => Value::String(text),
+                ResponseBody::Empty => Value::Null,
             })
         })
     }

@@ -18,7 +18,7 @@ const STEPS: f64 = 6.0;
 
 /// The per-minute values of one metric, oldest first.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Day {
+pub struct MetricSeries {
     /// The metric name.
     pub figure: String,
     /// The first minute, counted from the Unix epoch.
@@ -36,7 +36,7 @@ pub enum Merge {
     Largest,
 }
 
-impl Day {
+impl MetricSeries {
     /// Returns the time since which `predicate` has held continuously, in Unix milliseconds. Returns
     /// `None` if it does not hold now.
     pub fn since(&self, predicate: impl Fn(u64) -> bool) -> Option<i64> {
@@ -65,7 +65,7 @@ impl Day {
 /// The last 24 hours of many metrics. Series that were zero all day are dropped, and so are the
 /// smallest ones beyond the capacity.
 #[derive(Debug)]
-pub struct Days {
+pub struct MetricHistory {
     all: BTreeMap<(Subject, &'static str), Series>,
     capacity: usize,
 }
@@ -120,7 +120,7 @@ impl Series {
     }
 }
 
-impl Days {
+impl MetricHistory {
     /// Creates a history of at most `capacity` series, which take 1,440 bytes each.
     pub fn new(capacity: usize) -> Self {
         Self { all: BTreeMap::new(), capacity }
@@ -164,14 +164,14 @@ impl Days {
     }
 
     /// Returns all series of one subject, up to `minute`.
-    pub fn of(&self, about: &Subject, minute: i64) -> Vec<Day> {
+    pub fn of(&self, about: &Subject, minute: i64) -> Vec<MetricSeries> {
         let own = self.all.iter().filter(|((subject, _), _)| subject == about);
         own.map(|((_, figure), series)| {
             let mut series = series.clone();
             series.advance(minute);
             let before = i64::try_from(series.kept.len()).unwrap_or_default();
             let kept = series.kept.iter().map(|byte| unpacked(*byte));
-            Day {
+            MetricSeries {
                 figure: (*figure).to_owned(),
                 first: series.minute - before,
                 values: kept.chain([series.now]).collect(),
@@ -197,11 +197,11 @@ mod tests {
     #[test]
     fn a_day_is_kept_and_no_more() {
         let topic = Subject::Topic("orders".to_owned());
-        let mut days = Days::new(10);
+        let mut days = MetricHistory::new(10);
         days.add(5, &topic, "written", 3);
         days.add(5, &topic, "written", 4);
         days.add(7, &topic, "written", 2);
-        let told = |days: &Days, minute| {
+        let told = |days: &MetricHistory, minute| {
             let day = days.of(&topic, minute).pop()?;
             Some((day.first, day.values))
         };
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn the_smallest_go_first() {
         let group = |number: u64| Subject::Group(number.to_string());
-        let mut days = Days::new(2);
+        let mut days = MetricHistory::new(2);
         for number in 1..=4 {
             days.set(1, &group(number), "lag", number * 100);
         }
@@ -228,7 +228,7 @@ mod tests {
 
     #[test]
     fn it_is_known_since_when() {
-        let day = Day { figure: String::new(), first: 100, values: vec![9, 0, 8, 9] };
+        let day = MetricSeries { figure: String::new(), first: 100, values: vec![9, 0, 8, 9] };
         assert_eq!(day.since(|value| value > 0), Some(102 * MINUTE_MS));
         assert_eq!(day.since(|value| value > 8), Some(103 * MINUTE_MS));
         assert_eq!(day.since(|value| value > 9), None);
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn nodes_tell_of_the_same_minutes() {
-        let day = |first, values: &[u64]| Day {
+        let day = |first, values: &[u64]| MetricSeries {
             figure: "written".to_owned(),
             first,
             values: values.to_vec(),

@@ -9,6 +9,6 @@ pub mod otlp;
 mod query;
 mod slow;
 
-pub use history::{Day, Days, MINUTE_MS, Merge};
-pub use query::{Question, Subject};
-pub use slow::{Request, SLOW_MIN, Slowest, Spent, TOPICS_MAX};
+pub use history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
+pub use query::{DiagnosticsQuery, Subject};
+pub use slow::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog, TOPICS_MAX};

@@ -20,13 +20,13 @@ pub enum Subject {
 
 /// A diagnostics query to a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Question {
+pub enum DiagnosticsQuery {
     /// The size of each topic on the node.
     Sizes,
     /// The slowest requests of the last hour.
     Slow,
     /// The subject's metric history for the last 24 hours.
-    Day(Subject),
+    MetricSeries(Subject),
     /// Samples what the subject's clients are waiting for, starting now.
     Watch {
         /// The resource to sample.
@@ -64,18 +64,18 @@ impl Subject {
     }
 }
 
-impl fmt::Display for Question {
+impl fmt::Display for DiagnosticsQuery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Sizes => write!(f, "{PREFIX}sizes"),
             Self::Slow => write!(f, "{PREFIX}slow"),
-            Self::Day(subject) => write!(f, "{PREFIX}day.{subject}"),
+            Self::MetricSeries(subject) => write!(f, "{PREFIX}day.{subject}"),
             Self::Watch { subject, ms } => write!(f, "{PREFIX}watch.{ms}.{subject}"),
         }
     }
 }
 
-impl Question {
+impl DiagnosticsQuery {
     /// Parses a query from its config name.
     pub fn parse(name: &str) -> Option<Self> {
         let text = name.strip_prefix(PREFIX)?;
@@ -85,7 +85,7 @@ impl Question {
             _ => {}
         }
         match text.split_once('.')? {
-            ("day", subject) => Some(Self::Day(Subject::parse(subject)?)),
+            ("day", subject) => Some(Self::MetricSeries(Subject::parse(subject)?)),
             ("watch", rest) => {
                 let (ms, subject) = rest.split_once('.')?;
                 Some(Self::Watch { subject: Subject::parse(subject)?, ms: ms.parse().ok()? })
@@ -103,19 +103,19 @@ mod tests {
     fn questions_are_read_as_they_were_written() {
         let name = || "a.b c/☃".to_owned();
         for question in [
-            Question::Sizes,
-            Question::Slow,
-            Question::Day(Subject::Cluster),
-            Question::Day(Subject::Group(name())),
-            Question::Watch { subject: Subject::Topic(name()), ms: 1000 },
-            Question::Watch { subject: Subject::Client(String::new()), ms: 0 },
+            DiagnosticsQuery::Sizes,
+            DiagnosticsQuery::Slow,
+            DiagnosticsQuery::MetricSeries(Subject::Cluster),
+            DiagnosticsQuery::MetricSeries(Subject::Group(name())),
+            DiagnosticsQuery::Watch { subject: Subject::Topic(name()), ms: 1000 },
+            DiagnosticsQuery::Watch { subject: Subject::Client(String::new()), ms: 0 },
         ] {
-            assert_eq!(Question::parse(&question.to_string()), Some(question));
+            assert_eq!(DiagnosticsQuery::parse(&question.to_string()), Some(question));
         }
         for other in
             ["keld.figures.", "keld.figures.day.all", "keld.figures.watch.x.cluster", "log.dirs"]
         {
-            assert_eq!(Question::parse(other), None, "{other}");
+            assert_eq!(DiagnosticsQuery::parse(other), None, "{other}");
         }
     }
 }

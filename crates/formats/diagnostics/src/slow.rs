@@ -23,7 +23,7 @@ const UNSENT_MAX: Duration = Duration::from_millis(20);
 
 /// The breakdown of a request's latency.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Spent {
+pub struct LatencyBreakdown {
     /// Time queued behind earlier responses on the same connection.
     pub queue: Duration,
     /// Time spent processing the request on this node.
@@ -60,14 +60,14 @@ pub struct Request {
     /// The topics in the response.
     pub topics: Vec<String>,
     /// The latency breakdown.
-    pub spent: Spent,
+    pub spent: LatencyBreakdown,
 }
 
 /// The ten slowest requests of each API in the last hour.
 #[derive(Debug, Default)]
-pub struct Slowest(BTreeMap<&'static str, Vec<Request>>);
+pub struct SlowRequestLog(BTreeMap<&'static str, Vec<Request>>);
 
-impl Spent {
+impl LatencyBreakdown {
     /// Returns each component with its name.
     pub fn parts(&self) -> [(&'static str, Duration); 8] {
         [
@@ -109,7 +109,7 @@ impl Request {
     }
 }
 
-impl Slowest {
+impl SlowRequestLog {
     /// Keeps `request` if it is among the slowest. Returns the latency that the API's next request
     /// must reach.
     ///
@@ -174,7 +174,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn request(number: u32, spent: Spent) -> Request {
+    fn request(number: u32, spent: LatencyBreakdown) -> Request {
         Request {
             id: (1, MS * number),
             at_ms: number.into(),
@@ -187,17 +187,17 @@ mod tests {
         }
     }
 
-    fn disk(ms: u32) -> Spent {
-        Spent { disk: MS * ms, data: MS * 900, ..Spent::default() }
+    fn disk(ms: u32) -> LatencyBreakdown {
+        LatencyBreakdown { disk: MS * ms, data: MS * 900, ..LatencyBreakdown::default() }
     }
 
-    fn kept(slowest: &Slowest) -> Vec<u128> {
+    fn kept(slowest: &SlowRequestLog) -> Vec<u128> {
         slowest.all().map(|request| request.spent.own().as_millis()).collect()
     }
 
     #[test]
     fn the_slowest_of_an_hour_are_kept() {
-        let mut slowest = Slowest::default();
+        let mut slowest = SlowRequestLog::default();
         let thresholds: Vec<Duration> =
             (1..=12).map(|number| slowest.add(request(number, disk(number * 10)))).collect();
         assert_eq!((thresholds[8], thresholds[9], thresholds[11]), (SLOW_MIN, MS * 10, MS * 30));
@@ -208,8 +208,8 @@ mod tests {
 
     #[test]
     fn quotas_leave_room_for_others() {
-        let mut slowest = Slowest::default();
-        let quota = |ms: u32| Spent { quota: MS * ms, ..Spent::default() };
+        let mut slowest = SlowRequestLog::default();
+        let quota = |ms: u32| LatencyBreakdown { quota: MS * ms, ..LatencyBreakdown::default() };
         slowest.add(request(1, disk(50)));
         for number in 2..20 {
             slowest.add(request(number, quota(number * 100)));
@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn an_answer_is_known_again_when_it_is_sent() {
-        let mut slowest = Slowest::default();
+        let mut slowest = SlowRequestLog::default();
         slowest.add(request(5, disk(50)));
         for (connection, since, took) in [(2, 955, 1), (1, 980, 2), (1, 950, 3), (1, 956, 4)] {
             slowest.sent(connection, MS * since, MS * took);

@@ -11,7 +11,7 @@
 //!    `min.insync.replicas`, and then no replica outside it can be elected cleanly, or it does not,
 //!    and then the absent replicas are too few to acknowledge a write on their own.
 
-use keld_types::{BrokerId, LeaderEpoch, Mistake, PartitionIndex, TopicId, TopicName};
+use keld_types::{BrokerId, InjectedBug, LeaderEpoch, PartitionIndex, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -122,7 +122,7 @@ impl SourceViews {
         let led = check_view(leader.broker, own, leader, partitions)?;
         let led = led.filter(|led| led.leader_epoch == leader.epoch);
         let led = led.ok_or(Unconfirmed::OtherEpoch(leader.broker))?;
-        if Mistake::SourceLeaderTrusted.is_planted() {
+        if InjectedBug::SourceLeaderTrusted.is_injected() {
             return Ok(());
         }
         for (id, view) in &self.views {
@@ -152,7 +152,7 @@ fn check_view<'a>(
         topic.id == leader.topic_id || [topic.id, leader.topic_id].contains(&TopicId::ZERO)
     });
     let topic = topic.ok_or(Unconfirmed::OtherTopic(id))?;
-    if topic.partitions.len() > partitions && !Mistake::AddedPartitionsIgnored.is_planted() {
+    if topic.partitions.len() > partitions && !InjectedBug::AddedPartitionsIgnored.is_injected() {
         return Err(Unconfirmed::MorePartitions(topic.partitions.len()));
     }
     match topic.partitions.get(&leader.partition) {

@@ -41,7 +41,7 @@ pub struct DigestQuery {
 
 /// The checksum of one offset range.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Stretch {
+pub struct RangeChecksum {
     /// The number of records in the range.
     pub records: i64,
     /// The wrapping sum of the hashes of its batches.
@@ -67,7 +67,7 @@ pub struct DigestedBatch {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Digest {
     /// The ranges, keyed by their first offset divided by the range length.
-    pub stretches: BTreeMap<i64, Stretch>,
+    pub stretches: BTreeMap<i64, RangeChecksum>,
     /// The first offset that is not covered.
     pub next: Offset,
     /// The reason why the log cannot be read at `next`.
@@ -121,7 +121,7 @@ impl Digest {
 
     /// Encodes the digest as response lines.
     pub fn lines(&self) -> Vec<String> {
-        let stretches = self.stretches.iter().map(|(number, Stretch { records, sum })| {
+        let stretches = self.stretches.iter().map(|(number, RangeChecksum { records, sum })| {
             format!("stretch\t{number}\t{records}\t{sum:016x}")
         });
         let next = format!("next\t{}", self.next);

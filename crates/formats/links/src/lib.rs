@@ -3,33 +3,33 @@
 //!
 //! Sans-IO. The broker does the I/O (`crates/node/broker/src/links`); the CLI reads its reports.
 
-mod choice;
 mod confirmation;
 mod digest;
 mod epochs;
 mod history;
 mod marks;
+mod name_filter;
 mod progress;
 mod promotion;
 mod report;
 mod status;
 mod topics;
 
-pub use choice::Choice;
 pub use confirmation::{
     BrokerView, PartitionView, SourceLeader, SourceViews, TopicView, Unconfirmed,
 };
-pub use digest::{Digest, DigestQuery, DigestedBatch, Stretch};
+pub use digest::{Digest, DigestQuery, DigestedBatch, RangeChecksum};
 pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
 pub use history::{History, history_option, parse_history_option};
 pub use marks::{
-    MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_of_links, sets_mark,
-    stays_home, validate_marks,
+    MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_cluster_internal,
+    is_link_option, sets_mark, validate_marks,
 };
+pub use name_filter::NameFilter;
 pub use progress::{Confirmation, Progress};
 pub use promotion::{Blocker, Promotion};
 pub use report::{
     LinkState, PartitionReport, ProblemKind, Report, TopicProblem, link_of_status, status_option,
 };
 pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
-pub use topics::{Mirrored, Plan, SourceTopic, Step, Trouble, Wanted, plan};
+pub use topics::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};

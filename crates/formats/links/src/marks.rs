@@ -87,12 +87,12 @@ pub fn validate_marks(
 }
 
 /// Whether an option belongs to a link or a mirror. Tools must not copy or remove such options.
-pub fn is_of_links(option: &str) -> bool {
+pub fn is_link_option(option: &str) -> bool {
     option.starts_with("keld.link.") || option.starts_with("keld.mirror.")
 }
 
 /// Whether links skip a topic: Kafka's internal topics and all others that start with `__`.
-pub fn stays_home(topic: &TopicName) -> bool {
+pub fn is_cluster_internal(topic: &TopicName) -> bool {
     topic.as_str().starts_with("__")
 }
 
@@ -117,6 +117,8 @@ mod tests {
         assert_eq!(marks.epoch_min, LeaderEpoch::new(1_000_000));
         let none = Marks::of(None);
         assert_eq!(Marks::of(Some(&options(&[(MIRROR_LINK, ""), (MIRROR_EPOCH, "x")]))), none);
-        assert!(MIRROR_OPTIONS.into_iter().all(is_of_links) && !is_of_links("keld.durability"));
+        assert!(
+            MIRROR_OPTIONS.into_iter().all(is_link_option) && !is_link_option("keld.durability")
+        );
     }
 }

@@ -4,7 +4,7 @@
 //! and so has every total that includes it.
 
 use crate::report::{LinkState, PartitionReport, Report, TopicProblem};
-use keld_types::{BrokerId, Mistake};
+use keld_types::{BrokerId, InjectedBug};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Lag {
     pub fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionReport>) -> Self {
         let (mut records_min, mut is_confirmed, mut time) = (0_i64, true, Some(Duration::ZERO));
         for partition in partitions {
-            if partition.lag.is_none() && Mistake::UnknownLagIsZero.is_planted() {
+            if partition.lag.is_none() && InjectedBug::UnknownLagIsZero.is_injected() {
                 continue;
             }
             records_min = records_min.saturating_add(partition.missing_min());
@@ -144,7 +144,7 @@ impl LinkStatus {
                     .entry(index)
                     .or_insert_with(|| PartitionReport::unknown(&topic, index, problem));
             }
-            if Mistake::UnfollowedPartitionsSkipped.is_planted() {
+            if InjectedBug::UnfollowedPartitionsSkipped.is_injected() {
                 partitions.retain(|_, partition| partition.source_end.is_some());
             }
         }

@@ -1,7 +1,7 @@
 //! Plans a link's topic sync: which mirrors to create or grow, and which cannot be mirrored.
 
-use crate::choice::Choice;
 use crate::epochs::epoch_above;
+use crate::name_filter::NameFilter;
 use crate::report::{ProblemKind, TopicProblem};
 use keld_types::{LeaderEpoch, TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ pub struct SourceTopic {
 
 /// A local topic that is a mirror of the link, or has a name that a mirror would need.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Mirrored {
+pub struct LocalTopic {
     /// The link that feeds it; `None` for a writable topic.
     pub link: Option<String>,
     /// The id that the source topic had when mirroring began.
@@ -36,13 +36,13 @@ pub struct Mirrored {
 
 /// The options of a link that decide which mirrors it has.
 #[derive(Clone, Debug)]
-pub struct Wanted<'a> {
+pub struct MirrorSelection<'a> {
     /// The link's name.
     pub link: &'a str,
     /// This cluster's id.
     pub cluster: &'a str,
     /// The source topics to mirror.
-    pub topics: &'a Choice,
+    pub topics: &'a NameFilter,
     /// The prefix of the mirrors' names.
     pub prefix: &'a str,
 }
@@ -74,7 +74,7 @@ pub enum Step {
 
 /// The reason why a source topic is not mirrored.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Trouble {
+pub enum SkipReason {
     /// A writable local topic has the name.
     Taken,
     /// A mirror of this other link has the name.
@@ -89,28 +89,28 @@ pub enum Trouble {
     InvalidName,
 }
 
-impl From<&Trouble> for TopicProblem {
-    fn from(trouble: &Trouble) -> Self {
+impl From<&SkipReason> for TopicProblem {
+    fn from(trouble: &SkipReason) -> Self {
         let (kind, message) = match trouble {
-            Trouble::Taken => (ProblemKind::Taken, "a writable topic of this cluster".to_owned()),
-            Trouble::OtherLink(link) => (ProblemKind::Skipped, format!("a mirror of link {link}")),
-            Trouble::Recreated => (
+            SkipReason::Taken => (ProblemKind::Taken, "a writable topic of this cluster".to_owned()),
+            SkipReason::OtherLink(link) => (ProblemKind::Skipped, format!("a mirror of link {link}")),
+            SkipReason::Recreated => (
                 ProblemKind::Failed,
                 "deleted and created anew at the source; delete the mirror to follow the new topic, \
                  or fail it over to keep the old records"
                     .to_owned(),
             ),
-            Trouble::Gone => (
+            SkipReason::Gone => (
                 ProblemKind::Failed,
                 "deleted at the source, or hidden from the link's user; delete the mirror, or fail \
                  it over to keep its records"
                     .to_owned(),
             ),
-            Trouble::Larger => (
+            SkipReason::Larger => (
                 ProblemKind::Failed,
                 "has more partitions here than at the source; add partitions at the source".to_owned(),
             ),
-            Trouble::InvalidName => (
+            SkipReason::InvalidName => (
                 ProblemKind::Failed,
                 "not a valid topic name with the link's prefix; exclude the topic or shorten the prefix"
                     .to_owned(),
@@ -126,15 +126,15 @@ pub struct Plan {
     /// The changes to make, by mirror name.
     pub steps: BTreeMap<TopicName, Step>,
     /// The topics that cannot be mirrored, by mirror name.
-    pub troubles: BTreeMap<TopicName, Trouble>,
+    pub troubles: BTreeMap<TopicName, SkipReason>,
 }
 
 /// Compares the source's topics with `here`, which holds all mirrors of the link and every local
 /// topic whose name a mirror would need.
 pub fn plan(
-    wanted: &Wanted<'_>,
+    wanted: &MirrorSelection<'_>,
     source: &[SourceTopic],
-    here: &BTreeMap<TopicName, Mirrored>,
+    here: &BTreeMap<TopicName, LocalTopic>,
 ) -> Plan {
     let mut plan = Plan::default();
     let mut named = BTreeMap::new();
@@ -143,7 +143,7 @@ pub fn plan(
         if let Ok(name) = name.parse::<TopicName>() {
             named.insert(name, topic);
         } else if wanted.topics.has(topic.name.as_str()) {
-            plan.troubles.insert(TopicName::new(name), Trouble::InvalidName);
+            plan.troubles.insert(TopicName::new(name), SkipReason::InvalidName);
         }
     }
     for (name, topic) in &named {
@@ -164,31 +164,31 @@ pub fn plan(
             },
             _ if !wanted.topics.has(topic.name.as_str()) => {}
             Some(link) => {
-                plan.troubles.insert(name.clone(), Trouble::OtherLink(link.to_owned()));
+                plan.troubles.insert(name.clone(), SkipReason::OtherLink(link.to_owned()));
             }
             None => {
-                plan.troubles.insert(name.clone(), Trouble::Taken);
+                plan.troubles.insert(name.clone(), SkipReason::Taken);
             }
         }
     }
     let own = here.iter().filter(|(_, held)| held.link.as_deref() == Some(wanted.link));
     let gone = own.filter(|(name, _)| !named.contains_key(*name));
-    plan.troubles.extend(gone.map(|(name, _)| (name.clone(), Trouble::Gone)));
+    plan.troubles.extend(gone.map(|(name, _)| (name.clone(), SkipReason::Gone)));
     plan
 }
 
 fn follow(
     topic: &SourceTopic,
-    held: &Mirrored,
+    held: &LocalTopic,
     epoch: LeaderEpoch,
-) -> Result<Option<Step>, Trouble> {
+) -> Result<Option<Step>, SkipReason> {
     let is_told = topic.id != TopicId::ZERO;
     if held.source_id.is_some_and(|id| is_told && id != topic.id) {
-        return Err(Trouble::Recreated);
+        return Err(SkipReason::Recreated);
     }
     // Before the source id is recorded, so that a failback that cannot complete truncates nothing.
     if held.partitions > topic.partitions {
-        return Err(Trouble::Larger);
+        return Err(SkipReason::Larger);
     }
     if held.epoch_min <= topic.leader_epoch || (held.source_id.is_none() && is_told) {
         // Also above every local epoch so far, so that a later local write is recognisable by its
@@ -214,8 +214,8 @@ mod tests {
         SourceTopic { name, id: id(number), partitions, leader_epoch }
     }
 
-    fn mirror(link: Option<&str>, number: Option<u64>, epoch: i32) -> Mirrored {
-        Mirrored {
+    fn mirror(link: Option<&str>, number: Option<u64>, epoch: i32) -> LocalTopic {
+        LocalTopic {
             link: link.map(str::to_owned),
             source_id: number.map(id),
             partitions: 2,
@@ -225,9 +225,9 @@ mod tests {
     }
 
     /// The plan for each topic, as text.
-    fn outcome(prefix: &str, source: &[SourceTopic], here: &[(&str, Mirrored)]) -> Vec<String> {
-        let topics = Choice::new(&["o*".to_owned()], &[]);
-        let wanted = Wanted { link: "west", cluster: "c", topics: &topics, prefix };
+    fn outcome(prefix: &str, source: &[SourceTopic], here: &[(&str, LocalTopic)]) -> Vec<String> {
+        let topics = NameFilter::new(&["o*".to_owned()], &[]);
+        let wanted = MirrorSelection { link: "west", cluster: "c", topics: &topics, prefix };
         let here = here.iter().map(|(name, held)| (TopicName::new(*name), held.clone()));
         let plan = plan(&wanted, source, &here.collect());
         let steps = plan.steps.iter().map(|(name, step)| match step {

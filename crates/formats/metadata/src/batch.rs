@@ -92,7 +92,7 @@ pub enum BatchWriteError {
 
 /// The base offset, epoch and timestamp to give a new batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct BatchPlace {
+pub struct BatchPosition {
     /// Offset of the batch's first record.
     pub base_offset: Offset,
     /// The quorum's leader epoch.
@@ -105,7 +105,7 @@ pub struct BatchPlace {
 /// bytes, unless a single record is larger.
 pub fn data_batches(
     records: &[VersionedRecord],
-    place: BatchPlace,
+    place: BatchPosition,
     bytes_max: usize,
 ) -> Result<Vec<Bytes>, BatchWriteError> {
     let mut batches = Vec::new();
@@ -130,7 +130,7 @@ pub fn data_batches(
 /// Encodes control records as one batch.
 pub fn control_batch(
     records: &[ControlRecord],
-    place: BatchPlace,
+    place: BatchPosition,
 ) -> Result<Bytes, BatchWriteError> {
     let mut builder = BatchBuilder::new(Compression::None)
         .base_offset(place.base_offset)

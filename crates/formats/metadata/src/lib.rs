@@ -23,7 +23,7 @@ pub mod snapshot;
 mod topic;
 
 pub use batch::{
-    BatchContent, BatchPlace, BatchReadError, BatchWriteError, control_batch, data_batches,
+    BatchContent, BatchPosition, BatchReadError, BatchWriteError, control_batch, data_batches,
     read_batch,
 };
 pub use broker::{BrokerEndpoint, BrokerRegistration, VersionRange};

@@ -9,7 +9,7 @@
 //! `bootstrap.checkpoint` has the same format and holds a new cluster's initial records.
 
 use crate::batch::{
-    BatchContent, BatchPlace, BatchReadError, BatchWriteError, control_batch, data_batches,
+    BatchContent, BatchPosition, BatchReadError, BatchWriteError, control_batch, data_batches,
     read_batch,
 };
 use crate::record::VersionedRecord;
@@ -134,7 +134,7 @@ pub fn write(
         })?,
     }];
     control.extend(kraft_records(header.kraft_version, header.voters.as_ref())?);
-    let mut place = BatchPlace { base_offset: Offset::ZERO, epoch, timestamp_ms };
+    let mut place = BatchPosition { base_offset: Offset::ZERO, epoch, timestamp_ms };
     let mut file = control_batch(&control, place)?.to_vec();
     place.base_offset = place.base_offset + count(control.len());
     for batch in data_batches(&snapshot.records, place, batch_bytes_max)? {

@@ -2,7 +2,7 @@
 
 use crate::batch::RecordBatch;
 use crate::error::BatchError;
-use crate::legacy::batch_of_old;
+use crate::legacy::convert_legacy;
 use bytes::Bytes;
 
 /// Iterates over the batches in `bytes`. A truncated last batch ends the iteration without an
@@ -33,7 +33,7 @@ impl Batches {
     fn parse_next(&self) -> Result<(RecordBatch, usize), BatchError> {
         match RecordBatch::parse(&self.rest) {
             Err(BatchError::OldMagic { .. }) if self.accepts_legacy => {
-                batch_of_old(&self.rest, false)
+                convert_legacy(&self.rest, false)
             }
             parsed => parsed.map(|batch| {
                 let size = batch.bytes().len();

@@ -192,7 +192,10 @@ fn take_field(fields: &mut Bytes, magic: i8) -> Result<Option<Bytes>, BatchError
 /// Converts the leading legacy messages of `bytes` to a magic 2 batch: one compressed wrapper, or
 /// several uncompressed messages. With `keeps_codec` the batch uses the original codec. Also
 /// returns the number of input bytes consumed.
-pub fn batch_of_old(bytes: &Bytes, keeps_codec: bool) -> Result<(RecordBatch, usize), BatchError> {
+pub fn convert_legacy(
+    bytes: &Bytes,
+    keeps_codec: bool,
+) -> Result<(RecordBatch, usize), BatchError> {
     let first = Message::parse(bytes)?;
     let mut size = first.header.size();
     let codec = first.codec()?;

@@ -35,7 +35,7 @@ pub use crc::{crc32c, crc32c_of_parts};
 pub use error::{BatchError, RecordError};
 pub use header::{BatchHeader, CRC_START, HEADER_LENGTH, LOG_OVERHEAD, MAGIC};
 pub use iterate::{DECOMPRESSED_BYTES_MAX, RecordIterator};
-pub use legacy::batch_of_old;
+pub use legacy::convert_legacy;
 pub use record::{Header, Record};
 pub use stamp::{stamp_base_offset, stamp_leader_epoch, stamp_max_timestamp};
 pub use stored_crc::{StoredCrc, stored_crc};

@@ -8,8 +8,8 @@ mod acks;
 mod epoch;
 mod error_code;
 mod ids;
+mod injected_bug;
 mod isolation;
-mod mistake;
 mod newtype;
 mod offset;
 mod principal;
@@ -22,10 +22,10 @@ pub use epoch::{
 };
 pub use error_code::ErrorCode;
 pub use ids::{BrokerId, ClusterId, DirectoryId, GroupId, MemberId, ProducerId, TransactionalId};
+pub use injected_bug::InjectedBug;
 pub use isolation::IsolationLevel;
-pub use mistake::Mistake;
 pub use offset::Offset;
-pub use principal::{Principal, Proof};
+pub use principal::{AuthMethod, Principal};
 pub use topic::{
     InvalidTopicName, PartitionIndex, TopicId, TopicIdPartition, TopicName, TopicPartition,
 };

@@ -51,7 +51,7 @@ impl Principal {
 
 /// How a client authenticated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Proof {
+pub enum AuthMethod {
     /// No authentication: the listener accepts any client.
     #[default]
     None,

@@ -10,19 +10,19 @@ const TAG: u32 = 10_000;
 
 impl EnvelopeRequest {
     /// Requests an audit report of the changes.
-    pub fn ask_account(&mut self) {
+    pub fn request_audit_report(&mut self) {
         self.unknown_tagged_fields.insert(TAG, Bytes::new());
     }
 
     /// Whether an audit report is requested.
-    pub fn asks_account(&self) -> bool {
+    pub fn wants_audit_report(&self) -> bool {
         self.unknown_tagged_fields.get(TAG).is_some()
     }
 }
 
 impl EnvelopeResponse {
     /// Attaches the encoded audit report.
-    pub fn set_account(&mut self, account: Bytes) {
+    pub fn set_audit_report(&mut self, account: Bytes) {
         self.unknown_tagged_fields.insert(TAG, account);
     }
 
@@ -40,11 +40,11 @@ mod tests {
     #[test]
     fn an_account_arrives_where_it_was_asked_for() {
         let mut asked = EnvelopeRequest::default();
-        assert!(!asked.asks_account());
-        asked.ask_account();
-        assert!(asked.asks_account());
+        assert!(!asked.wants_audit_report());
+        asked.request_audit_report();
+        assert!(asked.wants_audit_report());
         let mut told = EnvelopeResponse::default();
-        told.set_account(Bytes::from_static(b"[]"));
+        told.set_audit_report(Bytes::from_static(b"[]"));
         let mut out = Encoder::new();
         told.encode(&mut out, 0).expect("encodes");
         let mut input = Decoder::new(out.finish_bytes().expect("no files"));

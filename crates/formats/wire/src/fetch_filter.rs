@@ -78,7 +78,7 @@ impl FetchRequest {
 
 impl PartitionData {
     /// Reports the skipped records to the consumer.
-    pub fn tell_sifted(&mut self, sifted: SkippedRecords) {
+    pub fn set_skipped_records(&mut self, sifted: SkippedRecords) {
         let SkippedRecords { next, records, bytes } = sifted;
         let words = [next.get().to_be_bytes(), records.to_be_bytes(), bytes.to_be_bytes()];
         self.unknown_tagged_fields.insert(TAG, words.concat().into());
@@ -126,7 +126,7 @@ mod tests {
         let sifted = SkippedRecords { next: Offset::new(9), records: 8, bytes: 1 << 40 };
         let mut data = PartitionData::default();
         assert_eq!(data.sifted(), None);
-        data.tell_sifted(sifted);
+        data.set_skipped_records(sifted);
         assert_eq!(data.sifted(), Some(sifted));
     }
 }

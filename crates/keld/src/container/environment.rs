@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
-use keld_config::{NodeConfig, Properties, Surroundings, resolve};
+use keld_config::{ConfigProviderEnv, NodeConfig, Properties, resolve};
 
 use super::logins::{self, User};
 use super::options::Settings;
@@ -53,7 +53,7 @@ pub(super) struct NodeSpec {
 pub(super) fn read(
     variables: &BTreeMap<String, String>,
     file: Properties,
-    surroundings: &Surroundings,
+    surroundings: &ConfigProviderEnv,
 ) -> anyhow::Result<NodeSpec> {
     let mut settings = Settings::new(variables, file);
     let variables = Variables::new(variables, surroundings.file);

@@ -4,14 +4,14 @@
 //! ([`AuditLog::next`]). Overflow is counted, and the count is written to the log. If auditing is
 //! disabled there is no [`AuditLog`] and no cost.
 
+mod audited_request;
 mod changes;
 mod event;
 mod log;
-mod trail;
-mod watched;
+mod queue;
 
+pub(crate) use audited_request::{AuditReport, AuditedRequest};
 pub(crate) use changes::is_change;
 pub(crate) use event::Caller;
 pub use log::AuditLog;
-pub use trail::{AuditBatch, AuditPlace};
-pub(crate) use watched::{Account, Watched};
+pub use queue::{AuditBatch, AuditDestination};

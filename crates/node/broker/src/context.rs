@@ -1,10 +1,10 @@
 //! The context that a handler receives with each request body.
 
-use crate::access::{Access, on_cluster};
 use crate::audit::Caller;
+use crate::authorizer::{Access, on_cluster};
 use keld_net::ClientSoftware;
 use keld_security::acl::{AclOperation, Action, ResourceType};
-use keld_types::{Principal, Proof};
+use keld_types::{AuthMethod, Principal};
 use keld_wire::{ApiKey, Str};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub(crate) struct RequestContext {
     pub(crate) client_id: Option<Str>,
     pub(crate) principal: Principal,
     /// How the client authenticated.
-    pub(crate) proof: Proof,
+    pub(crate) proof: AuthMethod,
     /// `None` if there is no authorizer, which allows everything.
     pub(crate) access: Option<Access>,
     /// The name of the listener that accepted the connection.
@@ -62,7 +62,7 @@ impl RequestContext {
     }
 
     /// Authorizes an operation on a resource and logs a denial.
-    pub(crate) fn may(
+    pub(crate) fn authorize(
         &self,
         operation: AclOperation,
         resource_type: ResourceType,
@@ -73,16 +73,16 @@ impl RequestContext {
         let host = self.host();
         let is_allowed = access.allows(host, action);
         if !is_allowed {
-            access.tell_refusal(&self.caller(), action);
-        } else if access.tells_uses() {
-            access.tell_use(&self.caller(), action);
+            access.log_denial(&self.caller(), action);
+        } else if access.audits_uses() {
+            access.audit_use(&self.caller(), action);
         }
         is_allowed
     }
 
     /// Authorizes without logging. Use it for resources that the client did not name, or when
     /// another permission would also suffice.
-    pub(crate) fn might(
+    pub(crate) fn permits(
         &self,
         operation: AclOperation,
         resource_type: ResourceType,
@@ -93,9 +93,9 @@ impl RequestContext {
     }
 
     /// Authorizes an operation on the cluster and logs a denial.
-    pub(crate) fn may_to_cluster(&self, operation: AclOperation) -> bool {
+    pub(crate) fn authorize_cluster(&self, operation: AclOperation) -> bool {
         let Action { operation, resource_type, name } = on_cluster(operation);
-        self.may(operation, resource_type, name)
+        self.authorize(operation, resource_type, name)
     }
 
     /// The client's host as Kafka shows it in groups: `/127.0.0.1`.

@@ -8,6 +8,6 @@ mod producer_ids;
 pub(crate) use client::ControllerClient;
 pub(crate) use forwarding::is_forwarded;
 pub(crate) use internal_topics::{
-    NewTopics, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TAKES_LETTERS, TRANSACTIONS_TOPIC,
+    DLQ_ENABLE_CONFIG, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, TopicCreator,
 };
 pub(crate) use producer_ids::ProducerIds;

@@ -1,6 +1,6 @@
 //! The group coordinator of this node and the runtime shared by all coordinators.
 //!
-//! The runtime drives any [`Machine`](keld_coordinator::Machine), with one shard per locally led
+//! The runtime drives any [`CoordinatorMachine`](keld_coordinator::Machine), with one shard per locally led
 //! partition of the coordinator's topic. A request runs on the calling thread under the shard's
 //! mutex, including the append of its records. Replies are released once those records are
 //! committed. One timer task serves all shards.
@@ -10,20 +10,20 @@
 mod append;
 mod cluster;
 mod common;
-mod in_transactions;
 mod load;
 mod shard;
 mod shards;
 mod timer;
+mod transactional_offsets;
 
 pub(crate) use append::compression_of;
 pub(crate) use common::DriverOptions;
-pub(crate) use shard::{Asked, Shard};
+pub(crate) use shard::{Shard, ShardReply};
 pub(crate) use shards::Shards;
 pub(crate) use timer::run as run_timer;
 
 use crate::controller::OFFSETS_TOPIC;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use cluster::{Metadata, TopicsVersion};
 use keld_config::NodeConfig;
@@ -39,18 +39,18 @@ use std::time::Duration;
 /// The group coordinator of this node.
 #[derive(Debug)]
 pub(crate) struct Groups {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     partitions: Arc<PartitionTable>,
     shards: Arc<Shards<GroupShard>>,
     topics_version: Arc<TopicsVersion>,
 }
 
 impl Groups {
-    pub(crate) fn new(facts: Arc<Facts>, partitions: Arc<PartitionTable>) -> Self {
-        let config = facts.config();
+    pub(crate) fn new(node_context: Arc<NodeContext>, partitions: Arc<PartitionTable>) -> Self {
+        let config = node_context.config();
         let (coordinator, offsets) = (coordinator_config(&config), &config.offsets);
         let topics_version = Arc::new(TopicsVersion::new());
-        let known = (Arc::clone(&facts), Arc::clone(&topics_version));
+        let known = (Arc::clone(&node_context), Arc::clone(&topics_version));
         let options = DriverOptions {
             topic: TopicName::new(OFFSETS_TOPIC),
             local: config.node_id,
@@ -62,8 +62,8 @@ impl Groups {
                 shard
             }),
         };
-        let shards = Shards::new(facts.env.clone(), options);
-        Self { facts, partitions, shards, topics_version }
+        let shards = Shards::new(node_context.env.clone(), options);
+        Self { node_context, partitions, shards, topics_version }
     }
 
     /// Applies leadership changes and topic deletions from a metadata update.
@@ -74,13 +74,13 @@ impl Groups {
 
     /// Runs the group timers until the node stops, then fails all waiting requests.
     pub(crate) async fn run_timer(self: Arc<Self>) {
-        timer::run(Arc::clone(&self.shards), self.facts.stop_token()).await;
+        timer::run(Arc::clone(&self.shards), self.node_context.stop_token()).await;
     }
 
     /// The offsets partition that stores a group.
     pub(crate) fn partition_of(&self, group: &str) -> PartitionIndex {
-        let partitions_to_be = self.facts.config().offsets.topic.num_partitions;
-        self.shards.partition_of(group, &self.facts.image(), partitions_to_be)
+        let configured_partitions = self.node_context.config().offsets.topic.num_partitions;
+        self.shards.partition_of(group, &self.node_context.image(), configured_partitions)
     }
 
     /// Hands a request for a group to its shard.
@@ -88,7 +88,7 @@ impl Groups {
         &self,
         group: &str,
         request: impl FnOnce(&mut GroupShard, ReplyToken, Now) -> Step,
-    ) -> Asked {
+    ) -> ShardReply {
         self.ask_shard(self.partition_of(group), request)
     }
 
@@ -97,8 +97,8 @@ impl Groups {
         &self,
         index: PartitionIndex,
         request: impl FnOnce(&mut GroupShard, ReplyToken, Now) -> Step,
-    ) -> Asked {
-        let metadata = Metadata::new(&self.facts, &self.topics_version);
+    ) -> ShardReply {
+        let metadata = Metadata::new(&self.node_context, &self.topics_version);
         self.shards.ask(index, |shard, token, now| {
             shard.know(metadata);
             request(shard, token, now)
@@ -107,19 +107,19 @@ impl Groups {
 
     /// Whether the consumer group protocol (KIP-848) is enabled in the cluster and on this broker.
     pub(crate) fn serve_consumer_groups(&self) -> bool {
-        self.facts.image_now().features.level(Feature::GROUP_VERSION) >= 1
-            && self.facts.config().groups.consumer.is_offered
+        self.node_context.image_now().features.level(Feature::GROUP_VERSION) >= 1
+            && self.node_context.config().groups.consumer.is_offered
     }
 
     /// Whether share groups are enabled in the cluster.
     pub(crate) fn serve_share_groups(&self) -> bool {
-        self.facts.image_now().features.level(Feature::SHARE_VERSION) >= 1
+        self.node_context.image_now().features.level(Feature::SHARE_VERSION) >= 1
     }
 
     /// Whether streams groups are enabled in the cluster and on this broker.
     pub(crate) fn serve_streams_groups(&self) -> bool {
-        self.facts.image_now().features.level(Feature::STREAMS_VERSION) >= 1
-            && self.facts.config().groups.streams.is_offered
+        self.node_context.image_now().features.level(Feature::STREAMS_VERSION) >= 1
+            && self.node_context.config().groups.streams.is_offered
     }
 
     /// Handles a classic heartbeat, which only extends a deadline and never waits.
@@ -139,33 +139,33 @@ impl Groups {
     }
 
     /// Reads the shard of a group.
-    pub(crate) fn look_at<T>(
+    pub(crate) fn read_shard<T>(
         &self,
         group: &str,
         look: impl FnOnce(&GroupShard) -> T,
     ) -> Result<T, ErrorCode> {
-        self.shards.look_at(self.partition_of(group), look)
+        self.shards.read_shard(self.partition_of(group), look)
     }
 
     /// Reads all shards. Fails if any is still loading.
-    pub(crate) fn look_at_all<T>(
+    pub(crate) fn read_all_shards<T>(
         &self,
         look: impl FnMut(&GroupShard) -> T,
     ) -> Result<Vec<T>, ErrorCode> {
-        self.shards.look_at_all(look)
+        self.shards.read_all_shards(look)
     }
 }
 
 /// The request properties that the coordinator needs.
 pub(crate) fn context_of(
-    facts: &Facts,
+    node_context: &NodeContext,
     context: &crate::context::RequestContext,
 ) -> CoordinatorContext {
     CoordinatorContext {
         api_version: context.version,
         client_id: context.client_id().into(),
         client_host: context.client_host().into(),
-        random: facts.env.random.bytes16(),
+        random: node_context.env.random.bytes16(),
     }
 }
 

@@ -4,25 +4,25 @@
 //! version (except for ApiVersions, which gets a version 0 response). The log names the client, the
 //! cause and a fix.
 
-mod account;
 mod advice;
+mod coalesce;
 mod metered;
-mod several;
+mod quota_cache;
 
-use crate::access::Authorizer;
-use crate::answered::{Answered, Answering};
 use crate::apis::admin::delegation_tokens;
 use crate::apis::cluster::api_versions;
 use crate::apis::{Api, Apis, find};
-use crate::audit::{AuditLog, Watched, is_change};
+use crate::audit::{AuditLog, AuditedRequest, is_change};
+use crate::authorization::links;
+use crate::authorizer::Authorizer;
 use crate::context::RequestContext;
 use crate::controller::{ControllerClient, is_forwarded};
-use crate::facts::Facts;
-use crate::guards::links;
+use crate::log_rate_limit::LogRateLimiter;
 use crate::membership::liveness::Liveness;
+use crate::node_context::NodeContext;
 use crate::quotas::Quotas;
-use crate::repeats::Repeats;
 use crate::reply::Reply;
+use crate::request_metrics::{RequestMetrics, RequestTimer};
 use advice::advice;
 use bytes::Bytes;
 use keld_env::Monotonic;
@@ -35,7 +35,7 @@ use std::time::Duration;
 /// Handles the requests of all of a node's connections.
 #[derive(Debug)]
 pub(crate) struct Dispatch {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) apis: Arc<Apis>,
     pub(crate) controller: Arc<ControllerClient>,
     pub(crate) liveness: Arc<Liveness>,
@@ -44,14 +44,14 @@ pub(crate) struct Dispatch {
     /// `None` if auditing is disabled.
     pub(crate) audit: Option<Arc<AuditLog>>,
     pub(crate) quotas: Arc<Quotas>,
-    pub(crate) answered: Arc<Answered>,
+    pub(crate) request_metrics: Arc<RequestMetrics>,
     /// Rate limit for logging invalid requests, because clients retry immediately.
-    pub(crate) unanswered: Repeats,
+    pub(crate) invalid_request_log: LogRateLimiter,
 }
 
 /// An invalid request and its client id.
 #[derive(Debug)]
-struct Unanswerable {
+struct InvalidRequest {
     client_id: Option<Str>,
     reason: Reason,
 }
@@ -70,7 +70,7 @@ enum Reason {
 }
 
 /// A request with a parsed header and an undecoded body.
-struct Opened {
+struct ParsedRequest {
     context: RequestContext,
     api: &'static Api,
     input: Decoder,
@@ -81,10 +81,10 @@ impl RequestHandler for Dispatch {
         if self.quotas.are_set() {
             return self.handle_metered(session, frame);
         }
-        let began = self.facts.env.clock.monotonic();
+        let began = self.node_context.env.clock.monotonic();
         match self.open(session, frame).and_then(|opened| self.serve(session, opened)) {
             Ok((context, reply)) => self.answer(context, reply, began),
-            Err(error) => self.unanswerable(session, &error),
+            Err(error) => self.reject(session, &error),
         }
     }
 
@@ -93,13 +93,13 @@ impl RequestHandler for Dispatch {
     }
 
     fn sent(&self, session: &Session, took: Duration) {
-        self.answered.sent(session.connection_id, took);
+        self.request_metrics.sent(session.connection_id, took);
     }
 
     fn closed(&self, session: &Session) {
         self.apis.records.closed(session.connection_id);
         self.apis.shares.closed(session.connection_id);
-        if self.facts.is_controller_listener(&session.listener) {
+        if self.node_context.is_controller_listener(&session.listener) {
             self.liveness.closed(session.connection_id);
         }
     }
@@ -114,11 +114,11 @@ impl RequestHandler for Dispatch {
             answers.extend(frames.pop().map(|frame| self.handle(session, frame)));
             return;
         }
-        self.handle_several(session, frames, answers);
+        self.handle_coalesced(session, frames, answers);
     }
 }
 
-impl Unanswerable {
+impl InvalidRequest {
     fn body(context: &RequestContext, error: DecodeError) -> Self {
         let (name, version) = (context.api_key.name(), context.version);
         let reason = Reason::Body { name, version, error };
@@ -127,11 +127,13 @@ impl Unanswerable {
 }
 
 impl Dispatch {
-    fn unanswerable(&self, session: &Session, found: &Unanswerable) -> Answer {
+    fn reject(&self, session: &Session, found: &InvalidRequest) -> Answer {
         let (peer, listener, error) = (session.peer, &session.listener, &found.reason);
         let client_id = found.client_id.as_deref().unwrap_or_default();
         let what = format!("{} {client_id} {error}", peer.ip());
-        if let Some(kept_back) = self.unanswered.say(what, self.facts.env.clock.monotonic()) {
+        if let Some(suppressed) =
+            self.invalid_request_log.should_log(what, self.node_context.env.clock.monotonic())
+        {
             let software = session.software.as_ref();
             let software = software.map(|it| format!("{} {}", it.name, it.version));
             let advice = match error {
@@ -140,7 +142,7 @@ impl Dispatch {
                 }
                 _other => None,
             };
-            let repeated = (kept_back > 0).then_some(kept_back);
+            let repeated = (suppressed > 0).then_some(suppressed);
             tracing::warn!(
                 %peer, %listener, client_id, software, %error, advice, repeated,
                 "request cannot be answered; closing connection"
@@ -150,15 +152,15 @@ impl Dispatch {
     }
 
     /// Reads the header and finds the API.
-    fn open(&self, session: &Session, frame: Bytes) -> Result<Opened, Unanswerable> {
+    fn open(&self, session: &Session, frame: Bytes) -> Result<ParsedRequest, InvalidRequest> {
         let mut input = Decoder::new(frame);
         let preamble = RequestPreamble::decode(&mut input)
-            .map_err(|error| Unanswerable { client_id: None, reason: Reason::Header(error) })?;
+            .map_err(|error| InvalidRequest { client_id: None, reason: Reason::Header(error) })?;
         let (api_key, version) = (preamble.api_key, preamble.version());
-        let is_controller_listener = self.facts.is_controller_listener(&session.listener);
+        let is_controller_listener = self.node_context.is_controller_listener(&session.listener);
         let api = find(api_key, is_controller_listener);
         let (key, name) = (api_key.code(), api_key.name());
-        let range = api.map_or(VersionRange::NONE, |api| self.facts.versions_of(api.key));
+        let range = api.map_or(VersionRange::NONE, |api| self.node_context.versions_of(api.key));
         let client_id = preamble.header.client_id;
         let is_served = range.contains(version) || api_key == ApiKey::ApiVersions;
         let Some(api) = api.filter(|_| is_served) else {
@@ -168,12 +170,12 @@ impl Dispatch {
             } else {
                 Reason::UnsupportedVersion { key, name, version, served }
             };
-            return Err(Unanswerable { client_id, reason });
+            return Err(InvalidRequest { client_id, reason });
         };
         let authorizer = self.authorizer.as_ref();
         let context = RequestContext {
             access: authorizer
-                .map(|it| it.access(&session.principal, session.peer.ip(), api.right)),
+                .map(|it| it.access(&session.principal, session.peer.ip(), api.required_acl)),
             api_key,
             version,
             correlation_id: preamble.header.correlation_id,
@@ -186,38 +188,41 @@ impl Dispatch {
             connection_id: session.connection_id,
             software: session.software.clone(),
         };
-        Ok(Opened { context, api, input })
+        Ok(ParsedRequest { context, api, input })
     }
 
     /// Decodes the body and calls the handler.
     fn serve(
         &self,
         session: &mut Session,
-        opened: Opened,
-    ) -> Result<(RequestContext, Reply), Unanswerable> {
+        opened: ParsedRequest,
+    ) -> Result<(RequestContext, Reply), InvalidRequest> {
         if is_forwarded(opened.context.api_key) || is_change(opened.context.api_key) {
             return self.serve_change(opened);
         }
-        let Opened { mut context, api, mut input } = opened;
+        let ParsedRequest { mut context, api, mut input } = opened;
         let reply = if context.api_key == ApiKey::ApiVersions {
             api_versions::serve(&self.apis.cluster, &mut context, session, &mut input)
         } else {
             (api.serve)(&self.apis, &context, &mut input)
         }
-        .map_err(|error| Unanswerable::body(&context, error))?;
+        .map_err(|error| InvalidRequest::body(&context, error))?;
         Ok((context, reply))
     }
 
     /// Serves a request that may need forwarding or auditing.
     #[cold]
-    fn serve_change(&self, opened: Opened) -> Result<(RequestContext, Reply), Unanswerable> {
-        let Opened { context, api, mut input } = opened;
-        let audit = self.audit.as_ref().filter(|audit| audit.watches(context.api_key));
-        let watched = audit.and_then(|audit| {
+    fn serve_change(
+        &self,
+        opened: ParsedRequest,
+    ) -> Result<(RequestContext, Reply), InvalidRequest> {
+        let ParsedRequest { context, api, mut input } = opened;
+        let audit = self.audit.as_ref().filter(|audit| audit.audits(context.api_key));
+        let audited = audit.and_then(|audit| {
             let body = input.rest();
             input = Decoder::new(body.clone());
             let (caller, client_id) = (context.caller(), context.client_id());
-            Watched::of(audit, &caller, client_id, (context.version, body))
+            AuditedRequest::of(audit, &caller, client_id, (context.version, body))
         });
         if is_forwarded(context.api_key)
             && !context.is_controller_listener
@@ -226,12 +231,12 @@ impl Dispatch {
             && !delegation_tokens::is_refused(&context)
             && !links::is_refused(&context, &mut input)
         {
-            return Ok(self.forward(context, api, input, watched));
+            return Ok(self.forward(context, api, input, audited));
         }
         let reply = (api.serve)(&self.apis, &context, &mut input)
-            .map_err(|error| Unanswerable::body(&context, error))?;
-        let reply = match watched {
-            Some(watched) => reply.amended(Box::new(move |response| watched.answered(response))),
+            .map_err(|error| InvalidRequest::body(&context, error))?;
+        let reply = match audited {
+            Some(audited) => reply.amended(Box::new(move |response| audited.completed(response))),
             None => reply,
         };
         Ok((context, reply))
@@ -243,19 +248,22 @@ impl Dispatch {
         context: RequestContext,
         api: &'static Api,
         mut input: Decoder,
-        watched: Option<Watched>,
+        audited: Option<AuditedRequest>,
     ) -> (RequestContext, Reply) {
         let body = input.rest();
         let (apis, inner) = (Arc::clone(&self.apis), context.clone());
         let own = body.clone();
         let otherwise =
             move || (api.serve)(&apis, &inner, &mut Decoder::new(own)).unwrap_or(Reply::Close);
-        let reply = self.controller.forward(&context, body, watched, otherwise);
+        let reply = self.controller.forward(&context, body, audited, otherwise);
         (context, reply)
     }
 
     /// Converts the reply for `keld-net` and records its latency on completion.
     fn answer(&self, context: RequestContext, reply: Reply, began: Monotonic) -> Answer {
-        reply.into_answer(context, Some(Answering { answered: &self.answered, began }))
+        reply.into_answer(
+            context,
+            Some(RequestTimer { request_metrics: &self.request_metrics, began }),
+        )
     }
 }

@@ -5,46 +5,46 @@
 //! a handler in `apis/` responds. Nothing on this path blocks or changes threads. A request that
 //! must wait returns a future that the connection polls.
 
-mod access;
-mod answered;
 mod apis;
 mod audit;
-mod brokers;
+mod authentication;
+mod authorization;
+mod authorizer;
+mod broker_client;
+mod cluster_view;
 mod context;
 mod controller;
 mod coordination;
+mod diagnostics;
 mod dispatch;
-mod facts;
+mod error_codes;
 mod failure;
-mod figures;
-mod gates;
-mod guards;
 mod links;
 mod listeners;
+mod log_rate_limit;
+mod maintenance;
 mod membership;
 mod metrics;
 mod node;
+mod node_context;
 mod observe;
 mod publisher;
 mod quotas;
-mod refusal;
-mod repeats;
 mod replicas;
 mod reply;
+mod request_metrics;
 mod schemas;
 mod share_state;
 mod shares;
 mod traffic;
 mod transactions;
-mod upkeep;
-mod view;
 
 #[cfg(test)]
 mod tests;
 
-pub use audit::{AuditBatch, AuditLog, AuditPlace};
+pub use audit::{AuditBatch, AuditDestination, AuditLog};
 pub use keld_quorum::QuorumError;
 pub use metrics::MetricsFormat;
 pub use node::{Node, StartError};
 pub use replicas::logs::LogsError;
-pub use schemas::{ExpectedSchema, Judge, SchemaFault, Schemas};
+pub use schemas::{ExpectedSchema, SchemaError, SchemaProvider, Validator};

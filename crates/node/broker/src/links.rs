@@ -5,6 +5,7 @@
 //! Links and mirrors are options in the cluster metadata, so every broker sees changes in the same
 //! order, and before it can lead a partition that they affect.
 
+mod acls;
 mod confirm;
 mod digest;
 mod fetcher;
@@ -13,7 +14,6 @@ mod groups;
 mod history;
 mod link;
 mod reporting;
-mod rights;
 mod run;
 mod settings;
 mod shared;
@@ -22,10 +22,10 @@ mod topics;
 
 pub(crate) use reporting::{FailoverStats, MirrorStats};
 
-use crate::brokers::Brokers;
-use crate::controller::{ControllerClient, NewTopics, OFFSETS_TOPIC};
+use crate::broker_client::BrokerClient;
+use crate::controller::{ControllerClient, OFFSETS_TOPIC, TopicCreator};
 use crate::coordination::Groups;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use crate::share_state::Persister;
 use crate::transactions::abort_orphans;
@@ -65,17 +65,17 @@ struct Failover {
 
 impl Links {
     pub(crate) fn new(
-        facts: &Arc<Facts>,
+        node_context: &Arc<NodeContext>,
         partitions: Arc<PartitionTable>,
         controller: Arc<ControllerClient>,
         groups: Arc<Groups>,
         share_states: Arc<Persister>,
-        topics: Arc<NewTopics>,
+        topics: Arc<TopicCreator>,
     ) -> Self {
-        let brokers = Brokers::new(Arc::clone(facts), "links", 1);
-        let facts = Arc::clone(facts);
+        let brokers = BrokerClient::new(Arc::clone(node_context), "links", 1);
+        let node_context = Arc::clone(node_context);
         let shared = Arc::new(Shared {
-            facts,
+            node_context,
             partitions,
             controller,
             groups,
@@ -121,7 +121,7 @@ impl Links {
             state.links.values().for_each(|link| link.changed.notify_one());
         }
         if moves_coordinators(loaded) {
-            let now = self.shared.facts.env.clock.monotonic();
+            let now = self.shared.node_context.env.clock.monotonic();
             state.links.values().for_each(|link| link.coordinators_changed(now));
         }
         drop(state);
@@ -135,7 +135,7 @@ impl Links {
     }
 
     fn note_failover(&self, state: &mut State, link: String, name: &TopicName) {
-        let now = self.shared.facts.env.clock.monotonic();
+        let now = self.shared.node_context.env.clock.monotonic();
         let silence = state.links.get(&link).and_then(|link| link.silence(name, now));
         if let Some(downtime) = silence {
             state.failovers.insert((link, name.clone()), Failover { at: now, downtime });
@@ -143,10 +143,10 @@ impl Links {
     }
 
     fn restart_changed_links(&self, state: &mut State, image: &ClusterImage) {
-        let facts = &self.shared.facts;
+        let node_context = &self.shared.node_context;
         let options = image.config(&ConfigResource::broker_default());
         let mut wanted = options.map(|options| links_of(options)).unwrap_or_default();
-        if !facts.config().roles.broker {
+        if !node_context.config().roles.broker {
             wanted.clear();
         }
         state.links.retain(|name, link| {
@@ -169,9 +169,10 @@ impl Links {
                     continue;
                 }
             };
-            let link = Arc::new(Link::new(&facts.env, &name, config, facts.stop_token()));
+            let link =
+                Arc::new(Link::new(&node_context.env, &name, config, node_context.stop_token()));
             let task = run::run(Arc::clone(&self.shared), Arc::clone(&link));
-            facts.env.spawn.spawn("link", Box::pin(task));
+            node_context.env.spawn.spawn("link", Box::pin(task));
             state.links.insert(name, link);
         }
     }
@@ -180,7 +181,7 @@ impl Links {
     /// broker leads. They would block `read_committed` consumers forever.
     fn end_left_open(&self, name: &TopicName) {
         let Some(topic) = self.shared.partitions.topic(name.as_str()) else { return };
-        let cluster = self.shared.facts.cluster_id.to_string();
+        let cluster = self.shared.node_context.cluster_id.to_string();
         for partition in topic.partitions.values() {
             let (_, epoch) = partition.leader_and_epoch();
             let Some(epoch_min) = own_epochs(epoch, &cluster) else { continue };
@@ -189,9 +190,9 @@ impl Links {
             }
             let (shared, partition) = (Arc::clone(&self.shared), Arc::clone(partition));
             let task = async move {
-                abort_orphans(&shared.facts, &shared.brokers, &partition, epoch_min).await;
+                abort_orphans(&shared.node_context, &shared.brokers, &partition, epoch_min).await;
             };
-            self.shared.facts.env.spawn.spawn("end of a mirror", Box::pin(task));
+            self.shared.node_context.env.spawn.spawn("end of a mirror", Box::pin(task));
         }
     }
 
@@ -199,7 +200,7 @@ impl Links {
     pub(crate) fn report(&self, link: &str) -> Option<Vec<Report>> {
         let found = self.state().links.get(link).cloned()?;
         let mut report = reporting::report(&self.shared, &found);
-        let now = self.shared.facts.env.clock.monotonic();
+        let now = self.shared.node_context.env.clock.monotonic();
         let state = self.state();
         let own = state.failovers.iter().filter(|((name, _), _)| name == link);
         report.extend(own.map(|((_, topic), failover)| Report::Failover {
@@ -223,7 +224,7 @@ impl Links {
             return Vec::new();
         };
         let work = move || digest::digest(&held, &query);
-        let digest = self.shared.facts.env.block("digest", work).await;
+        let digest = self.shared.node_context.env.block("digest", work).await;
         digest.map_or_else(Vec::new, |digest| digest.lines())
     }
 

@@ -2,11 +2,13 @@
 //! peers, and later to clients.
 
 use crate::audit::AuditLog;
-use crate::facts::Facts;
-use crate::gates::gates;
-use keld_config::{Listener, NodeConfig, ProtectionConfig};
+use crate::authentication::authenticators;
+use crate::node_context::NodeContext;
+use keld_config::{Listener, NodeConfig, NodeSecurityConfig};
 use keld_env::{Address, Tuning, memory_bytes};
-use keld_net::{Bound, Limits, ListenerLimits, ListenerSpec, RequestHandler, Server, ServerStats};
+use keld_net::{
+    BoundListener, Limits, ListenerLimits, ListenerSpec, RequestHandler, Server, ServerStats,
+};
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -15,11 +17,11 @@ use std::time::Duration;
 /// The node's network server and its settings.
 #[derive(Debug)]
 pub(crate) struct Listeners {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     /// Set from binding until shutdown.
     server: Mutex<Option<Arc<Server>>>,
     /// The security settings that the current authenticators were built from.
-    protection: Mutex<ProtectionConfig>,
+    protection: Mutex<NodeSecurityConfig>,
     /// The request memory budget in bytes, fixed at binding.
     memory: OnceLock<usize>,
     /// Records successful and failed authentications.
@@ -32,9 +34,9 @@ const REQUEST_MEMORY_PART: u64 = 4;
 const REQUEST_MEMORY_DEFAULT: u64 = 256 << 20;
 
 impl Listeners {
-    pub(crate) fn new(facts: Arc<Facts>, audit: Option<Arc<AuditLog>>) -> Self {
-        let protection = Mutex::new(facts.config().protection.clone());
-        Self { facts, server: Mutex::new(None), protection, memory: OnceLock::new(), audit }
+    pub(crate) fn new(node_context: Arc<NodeContext>, audit: Option<Arc<AuditLog>>) -> Self {
+        let protection = Mutex::new(node_context.config().protection.clone());
+        Self { node_context, server: Mutex::new(None), protection, memory: OnceLock::new(), audit }
     }
 
     fn server(&self) -> Option<Arc<Server>> {
@@ -43,18 +45,19 @@ impl Listeners {
 
     /// Binds all listeners without accepting connections yet.
     pub(crate) async fn bind(&self, handler: Arc<dyn RequestHandler>) -> io::Result<()> {
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let specs = specs(&config);
-        let (facts, options) = (Arc::clone(&self.facts), Arc::clone(&config));
+        let (node_context, options) = (Arc::clone(&self.node_context), Arc::clone(&config));
         let audit = self.audit.clone();
-        let read = move || gates(&facts, &options, audit.as_ref());
-        let gates = self.facts.env.block("read certificates", read);
-        let gates = gates.await.unwrap_or_else(|| Ok(Vec::new())).map_err(io::Error::other)?;
-        self.memory.set(request_memory(&self.facts, &config)).ok();
+        let read = move || authenticators(&node_context, &options, audit.as_ref());
+        let authenticators = self.node_context.env.block("read certificates", read);
+        let authenticators =
+            authenticators.await.unwrap_or_else(|| Ok(Vec::new())).map_err(io::Error::other)?;
+        self.memory.set(request_memory(&self.node_context, &config)).ok();
         let limits = self.limits(&config);
-        let server = Server::bind(&self.facts.env, &specs, limits, handler).await?;
-        for (listener, gate) in gates {
-            server.set_gate(&listener, gate);
+        let server = Server::bind(&self.node_context.env, &specs, limits, handler).await?;
+        for (listener, authenticator) in authenticators {
+            server.set_gate(&listener, authenticator);
         }
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(server));
         Ok(())
@@ -71,7 +74,7 @@ impl Listeners {
     /// Starts accepting connections on the controller listeners.
     pub(crate) fn accept_nodes(&self) {
         if let Some(server) = self.server() {
-            server.start(|listener| self.facts.is_controller_listener(listener));
+            server.start(|listener| self.node_context.is_controller_listener(listener));
         }
     }
 
@@ -85,28 +88,30 @@ impl Listeners {
     /// Applies changed limits, and changed certificates and credentials for new connections.
     pub(crate) fn configure(&self) {
         let Some(server) = self.server() else { return };
-        let config = self.facts.config();
+        let config = self.node_context.config();
         server.set_limits(self.limits(&config));
         let mut known = self.protection.lock().unwrap_or_else(PoisonError::into_inner);
         if *known == config.protection {
             return;
         }
         *known = config.protection.clone();
-        match gates(&self.facts, &config, self.audit.as_ref()) {
-            Ok(gates) => gates.into_iter().for_each(|(name, gate)| server.set_gate(&name, gate)),
+        match authenticators(&self.node_context, &config, self.audit.as_ref()) {
+            Ok(authenticators) => authenticators
+                .into_iter()
+                .for_each(|(name, authenticator)| server.set_gate(&name, authenticator)),
             Err(error) => tracing::error!(%error, "listeners stay as they were"),
         }
     }
 
     /// The listeners with the ports the system chose.
-    pub(crate) fn bound(&self) -> Vec<Bound> {
+    pub(crate) fn bound(&self) -> Vec<BoundListener> {
         self.server().map(|server| server.bound().to_vec()).unwrap_or_default()
     }
 
     /// The advertised listeners of brokers and of controllers, with the ports that were bound where
     /// the configuration left the choice to the system.
     pub(crate) fn advertised(&self) -> (Vec<Listener>, Vec<Listener>) {
-        let (config, bound) = (self.facts.config(), self.bound());
+        let (config, bound) = (self.node_context.config(), self.bound());
         let reachable = |listeners: &[Listener]| {
             let with_port = |listener: &Listener| {
                 let own = bound.iter().find(|known| &*known.name == listener.name.as_str());
@@ -137,10 +142,10 @@ impl Listeners {
 }
 
 /// The memory budget for the requests of all connections.
-fn request_memory(facts: &Facts, config: &NodeConfig) -> usize {
+fn request_memory(node_context: &NodeContext, config: &NodeConfig) -> usize {
     let bytes = u64::try_from(config.socket.queued_max_request_bytes).ok().filter(|max| *max > 0);
     let bytes = bytes.unwrap_or_else(|| {
-        let all = memory_bytes(&*facts.env.disk);
+        let all = memory_bytes(&*node_context.env.disk);
         all.map_or(REQUEST_MEMORY_DEFAULT, |all| all / REQUEST_MEMORY_PART)
     });
     usize::try_from(bytes).unwrap_or(usize::MAX / 2)

@@ -8,12 +8,12 @@ mod mirrors;
 mod plain;
 mod quotas;
 
-use crate::answered::{ApiLabel, PerApi, Times};
 use crate::links::{FailoverStats, MirrorStats};
-use crate::quotas::QuotaFigure;
+use crate::quotas::QuotaStats;
 use crate::replicas::cleaner::CleanerMetrics;
-use crate::replicas::throttles::ThrottleFigures;
-pub(crate) use kafka::{KafkaFigures, RaftFigures, ReplicaFigures};
+use crate::replicas::throttles::ThrottleStats;
+use crate::request_metrics::{ApiLabel, ApiLatencies, ApiLatency};
+pub(crate) use kafka::{KafkaSnapshot, RaftStats, ReplicaStats};
 use mirrors::MirrorMetrics;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -49,7 +49,7 @@ struct StateLabel {
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
-struct PlaceLabel {
+struct DestinationLabel {
     place: &'static str,
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct Snapshot {
     pub(crate) telemetry_bytes: u64,
     /// Directory, whether it is online, total and usable bytes of its volume.
     pub(crate) directories: Vec<(String, bool, u64, u64)>,
-    pub(crate) throttles: Vec<ThrottleFigures>,
+    pub(crate) throttles: Vec<ThrottleStats>,
     /// Groups that are coordinated here, by type and state.
     pub(crate) groups: BTreeMap<(&'static str, &'static str), usize>,
     /// Transactional ids that are coordinated here, by the state of their transaction.
@@ -90,18 +90,18 @@ pub(crate) struct Snapshot {
     /// For each audit destination: the events recorded and dropped.
     pub(crate) audit: Vec<(&'static str, u64, u64)>,
     /// The highest quota usages.
-    pub(crate) quotas: Vec<QuotaFigure>,
+    pub(crate) quotas: Vec<QuotaStats>,
 }
 
 /// Every metric of a node.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
-    times: Arc<Times>,
+    times: Arc<ApiLatencies>,
     gauges: Gauges,
     counters: Counters,
     mirrors: MirrorMetrics,
-    kafka: Mutex<kafka::Seen>,
+    kafka: Mutex<kafka::PreviousScrape>,
     pub(crate) cleaner: Arc<CleanerMetrics>,
 }
 
@@ -143,13 +143,13 @@ struct Counters {
     unclean_truncations: Counter,
     requests: Family<ApiLabel, Counter>,
     throttled_bytes: Family<ThrottleLabel, Counter>,
-    audit_events: Family<PlaceLabel, Counter>,
-    audit_dropped: Family<PlaceLabel, Counter>,
+    audit_events: Family<DestinationLabel, Counter>,
+    audit_dropped: Family<DestinationLabel, Counter>,
 }
 
 impl Metrics {
     /// Registers all metrics.
-    pub(crate) fn new(times: Arc<Times>) -> Self {
+    pub(crate) fn new(times: Arc<ApiLatencies>) -> Self {
         let mut registry = Registry::with_prefix("keld");
         let (gauges, counters) = (Gauges::default(), Counters::default());
         let requests = counters.requests.clone();
@@ -187,10 +187,11 @@ impl Metrics {
     }
 
     /// Renders the Kafka-compatible metrics in the Prometheus text format.
-    pub(crate) fn render_for_kafka(&self, figures: &KafkaFigures) -> String {
+    pub(crate) fn render_for_kafka(&self, stats: &KafkaSnapshot) -> String {
         let mut seen = self.kafka.lock().unwrap_or_else(PoisonError::into_inner);
-        let apis: Vec<&PerApi> = self.times.apis().filter(|api| api.total.count() > 0).collect();
-        kafka::render(&mut seen, figures, &apis)
+        let apis: Vec<&ApiLatency> =
+            self.times.apis().filter(|api| api.total.count() > 0).collect();
+        kafka::render(&mut seen, stats, &apis)
     }
 }
 
@@ -305,10 +306,10 @@ impl Gauges {
             count(&self.transactions.get_or_create(&StateLabel { state }), *transactions);
         }
         self.quotas.set(&snapshot.quotas);
-        for figures in &snapshot.throttles {
-            let label = ThrottleLabel { throttle: figures.kind };
-            self.throttle_rate.get_or_create(&label).set(figures.rate);
-            match figures.limit {
+        for stats in &snapshot.throttles {
+            let label = ThrottleLabel { throttle: stats.kind };
+            self.throttle_rate.get_or_create(&label).set(stats.rate);
+            match stats.limit {
                 Some(limit) => {
                     self.throttle_limit.get_or_create(&label).set(bytes(limit));
                 }
@@ -379,12 +380,12 @@ impl Counters {
         raise(&self.pushes, snapshot.telemetry_pushes);
         raise(&self.push_bytes, snapshot.telemetry_bytes);
         raise(&self.unclean_truncations, snapshot.unclean_truncations);
-        for figures in &snapshot.throttles {
-            let label = ThrottleLabel { throttle: figures.kind };
-            raise(&self.throttled_bytes.get_or_create(&label).clone(), figures.bytes);
+        for stats in &snapshot.throttles {
+            let label = ThrottleLabel { throttle: stats.kind };
+            raise(&self.throttled_bytes.get_or_create(&label).clone(), stats.bytes);
         }
         for (place, told, dropped) in &snapshot.audit {
-            let label = PlaceLabel { place };
+            let label = DestinationLabel { place };
             raise(&self.audit_events.get_or_create(&label).clone(), *told);
             raise(&self.audit_dropped.get_or_create(&label).clone(), *dropped);
         }
@@ -403,7 +404,7 @@ mod tests {
 
     #[test]
     fn everything_is_rendered_once() {
-        let times = Times::new([ApiKey::Produce, ApiKey::Fetch]);
+        let times = ApiLatencies::new([ApiKey::Produce, ApiKey::Fetch]);
         let metrics = Metrics::new(Arc::clone(&times));
         times.of(ApiKey::Produce).unwrap().total.observe(Duration::from_millis(3));
         assert!(times.of(ApiKey::Heartbeat).is_none());
@@ -413,8 +414,8 @@ mod tests {
             unclean_truncations: 1,
             directories: vec![("/data".to_owned(), true, 100, 60)],
             throttles: vec![
-                ThrottleFigures { kind: "leader", bytes: 70, rate: 3.5, limit: Some(4) },
-                ThrottleFigures { kind: "follower", bytes: 0, rate: 0.0, limit: None },
+                ThrottleStats { kind: "leader", bytes: 70, rate: 3.5, limit: Some(4) },
+                ThrottleStats { kind: "follower", bytes: 0, rate: 0.0, limit: None },
             ],
             groups: BTreeMap::from([(("streams", "Stable"), 2)]),
             transactions: BTreeMap::from([("Ongoing", 3)]),
@@ -449,7 +450,7 @@ mod tests {
 
     #[test]
     fn every_series_has_its_help_and_type_in_the_plain_format() {
-        let metrics = Metrics::new(Times::new([ApiKey::Produce]));
+        let metrics = Metrics::new(ApiLatencies::new([ApiKey::Produce]));
         let open = metrics.render(&Snapshot::default(), MetricsFormat::OpenMetrics);
         let text = metrics.render(&Snapshot::default(), MetricsFormat::Plain);
         let series = |text: &str| -> Vec<String> {

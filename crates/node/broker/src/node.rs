@@ -1,7 +1,5 @@
 //! A running node: wiring of its components, startup and shutdown.
 
-use crate::access::Authorizer;
-use crate::answered::{Answered, Times};
 use crate::apis::admin::AdminApi;
 use crate::apis::cluster::{ClusterApi, EncodedTopics, Telemetry};
 use crate::apis::groups::GroupsApi;
@@ -11,23 +9,25 @@ use crate::apis::shares::SharesApi;
 use crate::apis::transactions::TransactionsApi;
 use crate::apis::{APIS, Apis};
 use crate::audit::AuditLog;
-use crate::brokers::Brokers;
-use crate::controller::{ControllerClient, NewTopics, ProducerIds};
+use crate::authorizer::Authorizer;
+use crate::broker_client::BrokerClient;
+use crate::controller::{ControllerClient, ProducerIds, TopicCreator};
 use crate::coordination::Groups;
+use crate::diagnostics::{Diagnostics, DiagnosticsParts};
 use crate::dispatch::Dispatch;
-use crate::facts::{Facts, FactsWriter, Others};
 use crate::failure::Failure;
-use crate::figures::{FigureParts, Figures};
 use crate::links::Links;
 use crate::listeners::Listeners;
-use crate::membership::departures::Departures;
+use crate::log_rate_limit::LogRateLimiter;
+use crate::maintenance::{Maintenance, MaintenanceParts};
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::lifecycle::{Lifecycle, LifecycleParts};
 use crate::membership::liveness::Liveness;
+use crate::membership::recently_fenced::RecentlyFenced;
 use crate::metrics::Metrics;
+use crate::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
 use crate::publisher::{Publisher, PublisherParts};
 use crate::quotas::Quotas;
-use crate::repeats::Repeats;
 use crate::replicas::assignments::Assignments;
 use crate::replicas::cleaner::Cleaner;
 use crate::replicas::directory_moves::{DirectoryMoves, MoveParts};
@@ -35,18 +35,18 @@ use crate::replicas::fetchers::Fetchers;
 use crate::replicas::logs::{LogDirectories, LogsError};
 use crate::replicas::partitions::PartitionTable;
 use crate::replicas::throttles::Throttles;
-use crate::schemas::{SchemaRules, Schemas};
+use crate::request_metrics::{ApiLatencies, RequestMetrics};
+use crate::schemas::{SchemaProvider, SchemaRules};
 use crate::share_state::{Persister, ShareStates};
-use crate::shares::{Shares, StateKeeper};
+use crate::shares::{Shares, StatePersister};
 use crate::transactions::Transactions;
-use crate::upkeep::{Upkeep, UpkeepParts};
 use keld_config::{BrokerLayers, ConfigError, NodeConfig, Properties};
 use keld_env::Env;
 use keld_metadata::{ClusterImage, LoadedDelta};
-use keld_net::{Bound, ServerStats};
+use keld_net::{BoundListener, ServerStats};
 use keld_quorum::{QuorumError, QuorumHandle};
-use keld_replication::{Committers, Tails, Touched};
-use keld_transport::tls::InvalidProtection;
+use keld_replication::{DirtyPartitions, GroupCommitters, TailCaches};
+use keld_transport::tls::InvalidSecurityConfig;
 use keld_types::ClusterId;
 use std::io;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ pub enum StartError {
     Listen(io::Error),
     /// The TLS or SASL configuration is invalid.
     #[error(transparent)]
-    Protection(#[from] InvalidProtection),
+    Protection(#[from] InvalidSecurityConfig),
     /// The metadata cannot be loaded.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
@@ -83,8 +83,8 @@ pub enum StartError {
 
 /// A running node. Its components refer to each other, never to the node.
 pub struct Node {
-    pub(crate) facts: Arc<Facts>,
-    writer: FactsWriter,
+    pub(crate) node_context: Arc<NodeContext>,
+    writer: NodeContextWriter,
     pub(crate) failure: Arc<Failure>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) quorum: QuorumHandle,
@@ -100,11 +100,11 @@ pub struct Node {
     share_states: Arc<ShareStates>,
     shares: Arc<Shares>,
     pub(crate) links: Arc<Links>,
-    figures: Arc<Figures>,
+    diagnostics: Arc<Diagnostics>,
     lifecycle: Arc<Lifecycle>,
     pub(crate) lease: Arc<LeaseKeeper>,
     liveness: Arc<Liveness>,
-    pub(crate) upkeep: Arc<Upkeep>,
+    pub(crate) maintenance: Arc<Maintenance>,
     publisher: Arc<Publisher>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) metrics: Arc<Metrics>,
@@ -123,12 +123,12 @@ impl Node {
     pub async fn start(properties: Properties, env: Env) -> Result<Arc<Self>, StartError> {
         let layers = BrokerLayers::new(properties);
         let config = Arc::new(layers.node_config()?);
-        let others = Others::new(&env, &config)?;
+        let others = PeerEnvironments::new(&env, &config)?;
         let (options, seams) = (Arc::clone(&config), env.clone());
         let open = move || LogDirectories::open(&options, &seams);
         let opened = env.block("open log directories", open).await;
         let logs = opened.ok_or(StartError::Failed("opening the log directories"))??;
-        let writer = FactsWriter::new(env, others, logs.cluster_id.clone(), config, layers);
+        let writer = NodeContextWriter::new(env, others, logs.cluster_id.clone(), config, layers);
         let node = Arc::new(Self::compose(writer, Arc::new(logs)));
         let begun = async {
             let dispatch = Arc::clone(&node.dispatch);
@@ -138,86 +138,88 @@ impl Node {
         if let Err(error) = begun.await {
             // A failed start must preserve the clean-shutdown markers.
             let this = Arc::clone(&node);
-            node.facts.env.block("close logs", move || this.close_logs()).await;
+            node.node_context.env.block("close logs", move || this.close_logs()).await;
             return Err(error);
         }
-        if node.facts.registered_epoch().is_some() {
-            node.moves.take_up();
+        if node.node_context.registered_epoch().is_some() {
+            node.moves.resume_after_start();
         }
         node.serve();
         Ok(node)
     }
 
     /// Creates and wires the components.
-    fn compose(writer: FactsWriter, logs: Arc<LogDirectories>) -> Self {
-        let facts = writer.facts();
-        let config = facts.config();
-        let quorum = QuorumHandle::new(&config, facts.cluster_id.clone());
+    fn compose(writer: NodeContextWriter, logs: Arc<LogDirectories>) -> Self {
+        let node_context = writer.node_context();
+        let config = node_context.config();
+        let quorum = QuorumHandle::new(&config, node_context.cluster_id.clone());
         let failure = Arc::new(Failure::default());
-        let audit = AuditLog::new(&facts);
-        let listeners = Arc::new(Listeners::new(Arc::clone(&facts), audit.clone()));
-        let times = Times::new(APIS.iter().map(|api| api.key));
-        let answered = Answered::new(Arc::clone(&facts), Arc::clone(&times));
+        let audit = AuditLog::new(&node_context);
+        let listeners = Arc::new(Listeners::new(Arc::clone(&node_context), audit.clone()));
+        let times = ApiLatencies::new(APIS.iter().map(|api| api.key));
+        let request_metrics = RequestMetrics::new(Arc::clone(&node_context), Arc::clone(&times));
         let metrics = Arc::new(Metrics::new(times));
-        let controller = Arc::new(ControllerClient::new(Arc::clone(&facts), quorum.clone()));
-        let topics = Arc::new(NewTopics::new(Arc::clone(&facts), Arc::clone(&controller)));
-        let lease = Arc::new(LeaseKeeper::new(Arc::clone(&facts), quorum.clone()));
+        let controller = Arc::new(ControllerClient::new(Arc::clone(&node_context), quorum.clone()));
+        let topics =
+            Arc::new(TopicCreator::new(Arc::clone(&node_context), Arc::clone(&controller)));
+        let lease = Arc::new(LeaseKeeper::new(Arc::clone(&node_context), quorum.clone()));
 
         let partitions = Arc::new(PartitionTable::default());
-        let touched = Arc::new(Touched::default());
+        let touched = Arc::new(DirtyPartitions::default());
         let throttles = Arc::new(Throttles::new(&config.replication));
         let fetchers = Arc::new(Fetchers::new(
-            &facts,
+            &node_context,
             Arc::clone(&controller),
             Arc::clone(&throttles),
             lease.lease(),
         ));
         let assignments = Arc::new(Assignments {
-            facts: Arc::clone(&facts),
+            node_context: Arc::clone(&node_context),
             controller: Arc::clone(&controller),
             logs: Arc::clone(&logs),
             partitions: Arc::clone(&partitions),
         });
         let moves = Arc::new(DirectoryMoves::new(MoveParts {
-            facts: Arc::clone(&facts),
+            node_context: Arc::clone(&node_context),
             logs: Arc::clone(&logs),
             partitions: Arc::clone(&partitions),
             throttles: Arc::clone(&throttles),
             assignments: Arc::clone(&assignments),
         }));
         let cleaner = Arc::new(Cleaner::new(
-            Arc::clone(&facts),
+            Arc::clone(&node_context),
             Arc::clone(&partitions),
             Arc::clone(&metrics.cleaner),
         ));
 
-        let groups = Arc::new(Groups::new(Arc::clone(&facts), Arc::clone(&partitions)));
+        let groups = Arc::new(Groups::new(Arc::clone(&node_context), Arc::clone(&partitions)));
         let producer_ids = Arc::new(ProducerIds::new(Arc::clone(&controller)));
         let transactions = Arc::new(Transactions::new(
-            Arc::clone(&facts),
+            Arc::clone(&node_context),
             Arc::clone(&partitions),
             Arc::clone(&groups),
             Arc::clone(&producer_ids),
         ));
-        let share_states = Arc::new(ShareStates::new(Arc::clone(&facts), Arc::clone(&partitions)));
+        let share_states =
+            Arc::new(ShareStates::new(Arc::clone(&node_context), Arc::clone(&partitions)));
         let share_persister = Arc::new(Persister::new(
-            Arc::clone(&facts),
+            Arc::clone(&node_context),
             Arc::clone(&share_states),
             Arc::clone(&topics),
         ));
         let links = Arc::new(Links::new(
-            &facts,
+            &node_context,
             Arc::clone(&partitions),
             Arc::clone(&controller),
             Arc::clone(&groups),
             Arc::clone(&share_persister),
             Arc::clone(&topics),
         ));
-        let keeper: Arc<dyn StateKeeper> = Arc::<Persister>::clone(&share_persister);
+        let state_persister: Arc<dyn StatePersister> = Arc::<Persister>::clone(&share_persister);
         let shares = Arc::new(Shares::new(
-            Arc::clone(&facts),
+            Arc::clone(&node_context),
             Arc::clone(&partitions),
-            keeper,
+            state_persister,
             Arc::clone(&topics),
         ));
         let lifecycle = Arc::new(Lifecycle::new(LifecycleParts {
@@ -230,10 +232,10 @@ impl Node {
             lease: Arc::clone(&lease),
             failure: Arc::clone(&failure),
         }));
-        let liveness = Arc::new(Liveness::new(Arc::clone(&facts), quorum.clone()));
-        let departures = Arc::new(Departures::new(Arc::clone(&facts)));
-        let upkeep = Arc::new(Upkeep::new(UpkeepParts {
-            facts: Arc::clone(&facts),
+        let liveness = Arc::new(Liveness::new(Arc::clone(&node_context), quorum.clone()));
+        let recently_fenced = Arc::new(RecentlyFenced::new(Arc::clone(&node_context)));
+        let maintenance = Arc::new(Maintenance::new(MaintenanceParts {
+            node_context: Arc::clone(&node_context),
             logs: Arc::clone(&logs),
             partitions: Arc::clone(&partitions),
             lifecycle: Arc::clone(&lifecycle),
@@ -241,17 +243,17 @@ impl Node {
             touched: Arc::clone(&touched),
         }));
         let schemas = Arc::new(SchemaRules::default());
-        let authorizer = Authorizer::new(&facts, audit.clone());
-        let quotas = Quotas::new(&facts);
-        let committers = Committers::new(facts.env.clone());
-        let figures = Arc::new(Figures::new(FigureParts {
-            facts: Arc::clone(&facts),
+        let authorizer = Authorizer::new(&node_context, audit.clone());
+        let quotas = Quotas::new(&node_context);
+        let committers = GroupCommitters::new(node_context.env.clone());
+        let diagnostics = Arc::new(Diagnostics::new(DiagnosticsParts {
+            node_context: Arc::clone(&node_context),
             partitions: Arc::clone(&partitions),
             groups: Arc::clone(&groups),
             quotas: Arc::clone(&quotas),
             listeners: Arc::clone(&listeners),
             committers: Arc::clone(&committers),
-            answered: Arc::clone(&answered),
+            request_metrics: Arc::clone(&request_metrics),
         }));
         let publisher = Arc::new(Publisher::new(PublisherParts {
             writer: writer.clone(),
@@ -260,7 +262,7 @@ impl Node {
             logs: Arc::clone(&logs),
             partitions: Arc::clone(&partitions),
             committers,
-            tails: Tails::new(usize::try_from(config.limits.tail_bytes_max).unwrap_or(0)),
+            tails: TailCaches::new(usize::try_from(config.limits.tail_bytes_max).unwrap_or(0)),
             touched,
             fetchers: Arc::clone(&fetchers),
             groups: Arc::clone(&groups),
@@ -269,36 +271,36 @@ impl Node {
             shares: Arc::clone(&shares),
             assignments,
             liveness: Arc::clone(&liveness),
-            departures: Arc::clone(&departures),
+            recently_fenced: Arc::clone(&recently_fenced),
             lease: Arc::clone(&lease),
             schemas: Arc::clone(&schemas),
             authorizer: authorizer.clone(),
             quotas: Arc::clone(&quotas),
             links: Arc::clone(&links),
-            answered: Arc::clone(&answered),
+            request_metrics: Arc::clone(&request_metrics),
         }));
 
         let telemetry = Arc::new(Telemetry::default());
         let apis = Apis {
             records: Arc::new(RecordsApi::new(
-                Arc::clone(&facts),
+                Arc::clone(&node_context),
                 Arc::clone(&partitions),
                 Arc::clone(&throttles),
                 Arc::clone(&transactions),
                 Arc::clone(&schemas),
             )),
             groups: Arc::new(GroupsApi {
-                facts: Arc::clone(&facts),
+                node_context: Arc::clone(&node_context),
                 groups: Arc::clone(&groups),
                 transactions: Arc::clone(&transactions),
                 share_states: Arc::clone(&share_states),
                 persister: Arc::clone(&share_persister),
                 partitions: Arc::clone(&partitions),
-                brokers: Brokers::new(Arc::clone(&facts), "groups", 1),
+                brokers: BrokerClient::new(Arc::clone(&node_context), "groups", 1),
                 topics: Arc::clone(&topics),
             }),
             transactions: Arc::new(TransactionsApi {
-                facts: Arc::clone(&facts),
+                node_context: Arc::clone(&node_context),
                 transactions: Arc::clone(&transactions),
                 markers: transactions.markers(),
                 groups: Arc::clone(&groups),
@@ -306,50 +308,50 @@ impl Node {
             }),
             share_states: Arc::clone(&share_states),
             shares: Arc::new(SharesApi {
-                facts: Arc::clone(&facts),
+                node_context: Arc::clone(&node_context),
                 partitions: Arc::clone(&partitions),
                 shares: Arc::clone(&shares),
             }),
             cluster: Arc::new(ClusterApi {
-                facts: Arc::clone(&facts),
+                node_context: Arc::clone(&node_context),
                 quorum: quorum.clone(),
                 topics,
-                departures,
+                recently_fenced,
                 fetchers: Arc::clone(&fetchers),
                 telemetry: Arc::clone(&telemetry),
                 served: APIS.iter().map(|api| api.key).collect(),
                 encoded_topics: EncodedTopics::default(),
             }),
             admin: Arc::new(AdminApi {
-                facts: Arc::clone(&facts),
+                node_context: Arc::clone(&node_context),
                 quorum: quorum.clone(),
                 logs: Arc::clone(&logs),
                 partitions: Arc::clone(&partitions),
                 moves: Arc::clone(&moves),
                 quotas: Arc::clone(&quotas),
                 links: Arc::clone(&links),
-                figures: Arc::clone(&figures),
+                diagnostics: Arc::clone(&diagnostics),
             }),
             quorum: Arc::new(QuorumApi {
-                facts: Arc::clone(&facts),
+                node_context: Arc::clone(&node_context),
                 quorum: quorum.clone(),
                 controller: Arc::clone(&controller),
                 liveness: Arc::clone(&liveness),
             }),
         };
         let dispatch = Arc::new(Dispatch {
-            facts: Arc::clone(&facts),
+            node_context: Arc::clone(&node_context),
             apis: Arc::new(apis),
             controller: Arc::clone(&controller),
             liveness: Arc::clone(&liveness),
             authorizer,
             audit,
             quotas,
-            answered,
-            unanswered: Repeats::default(),
+            request_metrics,
+            invalid_request_log: LogRateLimiter::default(),
         });
         Self {
-            facts,
+            node_context,
             writer,
             failure,
             listeners,
@@ -366,11 +368,11 @@ impl Node {
             share_states,
             shares,
             links,
-            figures,
+            diagnostics,
             lifecycle,
             lease,
             liveness,
-            upkeep,
+            maintenance,
             publisher,
             telemetry,
             metrics,
@@ -381,16 +383,16 @@ impl Node {
     /// Loads and publishes the metadata and starts the quorum. A sole voter is registered and leads
     /// its partitions when this returns. Any other node joins its quorum later.
     async fn start_quorum(&self) -> Result<(), QuorumError> {
-        let facts = &self.facts;
+        let node_context = &self.node_context;
         let directory = self.logs.metadata_directory().ok_or(QuorumError::Stopped)?;
-        let layers = (*facts.layers()).clone();
-        let env = &facts.to_controllers;
-        let opening = self.quorum.open(env, facts.config(), layers, Arc::clone(directory));
+        let layers = (*node_context.layers()).clone();
+        let env = &node_context.to_controllers;
+        let opening = self.quorum.open(env, node_context.config(), layers, Arc::clone(directory));
         let opened = opening.await?;
         let (image, is_alone) = (opened.image().clone(), opened.is_alone());
         self.publisher.publish(&LoadedDelta::from_empty(&image)).await;
         let publisher = Arc::clone(&self.publisher).run(opened.run());
-        facts.env.spawn.spawn("publisher", Box::pin(publisher));
+        node_context.env.spawn.spawn("publisher", Box::pin(publisher));
         if is_alone {
             self.lifecycle.register_alone(&image).await?;
         }
@@ -400,26 +402,26 @@ impl Node {
     /// Starts accepting requests and spawns the background tasks.
     fn serve(&self) {
         self.listeners.accept_nodes();
-        let (spawn, roles) = (&self.facts.env.spawn, self.config().roles);
+        let (spawn, roles) = (&self.node_context.env.spawn, self.config().roles);
         let (listeners, mut standing) = (Arc::clone(&self.listeners), self.lifecycle.watch());
         let authorizer = self.dispatch.authorizer.clone();
         let open = async move {
             // An error means that the lifecycle is gone, and the node with it.
-            if standing.wait_for(|standing| standing.knows_the_cluster()).await.is_ok() {
-                authorizer.iter().for_each(|authorizer| authorizer.is_complete());
+            if standing.wait_for(|standing| standing.has_caught_up()).await.is_ok() {
+                authorizer.iter().for_each(|authorizer| authorizer.mark_caught_up());
                 listeners.accept_clients();
             }
         };
         spawn.spawn("listeners", Box::pin(open));
         if roles.broker {
             spawn.spawn("lease", Box::pin(Arc::clone(&self.lease).run()));
-            spawn.spawn("figures", Box::pin(Arc::clone(&self.figures).run()));
+            spawn.spawn("figures", Box::pin(Arc::clone(&self.diagnostics).run()));
         }
         spawn.spawn("lifecycle", Box::pin(Arc::clone(&self.lifecycle).run()));
         if roles.controller {
             spawn.spawn("liveness", Box::pin(Arc::clone(&self.liveness).run()));
         }
-        spawn.spawn("background", Box::pin(Arc::clone(&self.upkeep).run()));
+        spawn.spawn("background", Box::pin(Arc::clone(&self.maintenance).run()));
         spawn.spawn("cleaner", Box::pin(Arc::clone(&self.cleaner).run()));
         spawn.spawn("groups", Box::pin(Arc::clone(&self.groups).run_timer()));
         spawn.spawn("transactions", Box::pin(Arc::clone(&self.transactions).run()));
@@ -435,7 +437,7 @@ impl Node {
             // Move leaderships first, so that clients switch before their connections close.
             self.lifecycle.leave(STOP_GRACE).await;
         }
-        self.quorum.hand_over(&self.facts.env, HAND_OVER_MAX).await;
+        self.quorum.hand_over(&self.node_context.env, HAND_OVER_MAX).await;
         self.writer.stop();
         for partition in self.partitions.partitions() {
             // End long polls, so that their connections can close.
@@ -446,16 +448,16 @@ impl Node {
         self.quorum.stop().await;
         self.cleaner.ended().await;
         let this = Arc::clone(self);
-        self.facts.env.block("close logs", move || this.close_logs()).await;
+        self.node_context.env.block("close logs", move || this.close_logs()).await;
     }
 
     /// Closes every log and marks the stop as clean. Blocks.
     fn close_logs(&self) {
-        self.upkeep.write_epochs();
+        self.maintenance.write_epochs();
         let partitions = self.partitions.partitions();
         let logs = partitions.iter().filter_map(|partition| partition.take_log());
         if self.logs.close(logs.filter(|log| !log.is_failed()).collect()) {
-            self.logs.close_cleanly(self.facts.registered_epoch());
+            self.logs.close_cleanly(self.node_context.registered_epoch());
         } else {
             self.logs.write_checkpoints();
         }
@@ -464,8 +466,8 @@ impl Node {
 
     /// Sets the validator for topics with `keld.schema.validation`. Until then, their producers get
     /// a retriable error.
-    pub fn lend_schemas(&self, schemas: Arc<dyn Schemas>) {
-        self.schemas.lend(schemas);
+    pub fn set_schema_provider(&self, schemas: Arc<dyn SchemaProvider>) {
+        self.schemas.set_provider(schemas);
     }
 
     /// The audit log, or `None` if auditing is disabled.
@@ -489,7 +491,7 @@ impl Node {
     }
 
     /// The listeners with the ports the system chose.
-    pub fn bound(&self) -> Vec<Bound> {
+    pub fn bound(&self) -> Vec<BoundListener> {
         self.listeners.bound()
     }
 
@@ -500,16 +502,16 @@ impl Node {
 
     /// The configuration now, dynamic options included.
     pub fn config(&self) -> Arc<NodeConfig> {
-        self.facts.config()
+        self.node_context.config()
     }
 
     /// The cluster id.
     pub fn cluster_id(&self) -> &ClusterId {
-        &self.facts.cluster_id
+        &self.node_context.cluster_id
     }
 
     /// The cluster's state, as requests see it.
     pub fn image(&self) -> Arc<ClusterImage> {
-        self.facts.image()
+        self.node_context.image()
     }
 }

@@ -1,8 +1,8 @@
 //! Observability of a node: metrics, readiness and request traces.
 
-use crate::answered::Place;
-use crate::metrics::{KafkaFigures, MetricsFormat, RaftFigures, ReplicaFigures, Snapshot};
+use crate::metrics::{KafkaSnapshot, MetricsFormat, RaftStats, ReplicaStats, Snapshot};
 use crate::node::Node;
+use crate::request_metrics::TracedBatch;
 use keld_diagnostics::Request;
 use keld_diagnostics::otlp::{Span, SpanId};
 use keld_record::batches;
@@ -22,19 +22,19 @@ const TRACE_PARENT: &[u8] = b"traceparent";
 impl Node {
     /// Starts buffering spans for this fraction of all requests, and for all slow requests.
     pub fn trace(&self, ratio: f64) {
-        self.dispatch.answered.trace(ratio);
+        self.dispatch.request_metrics.trace(ratio);
     }
 
     /// Completes when the span buffer should be drained.
     pub async fn many_spans(&self) {
-        self.dispatch.answered.traces.many().await;
+        self.dispatch.request_metrics.traces.many().await;
     }
 
     /// Removes up to `most` of the oldest spans. Reads their records, so it may block.
     pub fn take_spans(&self, most: usize) -> Vec<Span> {
-        let random = &self.facts.env.random;
-        let taken = self.dispatch.answered.traces.take(most).into_iter();
-        let span = |(request, place): (Request, Option<Place>)| {
+        let random = &self.node_context.env.random;
+        let taken = self.dispatch.request_metrics.traces.take(most).into_iter();
+        let span = |(request, place): (Request, Option<TracedBatch>)| {
             let id =
                 SpanId { trace: random.bytes16(), span: random.next_u64().max(1).to_be_bytes() };
             let parents = place.and_then(|place| self.parents(&place)).unwrap_or_default();
@@ -45,11 +45,11 @@ impl Node {
 
     /// The number of spans dropped because the buffer was full.
     pub fn dropped_spans(&self) -> u64 {
-        self.dispatch.answered.traces.dropped()
+        self.dispatch.request_metrics.traces.dropped()
     }
 
     /// The client spans named in the record headers of a batch.
-    fn parents(&self, (name, id, index, offset): &Place) -> Option<Vec<SpanId>> {
+    fn parents(&self, (name, id, index, offset): &TracedBatch) -> Option<Vec<SpanId>> {
         let partition = match *id {
             Uuid::ZERO => self.partitions.partition(name, *index),
             id => {
@@ -93,13 +93,13 @@ impl Node {
     /// The metrics of Kafka's JMX exporter, in the Prometheus text format. Includes per-partition
     /// metrics only if `has_partitions`. Counters start at the first call.
     pub fn kafka_metrics(&self, has_partitions: bool) -> String {
-        let text = self.metrics.render_for_kafka(&self.kafka_figures(has_partitions));
+        let text = self.metrics.render_for_kafka(&self.kafka_snapshot(has_partitions));
         // Sample latency breakdowns for the next scrape.
-        self.dispatch.answered.sample();
+        self.dispatch.request_metrics.sample();
         text
     }
 
-    fn kafka_figures(&self, has_partitions: bool) -> KafkaFigures {
+    fn kafka_snapshot(&self, has_partitions: bool) -> KafkaSnapshot {
         let replica = |partition: &Arc<Partition>| {
             let led = match partition.role() {
                 Role::Leader(leadership) => Some((leadership.isr.len(), leadership.replicas)),
@@ -110,7 +110,7 @@ impl Node {
                 (ends, log.size_bytes(), log.segment_count())
             });
             let ((start, end), bytes, segments) = log.unwrap_or_default();
-            ReplicaFigures {
+            ReplicaStats {
                 name: partition.topic_partition().clone(),
                 led,
                 min_isr: partition.settings().min_insync_replicas,
@@ -121,11 +121,11 @@ impl Node {
                 segments,
             }
         };
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let status = self.quorum.status();
         let is_leader = status.as_ref().is_some_and(|status| status.is_leader);
         let is_controller = config.roles.controller;
-        let raft = status.map(|status| RaftFigures {
+        let raft = status.map(|status| RaftStats {
             state: match (is_leader, is_controller) {
                 (true, _) => "leader",
                 (false, true) => "follower",
@@ -139,18 +139,21 @@ impl Node {
         });
         let mut groups = BTreeMap::new();
         // A coordinator that is still loading counts nothing yet.
-        let seen = self.groups.look_at_all(|shard| {
+        let seen = self.groups.read_all_shards(|shard| {
             shard.see_groups(|_, state| *groups.entry(state).or_default() += 1);
         });
         seen.ok();
         let connections = self.listeners.stats();
         let topics = self.partitions.topics();
-        KafkaFigures {
-            now: self.facts.env.clock.monotonic(),
-            topics: self.facts.traffic.topics(topics.iter().map(|it| (it.name.clone(), it.id))),
-            errors: self.facts.traffic.errors(),
+        KafkaSnapshot {
+            now: self.node_context.env.clock.monotonic(),
+            topics: self
+                .node_context
+                .traffic
+                .topics(topics.iter().map(|it| (it.name.clone(), it.id))),
+            errors: self.node_context.traffic.errors(),
             lag_max: self.fetchers.lag_max(),
-            image: self.facts.image(),
+            image: self.node_context.image(),
             node: config.node_id,
             controller: is_controller.then_some(is_leader),
             raft,
@@ -164,12 +167,12 @@ impl Node {
 
     /// The reason the node is not ready, or `None` if it is.
     pub fn not_ready(&self) -> Option<String> {
-        if self.facts.is_stopping() {
+        if self.node_context.is_stopping() {
             return Some("stopping".to_owned());
         }
-        let image = self.facts.image();
-        let id = self.facts.config().node_id;
-        if !self.facts.config().roles.broker {
+        let image = self.node_context.image();
+        let id = self.node_context.config().node_id;
+        if !self.node_context.config().roles.broker {
             let is_known = image.controllers.contains_key(&id);
             return (!is_known).then(|| "not registered with the active controller yet".to_owned());
         }
@@ -194,9 +197,9 @@ impl Node {
     }
 
     fn snapshot(&self) -> Snapshot {
-        let image = self.facts.image();
+        let image = self.node_context.image();
         let partitions = self.partitions.partitions();
-        let own = self.facts.config().node_id;
+        let own = self.node_context.config().node_id;
         let leaders =
             partitions.iter().filter(|partition| partition.leader_and_epoch().0 == own).count();
         let offline = partitions.iter().filter(|partition| !partition.is_online()).count();
@@ -206,7 +209,7 @@ impl Node {
         };
         let under_replicated_partitions = partitions.iter().filter(lacks_replicas).count();
         let directories = self.logs.dirs.iter().map(|dir| {
-            let space = self.facts.env.disk.space(&dir.path).ok();
+            let space = self.node_context.env.disk.space(&dir.path).ok();
             (
                 dir.path.display().to_string(),
                 dir.is_online(),
@@ -217,7 +220,7 @@ impl Node {
         let (telemetry_pushes, telemetry_bytes) = self.telemetry.counts();
         let (mut groups, mut transactions) = (BTreeMap::new(), BTreeMap::new());
         // A coordinator that is still loading counts nothing yet.
-        let seen = self.groups.look_at_all(|shard| {
+        let seen = self.groups.read_all_shards(|shard| {
             shard.see_groups(|kind, state| *groups.entry((kind, state)).or_default() += 1);
         });
         seen.ok();
@@ -227,7 +230,12 @@ impl Node {
         });
         seen.ok();
         let mut snapshot = Snapshot {
-            uptime: self.facts.env.clock.monotonic().saturating_sub(self.facts.opened_at),
+            uptime: self
+                .node_context
+                .env
+                .clock
+                .monotonic()
+                .saturating_sub(self.node_context.opened_at),
             topics: image.topics.len(),
             partitions: partitions.len(),
             leaders,
@@ -238,12 +246,12 @@ impl Node {
             telemetry_pushes,
             telemetry_bytes,
             directories: directories.collect(),
-            throttles: self.throttles.figures(self.facts.env.clock.monotonic()),
+            throttles: self.throttles.stats(self.node_context.env.clock.monotonic()),
             groups,
             transactions,
             mirrors: self.links.mirror_stats(),
             failovers: self.links.failover_stats(),
-            quotas: self.dispatch.quotas.figures(),
+            quotas: self.dispatch.quotas.stats(),
             audit: self.audit().iter().flat_map(|audit| audit.counts()).collect(),
             ..Snapshot::default()
         };

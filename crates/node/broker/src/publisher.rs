@@ -4,23 +4,23 @@
 //! The quorum publishes deltas one at a time. Disk work runs off the worker threads. When
 //! [`Publisher::publish`] returns, the partitions match the image and requests see it.
 
-use crate::access::Authorizer;
-use crate::answered::Answered;
+use crate::authorizer::Authorizer;
 use crate::coordination::Groups;
-use crate::facts::{Facts, FactsWriter};
 use crate::links::Links;
 use crate::listeners::Listeners;
-use crate::membership::departures::Departures;
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::liveness::Liveness;
+use crate::membership::recently_fenced::RecentlyFenced;
+use crate::node_context::{NodeContext, NodeContextWriter};
 use crate::quotas::Quotas;
 use crate::replicas::assignments::Assignments;
 use crate::replicas::fetchers::Fetchers;
 use crate::replicas::logs::LogDirectories;
-use crate::replicas::logs::place::{Standing, Wanted};
+use crate::replicas::logs::placement::{OpenRequest, ReplicaHistory};
 use crate::replicas::partitions::{PartitionTable, TopicEntry};
 use crate::replicas::settings::settings_of;
 use crate::replicas::throttles::Throttles;
+use crate::request_metrics::RequestMetrics;
 use crate::schemas::SchemaRules;
 use crate::share_state::ShareStates;
 use crate::shares::Shares;
@@ -30,7 +30,9 @@ use keld_metadata::{
     ClusterDelta, ClusterImage, ConfigResource, ConfigResourceType, LoadedDelta, TopicImage,
 };
 use keld_quorum::Publications;
-use keld_replication::{Applied, Committers, Partition, Settings, Tails, Touched};
+use keld_replication::{
+    Applied, DirtyPartitions, GroupCommitters, Partition, Settings, TailCaches,
+};
 use keld_types::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicName, TopicPartition};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,37 +46,37 @@ struct ToOpen {
     topic_id: TopicId,
     index: PartitionIndex,
     assigned: Option<DirectoryId>,
-    standing: Standing,
+    history: ReplicaHistory,
     /// The partition already exists but is offline, because its directory is missing.
-    is_away: bool,
+    is_dir_missing: bool,
 }
 
 /// Whether the metadata contains this process's registration.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Progress {
+enum RegistrationProgress {
     /// Not yet. The image describes the previous process, or a deleted topic whose name another
     /// topic now uses on disk. Nothing is opened, created, renamed or removed.
-    Past,
+    NotRegistered,
     /// This delta adds the registration, so the whole image must be applied now.
-    Arrives,
+    JustRegistered,
     /// Already registered. Deltas are applied incrementally.
-    Present,
+    Registered,
 }
 
 /// The components that a metadata update affects, in the order of application.
 #[derive(Debug)]
 pub(crate) struct PublisherParts {
-    pub(crate) writer: FactsWriter,
+    pub(crate) writer: NodeContextWriter,
     pub(crate) throttles: Arc<Throttles>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,
     /// One group committer per log directory.
-    pub(crate) committers: Arc<Committers>,
+    pub(crate) committers: Arc<GroupCommitters>,
     /// The in-memory tail caches of the partitions.
-    pub(crate) tails: Arc<Tails>,
+    pub(crate) tails: Arc<TailCaches>,
     /// Partitions with pending maintenance.
-    pub(crate) touched: Arc<Touched>,
+    pub(crate) touched: Arc<DirtyPartitions>,
     pub(crate) fetchers: Arc<Fetchers>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
@@ -82,26 +84,26 @@ pub(crate) struct PublisherParts {
     pub(crate) shares: Arc<Shares>,
     pub(crate) assignments: Arc<Assignments>,
     pub(crate) liveness: Arc<Liveness>,
-    pub(crate) departures: Arc<Departures>,
+    pub(crate) recently_fenced: Arc<RecentlyFenced>,
     pub(crate) lease: Arc<LeaseKeeper>,
     pub(crate) schemas: Arc<SchemaRules>,
     /// `None` if authorization is disabled.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) links: Arc<Links>,
-    pub(crate) answered: Arc<Answered>,
+    pub(crate) request_metrics: Arc<RequestMetrics>,
 }
 
 /// Applies metadata updates to the node.
 #[derive(Debug)]
 pub(crate) struct Publisher {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     parts: PublisherParts,
 }
 
 impl Publisher {
     pub(crate) fn new(parts: PublisherParts) -> Self {
-        Self { facts: parts.writer.facts(), parts }
+        Self { node_context: parts.writer.node_context(), parts }
     }
 
     /// Applies committed deltas in order, then releases the controller replies that depend on them.
@@ -111,8 +113,8 @@ impl Publisher {
                 self.publish(delta).await;
             }
             if let Some(as_of) = next.complete_as_of {
-                self.parts.lease.is_complete(as_of);
-                self.parts.authorizer.iter().for_each(|authorizer| authorizer.is_complete());
+                self.parts.lease.mark_caught_up(as_of);
+                self.parts.authorizer.iter().for_each(|authorizer| authorizer.mark_caught_up());
             }
             next.release();
         }
@@ -126,8 +128,8 @@ impl Publisher {
         }
         self.delete_topics(delta.deleted_topics.keys().copied().collect()).await;
         let progress = self.progress(loaded);
-        if progress == Progress::Arrives {
-            let me = loaded.before.broker(self.facts.config().node_id);
+        if progress == RegistrationProgress::JustRegistered {
+            let me = loaded.before.broker(self.node_context.config().node_id);
             self.parts.logs.note_previous(me.map(|known| known.epoch));
         }
         let loaded = &*roles_of_this_process(loaded, progress);
@@ -154,21 +156,21 @@ impl Publisher {
         self.parts.shares.follow(loaded);
         self.parts.assignments.follow(loaded);
         self.parts.liveness.follow(loaded);
-        self.parts.departures.follow(loaded);
-        self.parts.schemas.follow(&self.facts.config(), loaded);
+        self.parts.recently_fenced.follow(loaded);
+        self.parts.schemas.follow(&self.node_context.config(), loaded);
         self.parts.links.follow(loaded);
         self.parts.writer.published();
     }
 
-    fn progress(&self, loaded: &LoadedDelta) -> Progress {
+    fn progress(&self, loaded: &LoadedDelta) -> RegistrationProgress {
         let is_known = |image: &ClusterImage| {
-            let me = image.broker(self.facts.config().node_id);
-            me.is_some_and(|broker| broker.incarnation_id == self.facts.incarnation_id)
+            let me = image.broker(self.node_context.config().node_id);
+            me.is_some_and(|broker| broker.incarnation_id == self.node_context.incarnation_id)
         };
         match (is_known(&loaded.before), is_known(&loaded.after)) {
-            (_, false) => Progress::Past,
-            (false, true) => Progress::Arrives,
-            (true, true) => Progress::Present,
+            (_, false) => RegistrationProgress::NotRegistered,
+            (false, true) => RegistrationProgress::JustRegistered,
+            (true, true) => RegistrationProgress::Registered,
         }
     }
 
@@ -178,7 +180,7 @@ impl Publisher {
             image.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch)
         };
         let LoadedDelta { before, after, delta } = loaded;
-        let local = self.facts.config().node_id;
+        let local = self.node_context.config().node_id;
         let joined: Vec<BrokerId> = delta
             .changed_brokers
             .iter()
@@ -215,7 +217,7 @@ impl Publisher {
         }
         let this = Arc::clone(self);
         let work = move || this.parts.logs.delete(logs);
-        self.facts.env.block("delete", work).await;
+        self.node_context.env.block("delete", work).await;
     }
 
     /// Deletes what is no longer assigned to this broker.
@@ -224,7 +226,7 @@ impl Publisher {
         image: &ClusterImage,
         touched: &BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
     ) {
-        let local = self.facts.config().node_id;
+        let local = self.node_context.config().node_id;
         let mut logs = Vec::new();
         for (id, indexes) in touched {
             let (Some(topic), Some(held)) =
@@ -255,9 +257,9 @@ impl Publisher {
         self: &Arc<Self>,
         image: &ClusterImage,
         touched: &BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
-        progress: Progress,
+        progress: RegistrationProgress,
     ) {
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let local = config.node_id;
         let mut by_topic: BTreeMap<TopicId, Vec<ToOpen>> = BTreeMap::new();
         for (id, indexes) in touched {
@@ -267,11 +269,11 @@ impl Publisher {
             for index in indexes {
                 let Some(registration) = topic.partition(*index) else { continue };
                 let is_here = held.as_ref().is_some_and(|held| held.partition(*index).is_some());
-                let is_away = self.parts.logs.is_away(*id, *index);
-                if (is_here && !is_away) || !registration.replicas.contains(&local) {
+                let is_dir_missing = self.parts.logs.is_dir_missing(*id, *index);
+                if (is_here && !is_dir_missing) || !registration.replicas.contains(&local) {
                     continue;
                 }
-                let is_older = is_away || progress == Progress::Arrives;
+                let is_older = is_dir_missing || progress == RegistrationProgress::JustRegistered;
                 let settings =
                     settings.get_or_insert_with(|| settings_of(&config, image, &topic.name));
                 by_topic.entry(*id).or_default().push(ToOpen {
@@ -280,8 +282,8 @@ impl Publisher {
                     topic_id: *id,
                     index: *index,
                     assigned: registration.directory(local),
-                    standing: Standing::of(registration, local, is_older),
-                    is_away: is_here,
+                    history: ReplicaHistory::of(registration, local, is_older),
+                    is_dir_missing: is_here,
                 });
             }
         }
@@ -311,7 +313,7 @@ impl Publisher {
     }
 
     async fn open_in_parallel(self: &Arc<Self>, jobs: Vec<ToOpen>) -> Vec<Arc<Partition>> {
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let per_dir =
             usize::try_from(config.log.num_recovery_threads_per_data_dir).unwrap_or(1).max(1);
         let threads = (per_dir * config.log_dirs.len()).clamp(1, jobs.len());
@@ -330,7 +332,7 @@ impl Publisher {
                     opened.lock().unwrap_or_else(PoisonError::into_inner).push(partition);
                 }
             };
-            running.push(self.facts.env.spawn.blocking("open", Box::new(work)));
+            running.push(self.node_context.env.spawn.blocking("open", Box::new(work)));
         }
         for job in running {
             job.await;
@@ -341,15 +343,15 @@ impl Publisher {
     /// Opens or creates a partition's log. If that fails, the partition is created offline. Returns
     /// `None` if it was already waiting for a missing directory.
     fn open_partition(&self, local: BrokerId, job: ToOpen) -> Option<Arc<Partition>> {
-        let ToOpen { topic, settings, topic_id, index, assigned, standing, is_away } = job;
+        let ToOpen { topic, settings, topic_id, index, assigned, history, is_dir_missing } = job;
         let partition = TopicPartition::new(topic, index);
         let config = settings.log.clone();
-        let wanted = Wanted { partition, topic_id, assigned, standing, config };
+        let wanted = OpenRequest { partition, topic_id, assigned, history, config };
         let opened = self.parts.logs.open_partition(&wanted);
         let partition = wanted.partition;
         let (log, error) = match opened {
             Ok(log) => (Some(log), None),
-            Err(error) if error.is_away() && is_away => return None,
+            Err(error) if error.is_dir_missing() && is_dir_missing => return None,
             Err(error) => (None, Some(error.to_string())),
         };
         if let Some(error) = &error {
@@ -358,7 +360,7 @@ impl Publisher {
         let opened =
             Partition::new(&self.parts.committers, partition, topic_id, local, settings, log);
         error.into_iter().for_each(|error| opened.set_offline(error));
-        opened.keep_tail_in(&self.parts.tails);
+        opened.enable_tail_cache(&self.parts.tails);
         opened.report_to(&self.parts.touched);
         Some(opened)
     }
@@ -389,7 +391,7 @@ impl Publisher {
         if node_changed {
             self.reload_config(image);
         }
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let topics = if node_changed {
             self.parts.partitions.topics()
         } else {
@@ -411,16 +413,17 @@ impl Publisher {
     /// invalid as a whole, the old configuration stays.
     fn reload_config(&self, image: &ClusterImage) {
         let options = |resource| image.config(&resource).map(|known| (**known).clone());
-        let layers = self.facts.layers().with_dynamic(
+        let layers = self.node_context.layers().with_dynamic(
             &options(ConfigResource::broker_default()).unwrap_or_default(),
-            &options(ConfigResource::broker(self.facts.config().node_id)).unwrap_or_default(),
+            &options(ConfigResource::broker(self.node_context.config().node_id))
+                .unwrap_or_default(),
         );
         match layers.node_config() {
             Ok(config) => {
                 self.parts.throttles.configure(&config.replication);
                 self.parts.writer.set_config(layers, config);
                 self.parts.listeners.configure();
-                self.parts.answered.configure();
+                self.parts.request_metrics.configure();
             }
             Err(error) => tracing::warn!(%error, "dynamic broker options not taken"),
         }
@@ -429,11 +432,16 @@ impl Publisher {
 
 /// Defers partition changes until the metadata contains this process's registration. Earlier roles
 /// belong to the previous process, whose logs this one may lack. All roles are then taken at once.
-fn roles_of_this_process(loaded: &LoadedDelta, progress: Progress) -> Cow<'_, LoadedDelta> {
+fn roles_of_this_process(
+    loaded: &LoadedDelta,
+    progress: RegistrationProgress,
+) -> Cow<'_, LoadedDelta> {
     let changed = match progress {
-        Progress::Past => BTreeSet::new(),
-        Progress::Arrives => LoadedDelta::from_empty(&loaded.after).delta.changed_partitions,
-        Progress::Present => return Cow::Borrowed(loaded),
+        RegistrationProgress::NotRegistered => BTreeSet::new(),
+        RegistrationProgress::JustRegistered => {
+            LoadedDelta::from_empty(&loaded.after).delta.changed_partitions
+        }
+        RegistrationProgress::Registered => return Cow::Borrowed(loaded),
     };
     let mut own = loaded.clone();
     own.delta.changed_partitions = changed;

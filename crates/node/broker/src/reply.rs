@@ -1,7 +1,7 @@
 //! Handler replies and their encoding.
 
-use crate::answered::{Answered, Answering, Waited};
 use crate::context::RequestContext;
+use crate::request_metrics::{RequestMetrics, RequestTimer, WaitKind};
 use bytes::Bytes;
 use keld_env::{BoxFuture, File, Monotonic};
 use keld_net::{Answer, Frame, Outcome, Part};
@@ -17,9 +17,9 @@ pub(crate) enum Reply {
     /// A deferred response. No thread is blocked meanwhile.
     Later(BoxFuture<Response>),
     /// A deferred response that also reports its wait times.
-    Awaited(BoxFuture<(Response, Waited)>),
+    Awaited(BoxFuture<(Response, WaitKind)>),
     /// A response whose records are file ranges.
-    Ranged(Ranged),
+    FileBackedResponse(FileBackedResponse),
     /// A response encoded by another node, including its header.
     Raw(Bytes),
     /// A deferred reply of any kind.
@@ -43,10 +43,10 @@ pub(crate) struct FileRange {
 
 /// A response whose `RecordsPart::External` handles are indexes into `ranges`.
 #[derive(Debug)]
-pub(crate) struct Ranged {
+pub(crate) struct FileBackedResponse {
     pub(crate) response: Response,
     pub(crate) ranges: Vec<FileRange>,
-    pub(crate) waited: Waited,
+    pub(crate) waited: WaitKind,
 }
 
 impl<R: Into<Response>> From<R> for Reply {
@@ -70,9 +70,9 @@ impl Reply {
                 amend(&mut response);
                 Self::Now(response)
             }
-            Self::Ranged(mut ranged) => {
+            Self::FileBackedResponse(mut ranged) => {
                 amend(&mut ranged.response);
-                Self::Ranged(ranged)
+                Self::FileBackedResponse(ranged)
             }
             Self::Later(future) => Self::Later(Box::pin(async move {
                 let mut response = future.await;
@@ -91,37 +91,43 @@ impl Reply {
         }
     }
 
-    /// Converts the reply for `keld-net`. `asked` records the latency once the response is ready.
+    /// Converts the reply for `keld-net`. `timer` records the latency once the response is ready.
     pub(crate) fn into_answer(
         self,
         context: RequestContext,
-        asked: Option<Answering<'_>>,
+        timer: Option<RequestTimer<'_>>,
     ) -> Answer {
-        let kept = || asked.map(|it| (Arc::clone(it.answered), it.began));
+        let kept = || timer.map(|it| (Arc::clone(it.request_metrics), it.began));
         match self {
             Self::Later(future) => {
-                let asked = kept();
+                let timer = kept();
                 Answer::Later(Box::pin(async move {
                     let response = future.await;
-                    made(&context, &response, &[], &Waited::Others, of(&asked))
+                    encode_and_record(&context, &response, &[], &WaitKind::Others, of(&timer))
                 }))
             }
             Self::Awaited(future) => {
-                let asked = kept();
+                let timer = kept();
                 Answer::Later(Box::pin(async move {
                     let (response, waited) = future.await;
-                    made(&context, &response, &[], &waited, of(&asked))
+                    encode_and_record(&context, &response, &[], &waited, of(&timer))
                 }))
             }
             Self::Eventually(future) => {
-                let asked = kept();
+                let timer = kept();
                 Answer::Later(Box::pin(async move {
-                    let asked = of(&asked);
+                    let timer = of(&timer);
                     let answer = match future.await {
                         Self::Now(response) => {
-                            return made(&context, &response, &[], &Waited::Others, asked);
+                            return encode_and_record(
+                                &context,
+                                &response,
+                                &[],
+                                &WaitKind::Others,
+                                timer,
+                            );
                         }
-                        reply => reply.into_answer(context, asked),
+                        reply => reply.into_answer(context, timer),
                     };
                     match answer {
                         Answer::Now(outcome) => outcome,
@@ -130,54 +136,69 @@ impl Reply {
                 }))
             }
             Self::Now(response) => {
-                Answer::Now(made(&context, &response, &[], &Waited::Nothing, asked))
+                Answer::Now(encode_and_record(&context, &response, &[], &WaitKind::Nothing, timer))
             }
-            Self::Ranged(Ranged { response, ranges, waited }) => {
-                Answer::Now(made(&context, &response, &ranges, &waited, asked))
+            Self::FileBackedResponse(FileBackedResponse { response, ranges, waited }) => {
+                Answer::Now(encode_and_record(&context, &response, &ranges, &waited, timer))
             }
-            Self::Encoded(body) => {
-                Answer::Now(told(with_header(&context, body), &context, &Waited::Nothing, asked))
-            }
+            Self::Encoded(body) => Answer::Now(record_completion(
+                with_header(&context, body),
+                &context,
+                &WaitKind::Nothing,
+                timer,
+            )),
             Self::Raw(bytes) => {
                 let mut frame = Frame::new();
                 frame.push(Part::Bytes(bytes));
-                Answer::Now(told(Outcome::Reply(frame), &context, &Waited::Others, asked))
+                Answer::Now(record_completion(
+                    Outcome::Reply(frame),
+                    &context,
+                    &WaitKind::Others,
+                    timer,
+                ))
             }
-            Self::Nothing => Answer::Now(told(Outcome::Nothing, &context, &Waited::Nothing, asked)),
-            Self::Close => Answer::Now(told(Outcome::Close, &context, &Waited::Nothing, asked)),
+            Self::Nothing => Answer::Now(record_completion(
+                Outcome::Nothing,
+                &context,
+                &WaitKind::Nothing,
+                timer,
+            )),
+            Self::Close => {
+                Answer::Now(record_completion(Outcome::Close, &context, &WaitKind::Nothing, timer))
+            }
         }
     }
 }
 
-fn of(asked: &Option<(Arc<Answered>, Monotonic)>) -> Option<Answering<'_>> {
-    asked.as_ref().map(|(answered, began)| Answering { answered, began: *began })
+fn of(timer: &Option<(Arc<RequestMetrics>, Monotonic)>) -> Option<RequestTimer<'_>> {
+    timer.as_ref().map(|(request_metrics, began)| RequestTimer { request_metrics, began: *began })
 }
 
 /// Encodes a response and records the request as complete.
-fn made(
+fn encode_and_record(
     context: &RequestContext,
     response: &Response,
     ranges: &[FileRange],
-    waited: &Waited,
-    asked: Option<Answering<'_>>,
+    waited: &WaitKind,
+    timer: Option<RequestTimer<'_>>,
 ) -> Outcome {
     let outcome = encode(context, response, ranges);
-    if let Some(asked) = asked {
+    if let Some(timer) = timer {
         let file = ranges.first().map(|range| (&*range.file, range.position));
-        asked.note(context, Some(response), (waited, file));
+        timer.note(context, Some(response), (waited, file));
     }
     outcome
 }
 
 /// Records a request as complete when it has no typed response.
-fn told(
+fn record_completion(
     outcome: Outcome,
     context: &RequestContext,
-    waited: &Waited,
-    asked: Option<Answering<'_>>,
+    waited: &WaitKind,
+    timer: Option<RequestTimer<'_>>,
 ) -> Outcome {
-    if let Some(asked) = asked {
-        asked.note(context, None, (waited, None));
+    if let Some(timer) = timer {
+        timer.note(context, None, (waited, None));
     }
     outcome
 }

@@ -16,16 +16,16 @@ use std::sync::{Arc, OnceLock};
 const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Access to a schema registry.
-pub trait Schemas: fmt::Debug + Send + Sync {
+pub trait SchemaProvider: fmt::Debug + Send + Sync {
     /// Creates a validator for the keys or the values of one batch.
-    fn judge<'a>(&'a self, expected: ExpectedSchema<'a>) -> Judge<'a>;
+    fn validator<'a>(&'a self, expected: ExpectedSchema<'a>) -> Validator<'a>;
 
     /// Completes once all schemas registered before the call are known.
     fn catch_up(&self) -> BoxFuture<()>;
 }
 
 /// Validates a key or value, given the record header that may identify its schema.
-pub type Judge<'a> = Box<dyn FnMut(&[u8], Option<&[u8]>) -> Result<(), SchemaFault> + 'a>;
+pub type Validator<'a> = Box<dyn FnMut(&[u8], Option<&[u8]>) -> Result<(), SchemaError> + 'a>;
 
 /// The schema requirements for a topic's keys or values.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ pub struct ExpectedSchema<'a> {
 
 /// A schema validation error.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SchemaFault {
+pub enum SchemaError {
     /// Invalid with the schemas known so far. It may pass once the registry has caught up.
     Unknown(String),
     /// Permanently invalid.
@@ -55,18 +55,18 @@ pub(crate) struct SchemaRules {
     /// Whether any topic enables validation. If none does, requests skip the lookup.
     is_any: AtomicBool,
     by_topic: ArcSwap<BTreeMap<TopicName, SchemaValidation>>,
-    lent: OnceLock<Arc<dyn Schemas>>,
+    provider: OnceLock<Arc<dyn SchemaProvider>>,
 }
 
 impl SchemaRules {
     /// Sets the registry. Only the first call has an effect.
-    pub(crate) fn lend(&self, schemas: Arc<dyn Schemas>) {
-        self.lent.get_or_init(|| schemas);
+    pub(crate) fn set_provider(&self, schemas: Arc<dyn SchemaProvider>) {
+        self.provider.get_or_init(|| schemas);
     }
 
     /// The registry, once set.
-    pub(crate) fn lent(&self) -> Option<&Arc<dyn Schemas>> {
-        self.lent.get()
+    pub(crate) fn provider(&self) -> Option<&Arc<dyn SchemaProvider>> {
+        self.provider.get()
     }
 
     /// Whether any topic enables validation.

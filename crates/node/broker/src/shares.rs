@@ -4,20 +4,20 @@
 //! [`Shares`] holds a [`keld_shares::SharePartition`] per group and locally led partition. It loads
 //! the state from the share coordinator and writes changes back.
 
-mod alarm;
-mod beginning;
-mod codes;
-mod keeper;
-mod letters;
+mod client_errors;
+mod dead_letter_queue;
+mod initialization;
+mod lock_timer;
 mod partitions;
+mod persister_client;
 mod read;
+mod record_constraints;
 mod sessions;
 mod settings;
-mod shared;
-mod singles;
+mod share_partition;
 
-pub(crate) use keeper::StateKeeper;
 pub(crate) use partitions::{Fetch, Fetched, Shares};
+pub(crate) use persister_client::StatePersister;
 pub(crate) use sessions::SessionRequest;
 pub(crate) use settings::ShareSettings;
-pub(crate) use shared::Answer;
+pub(crate) use share_partition::AckResult;

@@ -1,29 +1,29 @@
 //! Tests that run whole nodes in the simulator against a raw protocol client.
 
 mod audit;
+mod authorization;
 mod brokers;
 mod cleaner;
 mod cluster;
 mod combined;
 mod consumer_groups;
-mod damage;
+mod corruption;
 mod data_path;
 mod disks;
+mod filtered_fetch;
 mod frames;
 mod groups;
 mod leaks;
+mod maintenance;
 mod producer;
 mod quorum;
 mod quotas;
 mod read_errors;
 mod real;
-mod rights;
 mod schemas;
 mod shares;
-mod sifting;
 mod simulation;
-mod slow;
 mod slow_disk;
+mod slow_requests;
 mod support;
 mod transactions;
-mod upkeep;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Client errors and transient errors. They count as errors but not as failed requests.
-const EVERYDAY: [ErrorCode; 10] = [
+const ROUTINE_ERRORS: [ErrorCode; 10] = [
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode::UNKNOWN_TOPIC_ID,
     ErrorCode::INCONSISTENT_TOPIC_ID,
@@ -61,7 +61,7 @@ fn add(count: &AtomicU64, more: usize) {
 }
 
 fn failures(codes: impl Iterator<Item = ErrorCode>) -> usize {
-    codes.filter(|code| !code.is_none() && !EVERYDAY.contains(code)).count()
+    codes.filter(|code| !code.is_none() && !ROUTINE_ERRORS.contains(code)).count()
 }
 
 impl Table {
@@ -116,7 +116,7 @@ impl Traffic {
 
     /// Counts everything in a response that [`Self::fetched`] does not.
     #[inline]
-    pub(crate) fn answered(&self, api: ApiKey, response: &Response) {
+    pub(crate) fn record_response(&self, api: ApiKey, response: &Response) {
         if self.is_wanted.load(Ordering::Relaxed) {
             self.count(api, response);
         }

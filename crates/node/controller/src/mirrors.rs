@@ -6,7 +6,7 @@
 use crate::api_error::ApiError;
 use crate::command::Decision;
 use keld_links::{
-    MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Marks, has_epochs_of_mirrors, is_of_links,
+    MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Marks, has_epochs_of_mirrors, is_link_option,
     sets_mark,
 };
 use keld_metadata::{
@@ -86,7 +86,7 @@ pub(crate) fn refuse_link_changes(image: &ClusterImage, decision: Decision) -> D
         let resource_type = ConfigResourceType::from_id(config.resource_type);
         let stored = image.config(&ConfigResource::new(resource_type, &*config.resource_name));
         let before = stored.and_then(|stored| stored.get(&*config.name)).map(String::as_str);
-        is_of_links(&config.name) && before != config.value.as_deref()
+        is_link_option(&config.name) && before != config.value.as_deref()
     };
     if !decision.records.iter().any(changes_link) {
         return decision;

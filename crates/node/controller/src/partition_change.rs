@@ -1,7 +1,7 @@
 //! Builds the record that changes a partition's ISR, ELR, replicas and leader.
 
 use keld_metadata::{LeaderRecoveryState, MetadataVersion, PartitionRegistration};
-use keld_types::{BrokerId, DirectoryId, Mistake, PartitionIndex, TopicId};
+use keld_types::{BrokerId, DirectoryId, InjectedBug, PartitionIndex, TopicId};
 use keld_wire::metadata_records::PartitionChangeRecord;
 
 /// The cluster and topic settings that govern a partition change.
@@ -204,7 +204,7 @@ impl<'a> PartitionChange<'a> {
         let partition = self.subject.partition;
         let is_valid = |id: BrokerId| {
             let is_complete = self.isr.contains(&id) || (self.isr.is_empty() && elr.contains(&id));
-            (is_complete || Mistake::AnyReplicaElected.is_planted()) && is_acceptable(id)
+            (is_complete || InjectedBug::AnyReplicaElected.is_injected()) && is_acceptable(id)
         };
         let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
         let clean = preferred.into_iter().chain([&partition.leader]).chain(&self.replicas);

@@ -39,7 +39,7 @@ use crate::assignor::{Assignment, Assignor};
 use index::Index;
 use keld_types::{MemberId, Offset, PartitionIndex, TopicId, TopicName};
 use member::{Member, MemberState};
-pub use regex_subscription::Expression;
+pub use regex_subscription::NameRegex;
 use regex_subscription::Pattern;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! records to append. The broker's driver reports where the records were appended and later that
 //! they are committed. Only then are the replies that depend on them released.
 //!
-//! The driver uses a shard through the [`Machine`] trait, which all three coordinators implement.
+//! The driver uses a shard through the [`CoordinatorMachine`] trait, which all three coordinators implement.
 //!
 //! Persistent state changes only by applying records, so a restart reaches the same state.
 
@@ -33,23 +33,23 @@ mod transactions;
 pub use assignor::Assignor;
 pub use cluster::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
 pub use config::CoordinatorConfig;
-pub use consumer::Expression;
+pub use consumer::NameRegex;
 pub use now::Now;
 pub use origin::OffsetOrigin;
 pub use record::CoordinatorRecord;
 pub use request::RequestContext;
 pub use shard::{
-    GroupShard, ShareAnswer, ShareOffsetDeletion, SharedTopic, StagedOffsets, StoredOffset,
+    GroupShard, ShareGroupResponse, ShareOffsetDeletion, SharedTopic, StagedOffsets, StoredOffset,
 };
 pub use share_state::{
-    SharePartition, ShareStateConfig, ShareStateReply, ShareStateShard, ShareStateStep,
-    StateAnswer, StateBatch, StateCall,
+    SharePartition, ShareStateConfig, ShareStateOperation, ShareStateReply, ShareStateResult,
+    ShareStateShard, ShareStateStep, StateBatch,
 };
-pub use state_machine::Machine;
+pub use state_machine::CoordinatorMachine;
 pub use step::{Reply, ReplyToken, Step};
 pub use transactions::{
-    AddPartitions, EndTransaction, EndedTransaction, Errands, Initialize, NEVER_MS,
-    PartitionVerdict, Producer, TransactionConfig, TransactionInfo, TransactionReply,
+    AddPartitions, EndTransaction, EndedTransaction, Initialize, NEVER_MS, PartitionVerdict,
+    PendingMarkers, Producer, TransactionConfig, TransactionInfo, TransactionReply,
     TransactionShard, TransactionStatus, TransactionStep, TransactionVersion,
 };
 

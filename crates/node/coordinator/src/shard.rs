@@ -18,7 +18,7 @@ mod streams;
 mod transactions;
 
 pub use mirrored::StoredOffset;
-pub use shares::{ShareAnswer, ShareOffsetDeletion, SharedTopic};
+pub use shares::{ShareGroupResponse, ShareOffsetDeletion, SharedTopic};
 pub use transactions::StagedOffsets;
 
 use crate::classic::ClassicGroup;
@@ -29,7 +29,7 @@ use crate::now::Now;
 use crate::offsets::Offsets;
 use crate::record::CoordinatorRecord;
 use crate::share::ShareGroup;
-use crate::state_machine::Machine;
+use crate::state_machine::CoordinatorMachine;
 use crate::step::{Action, Outbox, Pending, Reply, ShardContext, Step, coordinator_error};
 use crate::streams::StreamsGroup;
 use crate::timers::{TimerAction, TimerKey, Timers};
@@ -92,7 +92,7 @@ struct Uncommitted {
     deadline: Duration,
 }
 
-impl Machine for GroupShard {
+impl CoordinatorMachine for GroupShard {
     type Reply = Reply;
 
     fn replay(&mut self, record: &CoordinatorRecord, offset: Offset, producer: Option<ProducerId>) {

@@ -22,6 +22,6 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
-pub use call::{SharePartition, StateAnswer, StateBatch, StateCall};
+pub use call::{SharePartition, ShareStateOperation, ShareStateResult, StateBatch};
 pub use config::ShareStateConfig;
 pub use shard::{ShareStateReply, ShareStateShard, ShareStateStep};

@@ -19,7 +19,7 @@ use std::time::Duration;
 /// For each [`Step`] the driver sends the replies. If there are records, it appends them as one
 /// batch and calls [`appended`](Self::appended) or [`append_failed`](Self::append_failed) before
 /// any other method.
-pub trait Machine: Send + 'static {
+pub trait CoordinatorMachine: Send + 'static {
     /// The reply type. It can be built from an error code that fails the whole request.
     type Reply: From<ErrorCode> + Send + 'static;
 

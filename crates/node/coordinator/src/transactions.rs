@@ -25,7 +25,7 @@ pub use config::TransactionConfig;
 pub use end::EndTransaction;
 pub use initialize::Initialize;
 pub use partitions::AddPartitions;
-pub use pending_markers::{EndedTransaction, Errands};
+pub use pending_markers::{EndedTransaction, PendingMarkers};
 pub use shard::TransactionShard;
 pub use step::{PartitionVerdict, TransactionReply, TransactionStep};
 pub use transaction::{NEVER_MS, Producer, TransactionInfo, TransactionStatus, TransactionVersion};

@@ -49,7 +49,7 @@ pub struct LogConfig {
     pub free_bytes_min: u64,
     /// Never close the active segment to free file descriptors. Set for a log that the node cannot
     /// run without.
-    pub keeps_file: bool,
+    pub pin_active_file: bool,
     /// `producer.id.expiration.ms`: the state of a producer expires after this idle time.
     pub producer_id_expiration_ms: i64,
     /// Validation settings for produced batches.
@@ -95,7 +95,7 @@ impl Default for LogConfig {
             preallocate: false,
             zeros_ahead: true,
             free_bytes_min: 0,
-            keeps_file: false,
+            pin_active_file: false,
             producer_id_expiration_ms: 86_400_000,
             append: AppendRules::default(),
         }

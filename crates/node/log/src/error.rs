@@ -1,6 +1,6 @@
 //! Errors of logs and log directories, grouped by how the caller should react.
 
-use crate::nonblocking_read::ColdSpot;
+use crate::nonblocking_read::CacheMiss;
 use keld_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -90,7 +90,7 @@ pub enum LogError {
         /// The affected file.
         path: PathBuf,
         /// The range to load before retrying.
-        spot: ColdSpot,
+        spot: CacheMiss,
     },
     /// A segment has no valid batch at the expected position.
     #[error("{} at byte {position}: {reason}", path.display())]
@@ -156,7 +156,7 @@ impl LogError {
     /// Returns a closure that classifies an I/O error and adds the action and path.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| {
-            if let Some(spot) = ColdSpot::of(&source) {
+            if let Some(spot) = CacheMiss::of(&source) {
                 Self::Cold { action, path: path.to_owned(), spot: spot.clone() }
             } else if source.kind() == io::ErrorKind::StorageFull
                 || source.kind() == io::ErrorKind::QuotaExceeded

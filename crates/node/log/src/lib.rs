@@ -38,9 +38,9 @@ pub use file_names::DirectoryKind;
 pub use keld_record::AppendOrigin;
 pub use log::{
     AppendInfo, Compactable, DamagedRange, EndMark, FetchData, FileRange, FlushJob, FlushOutcome,
-    LeaderAppend, PartitionLog, ReadBounds, Removal, Shutdown, TimestampOffset,
+    LeaderAppend, PartitionLog, ReadBounds, SegmentRemoval, Shutdown, TimestampOffset,
 };
 pub use meta_properties::MetaProperties;
-pub use nonblocking_read::ColdSpot;
+pub use nonblocking_read::CacheMiss;
 pub use producers::ProducerInfo;
 pub use txn_index::AbortedTransaction;

@@ -38,7 +38,7 @@ pub use load::Shutdown;
 use manifest_entry::LoadOrigin;
 pub use read::{EndMark, FetchData, FileRange, ReadBounds};
 use retention::PendingDeletions;
-pub use retention::Removal;
+pub use retention::SegmentRemoval;
 pub use timestamps::TimestampOffset;
 use unsynced::{DirEntrySync, MetadataFiles, Unsynced};
 

@@ -15,7 +15,7 @@ const BLOCK_BYTES: u64 = 64 << 10;
 
 /// A byte range of a file that is not in the page cache.
 #[derive(Clone, Debug)]
-pub struct ColdSpot {
+pub struct CacheMiss {
     /// The file.
     pub file: Arc<dyn File>,
     /// Start of the range.
@@ -24,22 +24,22 @@ pub struct ColdSpot {
     pub length: usize,
 }
 
-impl fmt::Display for ColdSpot {
+impl fmt::Display for CacheMiss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes at {} are not in memory", self.length, self.position)
     }
 }
 
-impl std::error::Error for ColdSpot {}
+impl std::error::Error for CacheMiss {}
 
-impl ColdSpot {
+impl CacheMiss {
     /// Extracts the range from an error returned by [`NonBlockingFile`].
     pub(crate) fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }
 }
 
-/// A file wrapper whose reads fail with a [`ColdSpot`] instead of blocking on the disk.
+/// A file wrapper whose reads fail with a [`CacheMiss`] instead of blocking on the disk.
 #[derive(Debug)]
 pub(crate) struct NonBlockingFile(pub(crate) Arc<dyn File>);
 
@@ -52,7 +52,7 @@ impl File for NonBlockingFile {
             let start = position / BLOCK_BYTES * BLOCK_BYTES;
             let end = (position + buffer.len() as u64).next_multiple_of(BLOCK_BYTES);
             let length = usize::try_from(end - start).unwrap_or(usize::MAX);
-            let spot = ColdSpot { file: Arc::clone(&self.0), position: start, length };
+            let spot = CacheMiss { file: Arc::clone(&self.0), position: start, length };
             io::Error::new(io::ErrorKind::WouldBlock, spot)
         })
     }

@@ -21,7 +21,7 @@ use crate::worker_affinity::WorkerAffinity;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use keld_env::{BoxFuture, Clock, ColdReads, Monotonic, Stream};
-use keld_transport::{FrameError, Receive};
+use keld_transport::{FrameError, ReadBuffer};
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
@@ -57,7 +57,7 @@ pub(crate) struct Connection {
     phases: Arc<ShutdownState>,
     /// The waker registered for this connection in `phases`.
     registered: Option<Waker>,
-    receive: Receive,
+    receive: ReadBuffer,
     account: Account,
     /// Bytes of unsent in-memory responses that are charged to `account`.
     charged_output_bytes: usize,
@@ -114,7 +114,7 @@ pub(crate) struct ConnectionParts {
     pub(crate) quiet: Arc<IdleConnections>,
     pub(crate) cold: Arc<ColdReads>,
     /// Read buffer. May hold bytes that were read during the handshake.
-    pub(crate) receive: Receive,
+    pub(crate) receive: ReadBuffer,
     pub(crate) account: Account,
     pub(crate) affinity: WorkerAffinity,
 }
@@ -571,7 +571,7 @@ impl Connection {
         }
         if self.receive.filled() == 0 {
             // Start over with a small buffer.
-            self.receive = Receive::default();
+            self.receive = ReadBuffer::default();
         }
         self.account.shrink_to_usage(self.receive.held());
         false

@@ -23,9 +23,9 @@ mod worker_affinity;
 
 pub use frame::{Frame, Part};
 pub use handler::{Answer, LATE, Outcome, RequestHandler};
-pub use handshake::{Arrival, Gate};
+pub use handshake::{ConnectionHandshake, PendingConnection};
 pub use limits::{Limits, ListenerLimits};
 pub use memory_pool::Account;
-pub use server::{Bound, ListenerSpec, Server};
+pub use server::{BoundListener, ListenerSpec, Server};
 pub use session::{ClientSoftware, Session};
 pub use stats::ServerStats;

@@ -11,7 +11,7 @@ use crate::shutdown::ShutdownState;
 use crate::stats::ServerStats;
 use bytes::BytesMut;
 use keld_env::{BoxFuture, Clock, Monotonic};
-use keld_transport::Receive;
+use keld_transport::ReadBuffer;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -255,7 +255,7 @@ impl Account {
     #[inline]
     pub fn poll_room<'a>(
         &mut self,
-        receive: &'a mut Receive,
+        receive: &'a mut ReadBuffer,
         context: &mut Context<'_>,
     ) -> Poll<(&'a mut BytesMut, usize)> {
         let mut target = receive.target();

@@ -5,7 +5,7 @@ use crate::connection_counts::ConnectionCounts;
 use crate::connection_rate::ConnectionRateLimiter;
 use crate::file_descriptors::{Availability, DescriptorReserve};
 use crate::handler::RequestHandler;
-use crate::handshake::{Arrival, Gate};
+use crate::handshake::{ConnectionHandshake, PendingConnection};
 use crate::idle_connections::{IdleConnections, IdleEntry};
 use crate::limits::Limits;
 use crate::memory_pool::{Account, EVICTION_GRACE, MemoryPool};
@@ -14,8 +14,8 @@ use crate::shutdown::{Phase, ShutdownState};
 use crate::stats::ServerStats;
 use crate::worker_affinity::GuestCounts;
 use keld_env::{Address, BoxFuture, ColdReads, Env, Listener, Stream, is_out_of_descriptors};
-use keld_transport::Receive;
-use keld_types::{Principal, Proof};
+use keld_transport::ReadBuffer;
+use keld_types::{AuthMethod, Principal};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
@@ -41,7 +41,7 @@ pub struct ListenerSpec {
 
 /// A listener that has been bound to a port.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Bound {
+pub struct BoundListener {
     /// The listener name.
     pub name: Arc<str>,
     /// The bound address, including the port the OS assigned.
@@ -53,7 +53,7 @@ type NamedListener = (Arc<str>, Box<dyn Listener>);
 /// The listeners of a node and their connections.
 #[derive(Debug)]
 pub struct Server {
-    bound: Vec<Bound>,
+    bound: Vec<BoundListener>,
     /// Listeners that are bound but not yet accepting.
     idle: Mutex<Vec<NamedListener>>,
     shared: Arc<Shared>,
@@ -100,7 +100,7 @@ struct ListenerState {
     open_connections: AtomicUsize,
     rate_limiter: ConnectionRateLimiter,
     /// The handshake that new connections must pass, if any.
-    gate: RwLock<Option<Arc<dyn Gate>>>,
+    gate: RwLock<Option<Arc<dyn ConnectionHandshake>>>,
 }
 
 /// Counts a connection against the connection limits until dropped.
@@ -157,7 +157,7 @@ impl Server {
         });
         let bound = listeners
             .iter()
-            .map(|(name, listener)| Bound {
+            .map(|(name, listener)| BoundListener {
                 name: Arc::clone(name),
                 address: listener.local_address(),
             })
@@ -181,7 +181,7 @@ impl Server {
     }
 
     /// The bound listeners, with the ports the OS assigned.
-    pub fn bound(&self) -> &[Bound] {
+    pub fn bound(&self) -> &[BoundListener] {
         &self.bound
     }
 
@@ -196,7 +196,7 @@ impl Server {
     }
 
     /// Sets the handshake that new connections of `listener` must pass before they are served.
-    pub fn set_gate(&self, listener: &str, gate: Arc<dyn Gate>) {
+    pub fn set_gate(&self, listener: &str, gate: Arc<dyn ConnectionHandshake>) {
         if let Some(own) = self.shared.by_listener.get(listener) {
             *own.gate.write().unwrap_or_else(PoisonError::into_inner) = Some(gate);
         }
@@ -350,7 +350,7 @@ impl Shared {
             listener: Arc::clone(name),
             peer,
             principal: Principal::anonymous(),
-            proof: Proof::None,
+            proof: AuthMethod::None,
             software: None,
             kept: None,
         };
@@ -373,7 +373,7 @@ impl Shared {
             phases: Arc::clone(&self.phases),
             quiet: Arc::clone(&self.quiet),
             cold: Arc::clone(&self.cold),
-            receive: Receive::default(),
+            receive: ReadBuffer::default(),
             account: Account::new(&self.memory, connection_id, should_release),
             affinity: self.guest_counts.at_home(worker),
         };
@@ -433,7 +433,7 @@ impl Shared {
     /// Runs a connection's handshake. Gives up on timeout, eviction or shutdown.
     async fn run_handshake(
         &self,
-        gate: Arc<dyn Gate>,
+        gate: Arc<dyn ConnectionHandshake>,
         parts: ConnectionParts,
         handshake: &IdleEntry,
     ) -> Option<ConnectionParts> {
@@ -455,13 +455,13 @@ impl Shared {
                 tracing::debug!(%peer, %listener, "connection closed: others need its place");
                 None
             }
-            entered = gate.enter(Arrival { stream, session, handler, receive, account }) => entered,
+            entered = gate.enter(PendingConnection { stream, session, handler, receive, account }) => entered,
             () = deadline => {
                 tracing::debug!(%peer, %listener, "connection closed: its handshake takes too long");
                 None
             }
         };
-        let Some(Arrival { stream, session, handler, receive, account }) = entered else {
+        let Some(PendingConnection { stream, session, handler, receive, account }) = entered else {
             self.phases.forget(connection);
             self.stats.refused_handshakes.fetch_add(1, Ordering::Relaxed);
             return None;

@@ -1,6 +1,6 @@
 //! Per-connection client identity.
 
-use keld_types::{Principal, Proof};
+use keld_types::{AuthMethod, Principal};
 use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub struct Session {
     /// The client's principal.
     pub principal: Principal,
     /// How the client authenticated.
-    pub proof: Proof,
+    pub proof: AuthMethod,
     /// The client library, once reported in ApiVersions.
     pub software: Option<ClientSoftware>,
     /// State that the handler caches between requests.

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use keld_controller::{ApiError, Command, DecideContext, Reply};
 use keld_metadata::snapshot::{self, BATCH_BYTES_MAX};
 use keld_metadata::{
-    BatchPlace, ClusterDelta, ClusterImage, MetadataRecord, MetadataVersion, Provenance,
+    BatchPosition, ClusterDelta, ClusterImage, MetadataRecord, MetadataVersion, Provenance,
     VersionedRecord, control_batch, data_batches,
 };
 use keld_raft::BatchSummary;
@@ -65,7 +65,7 @@ impl Core {
                 continue;
             }
             let epoch = self.raft.epoch();
-            let place = |base_offset| BatchPlace { base_offset, epoch, timestamp_ms: now_ms };
+            let place = |base_offset| BatchPosition { base_offset, epoch, timestamp_ms: now_ms };
             let mut batches = Vec::new();
             let mut data_offset = next;
             if let Some(version) = decision.kraft_version {
@@ -129,7 +129,7 @@ impl Core {
     fn encode(
         &self,
         records: &[VersionedRecord],
-        place: BatchPlace,
+        place: BatchPosition,
     ) -> Result<Vec<EncodedBatch>, QuorumError> {
         let mut rest = records;
         let batches = data_batches(records, place, BATCH_BYTES_MAX)?.into_iter().map(|bytes| {
@@ -160,7 +160,7 @@ impl Core {
     fn raise_kraft_version(
         &mut self,
         version: i16,
-        place: BatchPlace,
+        place: BatchPosition,
     ) -> Result<EncodedBatch, QuorumError> {
         let record = voters_record(&self.config, self.local);
         let records = snapshot::kraft_records(version, Some(&record))

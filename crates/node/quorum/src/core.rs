@@ -12,7 +12,7 @@ use crate::pending::{Incoming, PendingBatch};
 use crate::rpc::ClientContext;
 use crate::snapshots::{PartialSnapshot, SnapshotFiles};
 use crate::state_file;
-use crate::status::Tally;
+use crate::status::QuorumMetrics;
 use crate::voters::{KnownVoters, VoterHistory};
 use bytes::Bytes;
 use keld_config::{BrokerLayers, NodeConfig};
@@ -21,14 +21,14 @@ use keld_env::{Env, Monotonic};
 use keld_log::{LogDirectory, PartitionLog};
 use keld_metadata::snapshot::{self, SnapshotId};
 use keld_metadata::{
-    BatchPlace, ClusterImage, ImageLoader, LoadedDelta, Provenance, control_batch,
+    BatchPosition, ClusterImage, ImageLoader, LoadedDelta, Provenance, control_batch,
 };
 use keld_raft::{
     BatchSummary, Effect, Input, LogView, Millis, RaftConfig, RaftNode, ReplicaKey, Request,
     RequestId,
 };
 use keld_transport::Peer;
-use keld_types::{BrokerId, ErrorCode, LeaderEpoch, Mistake, Offset};
+use keld_types::{BrokerId, ErrorCode, InjectedBug, LeaderEpoch, Offset};
 use keld_wire::quorum_records::LeaderChangeMessage;
 use keld_wire::quorum_records::leader_change_message::Voter;
 use std::collections::{BTreeMap, VecDeque};
@@ -107,7 +107,7 @@ pub(crate) struct Core {
     pub(crate) snapshots: SnapshotProgress,
     /// Time of the last append, including one that failed on a full disk.
     pub(crate) appended_at_ms: i64,
-    pub(crate) tally: Tally,
+    pub(crate) tally: QuorumMetrics,
 }
 
 impl Core {
@@ -186,7 +186,7 @@ impl Core {
                 at_ms: now_ms,
             },
             appended_at_ms: now_ms,
-            tally: Tally { vote, ..Tally::default() },
+            tally: QuorumMetrics { vote, ..QuorumMetrics::default() },
             env,
         };
         core.execute_effects(effects, now_ms)?;
@@ -380,7 +380,7 @@ impl Core {
 
     /// Syncs the log and reports the durable offset to Raft.
     pub(crate) fn flush(&mut self, now_ms: i64) -> Result<(), QuorumError> {
-        let durable = match Mistake::ControllerCountsUnsynced.is_planted() {
+        let durable = match InjectedBug::ControllerCountsUnsynced.is_injected() {
             true => self.log.log_end_offset(),
             false => self.log.flush(now_ms)?,
         };
@@ -462,7 +462,7 @@ impl Core {
             let known = KnownVoters { kraft_version, record: Some(record), in_log: true };
             self.voters.note(base_offset, known);
         }
-        let place = BatchPlace { base_offset, epoch, timestamp_ms: now_ms };
+        let place = BatchPosition { base_offset, epoch, timestamp_ms: now_ms };
         let bytes = control_batch(&records, place)?;
         let count = i64::try_from(records.len()).unwrap_or(i64::MAX);
         let summary = BatchSummary { base_offset, last_offset: base_offset + (count - 1), epoch };

@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use keld_env::Address;
 use keld_raft::{
-    EpochAnswer, FetchAnswer, FetchSnapshotAnswer, ReplicaKey, Request, RequestId, Response,
-    VoteAnswer,
+    EpochReply, FetchReply, FetchSnapshotReply, ReplicaKey, Request, RequestId, Response, VoteReply,
 };
 use keld_types::{BrokerId, Offset};
 use keld_wire::quorum_records::voters_record::Voter;
@@ -70,11 +69,11 @@ pub(crate) struct ServedResponse {
 /// Another node's Raft response. Its records are not parsed yet.
 #[derive(Debug)]
 pub(crate) enum PeerResponse {
-    Vote(VoteAnswer),
-    BeginQuorumEpoch(EpochAnswer),
-    EndQuorumEpoch(EpochAnswer),
-    Fetch(FetchAnswer, Bytes),
-    FetchSnapshot(FetchSnapshotAnswer, Bytes),
+    Vote(VoteReply),
+    BeginQuorumEpoch(EpochReply),
+    EndQuorumEpoch(EpochReply),
+    Fetch(FetchReply, Bytes),
+    FetchSnapshot(FetchSnapshotReply, Bytes),
 }
 
 /// A request to add, remove or update one voter.

@@ -49,4 +49,4 @@ pub use error::QuorumError;
 pub use event::VoterEdit;
 pub use format::{FormatRequest, InitialControllers, StorageError, all_directories, format};
 pub use handle::QuorumHandle;
-pub use status::{QuorumStatus, ReplicaStatus, Tally};
+pub use status::{QuorumMetrics, QuorumStatus, ReplicaStatus};

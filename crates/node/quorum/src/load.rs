@@ -40,7 +40,7 @@ fn log_config(config: &NodeConfig) -> LogConfig {
         retention_bytes: -1,
         retention_ms: -1,
         file_delete_delay_ms: metadata.delete_delay_ms,
-        keeps_file: true,
+        pin_active_file: true,
         ..LogConfig::default()
     }
 }

@@ -6,7 +6,7 @@ use crate::event::{VoterEdit, VoterRequest};
 use crate::pending::PendingBatch;
 use crate::voters::KnownVoters;
 use keld_controller::ApiError;
-use keld_metadata::{BatchPlace, Provenance, control_batch, snapshot};
+use keld_metadata::{BatchPosition, Provenance, control_batch, snapshot};
 use keld_raft::{BatchSummary, ReplicaKey, VoterChange, VoterChangeError};
 use keld_types::{BrokerId, DirectoryId, ErrorCode};
 use keld_wire::quorum_records::VotersRecord;
@@ -33,7 +33,7 @@ impl Core {
         let mut records = snapshot::kraft_records(kraft_version, Some(&record))
             .map_err(|error| QuorumError::Write(keld_metadata::BatchWriteError::Encode(error)))?;
         records.drain(..records.len().saturating_sub(1));
-        let place = BatchPlace { base_offset, epoch, timestamp_ms: now_ms };
+        let place = BatchPosition { base_offset, epoch, timestamp_ms: now_ms };
         let bytes = control_batch(&records, place)?;
         let summary = BatchSummary { base_offset, last_offset: base_offset, epoch };
         let last = Provenance { offset: base_offset, epoch, timestamp_ms: now_ms };

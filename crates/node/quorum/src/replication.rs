@@ -12,8 +12,8 @@ use keld_log::ReadBounds;
 use keld_metadata::snapshot::SnapshotId;
 use keld_metadata::{ClusterDelta, ClusterImage, ImageLoader, LoadedDelta, Provenance};
 use keld_raft::{
-    BatchSummary, EpochAnswer, FetchAnswer, FetchOutcome, FetchSnapshotAnswer, Input,
-    OffsetAndEpoch, RaftCode, RequestId, Response,
+    BatchSummary, EpochReply, FetchOutcome, FetchReply, FetchSnapshotReply, Input, OffsetAndEpoch,
+    RaftCode, RequestId, Response,
 };
 use keld_record::batches;
 use keld_types::Offset;
@@ -81,7 +81,7 @@ impl Core {
 
     /// Parses the batches of a fetch response, up to the first corrupt one. Returns `None` if the
     /// first batch is corrupt.
-    fn read_fetched(&mut self, mut answer: FetchAnswer, bytes: Bytes) -> Option<FetchAnswer> {
+    fn read_fetched(&mut self, mut answer: FetchReply, bytes: Bytes) -> Option<FetchReply> {
         self.incoming = Incoming::default();
         if !matches!(answer.outcome, FetchOutcome::Records(_)) || bytes.is_empty() {
             return Some(answer);
@@ -153,7 +153,7 @@ impl Core {
     pub(crate) fn serve_records(
         &mut self,
         request_id: RequestId,
-        answer: FetchAnswer,
+        answer: FetchReply,
         from: Offset,
         end: Offset,
     ) -> Result<(), QuorumError> {
@@ -176,7 +176,7 @@ impl Core {
     pub(crate) fn serve_snapshot(
         &mut self,
         request_id: RequestId,
-        answer: EpochAnswer,
+        answer: EpochReply,
         snapshot: OffsetAndEpoch,
         position: u64,
     ) -> Result<(), QuorumError> {
@@ -187,8 +187,8 @@ impl Core {
             Some((size, _)) if position >= size => (RaftCode::PositionOutOfRange, size, NO_BYTES),
             Some((size, bytes)) => (RaftCode::None, size, bytes),
         };
-        let response = Response::FetchSnapshot(FetchSnapshotAnswer {
-            answer: EpochAnswer { code, ..answer },
+        let response = Response::FetchSnapshot(FetchSnapshotReply {
+            answer: EpochReply { code, ..answer },
             snapshot,
             size,
             position,

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use keld_config::NodeConfig;
 use keld_env::Address;
 use keld_raft::{
-    EpochAnswer, FetchAnswer, FetchOutcome, FetchSnapshotAnswer, OffsetAndEpoch, RaftCode,
-    ReplicaKey, Request, VoteAnswer,
+    EpochReply, FetchOutcome, FetchReply, FetchSnapshotReply, OffsetAndEpoch, RaftCode, ReplicaKey,
+    Request, VoteReply,
 };
 use keld_transport::{Peer, PeerError};
 use keld_types::{BrokerId, ClusterId, ErrorCode, LeaderEpoch, Offset, TopicId};
@@ -122,8 +122,8 @@ async fn send_vote(
 ) -> Result<RpcResult, RpcError> {
     if request.pre_vote && peer.versions(ApiKey::Vote).await?.max < 2 {
         // The node predates pre-votes, so treat the pre-vote as granted.
-        let answer = EpochAnswer { code: RaftCode::None, epoch: request.epoch, leader: None };
-        let answer = PeerResponse::Vote(VoteAnswer { answer, granted: true });
+        let answer = EpochReply { code: RaftCode::None, epoch: request.epoch, leader: None };
+        let answer = PeerResponse::Vote(VoteReply { answer, granted: true });
         return Ok(RpcResult { answer, located: Vec::new() });
     }
     let partition = vote::PartitionData {
@@ -155,7 +155,7 @@ async fn send_vote(
     let partition = only(response.topics, |topic| topic.partitions, "Vote")?;
     let (leader, epoch) = (partition.leader_id, partition.leader_epoch);
     let answer = epoch_answer("Vote", partition.error_code, leader, epoch)?;
-    let answer = PeerResponse::Vote(VoteAnswer { answer, granted: partition.vote_granted });
+    let answer = PeerResponse::Vote(VoteReply { answer, granted: partition.vote_granted });
     Ok(RpcResult { answer, located })
 }
 
@@ -313,7 +313,7 @@ async fn send_fetch(
     let records = partition.records.and_then(|records| records.to_bytes()).unwrap_or_default();
     let high_watermark =
         (partition.high_watermark >= 0).then(|| Offset::new(partition.high_watermark));
-    let answer = PeerResponse::Fetch(FetchAnswer { answer, high_watermark, outcome }, records);
+    let answer = PeerResponse::Fetch(FetchReply { answer, high_watermark, outcome }, records);
     Ok(RpcResult { answer, located })
 }
 
@@ -356,7 +356,7 @@ async fn send_fetch_snapshot(
     let (leader_id, leader_epoch) = (leader.leader_id, leader.leader_epoch);
     let answer = epoch_answer("FetchSnapshot", partition.error_code, leader_id, leader_epoch)?;
     let bytes = partition.unaligned_records.to_bytes().unwrap_or_default();
-    let answer = FetchSnapshotAnswer {
+    let answer = FetchSnapshotReply {
         answer,
         snapshot: OffsetAndEpoch {
             offset: Offset::new(partition.snapshot_id.end_offset),
@@ -402,10 +402,10 @@ fn epoch_answer(
     code: ErrorCode,
     leader: i32,
     epoch: i32,
-) -> Result<EpochAnswer, RpcError> {
+) -> Result<EpochReply, RpcError> {
     let known = raft_code(code).ok_or(RpcError::Refused { api, code })?;
     let leader = (leader >= 0).then(|| BrokerId::new(leader));
-    Ok(EpochAnswer { code: known, epoch: LeaderEpoch::new(epoch), leader })
+    Ok(EpochReply { code: known, epoch: LeaderEpoch::new(epoch), leader })
 }
 
 const CODES: [(RaftCode, ErrorCode); 9] = [

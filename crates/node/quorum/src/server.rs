@@ -5,7 +5,7 @@ use crate::event::{Event, InboundRequest, ServedResponse};
 use crate::handle::QuorumHandle;
 use crate::rpc::{TOPIC, error_code};
 use keld_env::Address;
-use keld_raft::{EpochAnswer, FetchOutcome, OffsetAndEpoch, ReplicaKey, Request, Response};
+use keld_raft::{EpochReply, FetchOutcome, OffsetAndEpoch, ReplicaKey, Request, Response};
 use keld_types::{BrokerId, DirectoryId, ErrorCode, LeaderEpoch, Offset, TopicId, Uuid};
 use keld_wire::messages as wire;
 use keld_wire::messages::{
@@ -393,7 +393,7 @@ fn only<'a, T, P>(
 }
 
 /// The leader ID and epoch of a response, with the leader's endpoint if known.
-fn leader_of(answer: EpochAnswer, address: Option<Address>) -> (i32, i32, Option<(i32, Address)>) {
+fn leader_of(answer: EpochReply, address: Option<Address>) -> (i32, i32, Option<(i32, Address)>) {
     let leader = answer.leader.unwrap_or(BrokerId::NONE).get();
     let place = answer.leader.and(address).map(|address| (leader, address));
     (leader, answer.epoch.get(), place)

@@ -84,7 +84,7 @@ impl Core {
             self.log.delete_old_segments(now_ms)?;
             self.step(Input::LogStartAdvanced(newer.end_offset), now_ms)?;
         }
-        self.log.delete_doomed(now_ms)?;
+        self.log.delete_due_files(now_ms)?;
         Ok(())
     }
 }

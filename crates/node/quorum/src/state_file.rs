@@ -10,7 +10,7 @@
 use crate::error::QuorumError;
 use keld_env::{Disk, OpenMode};
 use keld_raft::{ElectionState, ReplicaKey, VoterSet};
-use keld_types::{BrokerId, DirectoryId, LeaderEpoch, Mistake, Uuid};
+use keld_types::{BrokerId, DirectoryId, InjectedBug, LeaderEpoch, Uuid};
 use serde_json::{Value, json};
 use std::io;
 use std::path::Path;
@@ -40,7 +40,7 @@ pub(crate) fn write(
     voters: Option<&VoterSet>,
 ) -> Result<(), QuorumError> {
     let content = encode(election, voters);
-    if Mistake::VoteNotSynced.is_planted() {
+    if InjectedBug::VoteNotSynced.is_injected() {
         let file = disk.open(path, OpenMode::Truncate).map_err(QuorumError::file("write", path))?;
         return file
             .write_all_at(&mut [io::IoSlice::new(content.as_bytes())], 0)

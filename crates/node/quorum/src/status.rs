@@ -28,12 +28,12 @@ pub struct QuorumStatus {
     /// Replication progress of each observer, as known to the leader.
     pub observer_states: Vec<ReplicaStatus>,
     /// Values that are tracked only for metrics.
-    pub tally: Tally,
+    pub tally: QuorumMetrics,
 }
 
 /// This node's quorum metrics since startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Tally {
+pub struct QuorumMetrics {
     /// The candidate this node voted for in the current epoch.
     pub vote: Option<BrokerId>,
     /// Bytes of records and snapshots fetched from leaders.

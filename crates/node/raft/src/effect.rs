@@ -2,7 +2,7 @@
 
 use crate::election::ElectionState;
 use crate::log_view::{BatchSummary, OffsetAndEpoch};
-use crate::message::{EpochAnswer, FetchAnswer, Request, Response};
+use crate::message::{EpochReply, FetchReply, Request, Response};
 use crate::quorum::{ReplicaKey, RequestId, VoterSet};
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
@@ -111,7 +111,7 @@ pub enum Effect {
         /// The ID of the request.
         request_id: RequestId,
         /// The response, without its batches.
-        answer: FetchAnswer,
+        answer: FetchReply,
         /// First offset to read.
         from: Offset,
         /// The offset after the last one to read.
@@ -125,7 +125,7 @@ pub enum Effect {
         /// The ID of the request.
         request_id: RequestId,
         /// The current epoch and leader.
-        answer: EpochAnswer,
+        answer: EpochReply,
         /// The snapshot ID.
         snapshot: OffsetAndEpoch,
         /// The byte position of the chunk.

@@ -28,8 +28,8 @@ pub use election::ElectionState;
 pub use error::RaftError;
 pub use log_view::{BatchSummary, LogView, OffsetAndEpoch};
 pub use message::{
-    BeginQuorumEpoch, EndQuorumEpoch, EpochAnswer, Fetch, FetchAnswer, FetchOutcome, FetchSnapshot,
-    FetchSnapshotAnswer, RaftCode, Request, Response, Vote, VoteAnswer,
+    BeginQuorumEpoch, EndQuorumEpoch, EpochReply, Fetch, FetchOutcome, FetchReply, FetchSnapshot,
+    FetchSnapshotReply, RaftCode, Request, Response, Vote, VoteReply,
 };
 pub use node::{RaftConfig, RaftNode, VoterChange, VoterChangeError};
 pub use quorum::{Millis, ReplicaKey, RequestId, VoterSet};

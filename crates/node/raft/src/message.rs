@@ -113,20 +113,20 @@ pub struct FetchSnapshot {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Response {
     /// To [`Request::Vote`].
-    Vote(VoteAnswer),
+    Vote(VoteReply),
     /// To [`Request::BeginQuorumEpoch`].
-    BeginQuorumEpoch(EpochAnswer),
+    BeginQuorumEpoch(EpochReply),
     /// To [`Request::EndQuorumEpoch`].
-    EndQuorumEpoch(EpochAnswer),
+    EndQuorumEpoch(EpochReply),
     /// To [`Request::Fetch`].
-    Fetch(FetchAnswer),
+    Fetch(FetchReply),
     /// To [`Request::FetchSnapshot`].
-    FetchSnapshot(FetchSnapshotAnswer),
+    FetchSnapshot(FetchSnapshotReply),
 }
 
 /// The fields common to all responses: an error code and the responder's epoch and leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EpochAnswer {
+pub struct EpochReply {
     /// The error, or [`RaftCode::None`].
     pub code: RaftCode,
     /// The responder's epoch.
@@ -137,18 +137,18 @@ pub struct EpochAnswer {
 
 /// Vote response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct VoteAnswer {
+pub struct VoteReply {
     /// The error code, epoch and leader.
-    pub answer: EpochAnswer,
+    pub answer: EpochReply,
     /// Whether the vote was granted.
     pub granted: bool,
 }
 
 /// Fetch response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FetchAnswer {
+pub struct FetchReply {
     /// The error code, epoch and leader.
-    pub answer: EpochAnswer,
+    pub answer: EpochReply,
     /// The leader's high watermark.
     pub high_watermark: Option<Offset>,
     /// The records, or a diverging epoch or snapshot instead.
@@ -157,9 +157,9 @@ pub struct FetchAnswer {
 
 /// FetchSnapshot response. The driver passes the chunk's bytes separately.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct FetchSnapshotAnswer {
+pub struct FetchSnapshotReply {
     /// The error code, epoch and leader.
-    pub answer: EpochAnswer,
+    pub answer: EpochReply,
     /// The snapshot ID.
     pub snapshot: OffsetAndEpoch,
     /// The total size of the snapshot in bytes.

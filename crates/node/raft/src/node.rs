@@ -11,7 +11,7 @@ use crate::effect::{Effect, Input};
 use crate::election::ElectionState;
 use crate::error::RaftError;
 use crate::log_view::LogView;
-use crate::message::{EpochAnswer, RaftCode, Request, Response};
+use crate::message::{EpochReply, RaftCode, Request, Response};
 use crate::quorum::{Millis, ReplicaKey, RequestId, VoterSet};
 use crate::role::{
     Campaign, Connection, Follower, Leader, PendingRequest, Progress, Resigned, Role, RoleName,
@@ -666,8 +666,8 @@ impl RaftNode {
         }
     }
 
-    fn answer(&self, code: RaftCode) -> EpochAnswer {
-        EpochAnswer { code, epoch: self.election.epoch, leader: self.election.leader }
+    fn answer(&self, code: RaftCode) -> EpochReply {
+        EpochReply { code, epoch: self.election.epoch, leader: self.election.leader }
     }
 
     fn send(

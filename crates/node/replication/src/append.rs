@@ -6,12 +6,12 @@
 
 use crate::commit::{CommitDemand, Committer};
 use crate::error::PartitionError;
-use crate::partition::{CountsWhen, Partition, Settings};
+use crate::partition::{AckPolicy, Partition, Settings};
 use crate::state::{CommitSlot, Role, State};
 use keld_env::Monotonic;
 use keld_log::{AppendInfo, AppendOrigin, FlushJob, FlushOutcome, LeaderAppend, PartitionLog};
 use keld_record::{BatchHeader, RecordBatch, Validated, validate};
-use keld_types::{LeaderEpoch, Mistake, Offset, RequiredAcks};
+use keld_types::{InjectedBug, LeaderEpoch, Offset, RequiredAcks};
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
@@ -47,7 +47,7 @@ pub struct Appended {
 
 /// The last thing that an append waited for before it was committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HeldUpBy {
+pub enum CommitBottleneck {
     /// Nothing: the append was already committed when first polled.
     Nobody,
     /// The local disk sync finished last.
@@ -178,7 +178,7 @@ impl Partition {
             state.waiters.add(bytes, &mut woken);
             state.take_committed(&mut woken);
         }
-        let only_durable = state.settings.counts_when == CountsWhen::Durable;
+        let only_durable = state.settings.ack_policy == AckPolicy::Durable;
         let mut must_commit = false;
         let is_awaited = is_awaited || !state.waiters.is_empty();
         let mut demand = CommitDemand { is_awaited, ..CommitDemand::default() };
@@ -238,7 +238,7 @@ impl Partition {
         state.bytes_in_round = std::mem::take(&mut state.bytes_appended);
         let log = state.log.as_mut()?;
         if is_lone {
-            log.expect_lone_flush(self.env.clock.wall_ms());
+            log.hint_exclusive_flush(self.env.clock.wall_ms());
         }
         match log.prepare_flush() {
             Ok(Some(job)) => Some(job),
@@ -412,11 +412,11 @@ impl State {
 
 impl Committed {
     /// What the append last waited for. Valid once the future has completed.
-    pub fn held_up_by(&self) -> HeldUpBy {
+    pub fn bottleneck(&self) -> CommitBottleneck {
         match self.slot.as_ref().map(|slot| slot.synced_at()) {
-            None => HeldUpBy::Nobody,
-            Some(None) => HeldUpBy::Disk,
-            Some(Some(at)) => HeldUpBy::Replicas(at),
+            None => CommitBottleneck::Nobody,
+            Some(None) => CommitBottleneck::Disk,
+            Some(Some(at)) => CommitBottleneck::Replicas(at),
         }
     }
 }
@@ -436,15 +436,15 @@ impl Future for Committed {
         }
         match &state.role {
             Role::Leader(leadership) if leadership.epoch == this.leader_epoch => {}
-            _ if Mistake::AcknowledgedWithoutOffice.is_planted() => return Poll::Ready(Ok(())),
+            _ if InjectedBug::AcknowledgedAfterDeposed.is_injected() => return Poll::Ready(Ok(())),
             Role::Leader(_) | Role::Follower { .. } => return Poll::Ready(Err(not_leader(&state))),
         }
         let Some(log) = state.log.as_ref().filter(|log| !log.is_failed()) else {
             let partition = state.partition.clone();
             return Poll::Ready(Err(PartitionError::Offline { partition }));
         };
-        let is_planted = Mistake::AcknowledgedUncommitted.is_planted();
-        if log.high_watermark() >= this.required || is_planted {
+        let is_injected = InjectedBug::AcknowledgedUncommitted.is_injected();
+        if log.high_watermark() >= this.required || is_injected {
             return Poll::Ready(state.check_min_isr_after_append());
         }
         let slot = this.slot.get_or_insert_default();

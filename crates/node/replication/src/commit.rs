@@ -51,7 +51,7 @@ const VOLUME_BACKOFF_MAX: u32 = 1024;
 
 /// A node's group committers, one per log directory.
 #[derive(Debug)]
-pub struct Committers {
+pub struct GroupCommitters {
     env: Env,
     by_dir: Mutex<BTreeMap<PathBuf, Arc<Committer>>>,
 }
@@ -135,7 +135,7 @@ struct SyncShard {
     outcomes: Vec<(Arc<Partition>, FlushOutcome)>,
 }
 
-impl Committers {
+impl GroupCommitters {
     /// Creates an empty set. A committer is created with the first partition of its directory.
     pub fn new(env: Env) -> Arc<Self> {
         Arc::new(Self { env, by_dir: Mutex::default() })
@@ -169,7 +169,7 @@ impl Committers {
     }
 }
 
-impl Committers {
+impl GroupCommitters {
     /// The typical duration of a round in each log directory, from its first sync to its
     /// completion.
     pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {

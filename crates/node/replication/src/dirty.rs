@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// A node's list of partitions that need background maintenance.
 #[derive(Debug, Default)]
-pub struct Touched {
+pub struct DirtyPartitions {
     /// Each partition appears at most once, which bounds the list.
     partitions: Mutex<Vec<TopicIdPartition>>,
 }
@@ -17,12 +17,12 @@ pub struct Touched {
 /// A partition's dirty flag and the list that it reports to.
 #[derive(Debug, Default)]
 pub(crate) struct DirtyFlag {
-    list: Option<Arc<Touched>>,
+    list: Option<Arc<DirtyPartitions>>,
     /// Whether the partition is already listed, or has no list to report to.
     is_listed: bool,
 }
 
-impl Touched {
+impl DirtyPartitions {
     /// Takes all listed partitions.
     pub fn take(&self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.partitions.lock().unwrap_or_else(PoisonError::into_inner))
@@ -40,7 +40,7 @@ impl Touched {
 
 impl DirtyFlag {
     /// Creates a cleared flag that reports to `list`.
-    pub(crate) const fn on(list: Arc<Touched>) -> Self {
+    pub(crate) const fn on(list: Arc<DirtyPartitions>) -> Self {
         Self { list: Some(list), is_listed: false }
     }
 

@@ -14,12 +14,12 @@
 //! - The leader's batches are appended unchanged or not at all.
 
 use crate::error::PartitionError;
-use crate::partition::{CountsWhen, Partition};
+use crate::partition::{AckPolicy, Partition};
 use crate::state::{CommitSlot, Role, State};
 use bytes::Bytes;
 use keld_log::{AppendError, AppendInfo, EpochEndOffset, PartitionLog};
 use keld_record::BatchHeader;
-use keld_types::{BrokerId, LeaderEpoch, Mistake, Offset};
+use keld_types::{BrokerId, InjectedBug, LeaderEpoch, Offset};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -135,7 +135,7 @@ impl Partition {
         drop(state);
         woken.into_iter().for_each(Waker::wake);
         let must_flush = durable < end
-            && (settings.counts_when == CountsWhen::Durable
+            && (settings.ack_policy == AckPolicy::Durable
                 || settings.flushes_each_append(end - durable));
         if must_flush {
             self.start_flush();
@@ -252,8 +252,8 @@ impl State {
             return Err(PartitionError::Offline { partition: self.partition.clone() });
         };
         let last = log.latest_epoch();
-        let only_durable = self.settings.counts_when == CountsWhen::Durable
-            && !Mistake::FollowerTellsUnsynced.is_planted();
+        let only_durable = self.settings.ack_policy == AckPolicy::Durable
+            && !InjectedBug::FollowerTellsUnsynced.is_injected();
         Ok(Some(FollowerPosition {
             leader: *leader,
             leader_epoch: *epoch,

@@ -39,7 +39,7 @@ pub struct IsrChange {
 
 /// The controller's response to an accepted ISR change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct IsrAnswer {
+pub struct AlterPartitionResult {
     /// The leader's epoch at the controller.
     pub leader_epoch: LeaderEpoch,
     /// The new partition epoch.

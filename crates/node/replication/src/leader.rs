@@ -1,12 +1,12 @@
 //! The leader role of a replicated partition: follower fetches, ISR changes and DeleteRecords.
 
 use crate::error::PartitionError;
-use crate::isr::{IsrAnswer, IsrChange, IsrChangeKind, IsrErrorAction, IsrOutcome};
-use crate::other_brokers::OtherBrokers;
+use crate::isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrErrorAction, IsrOutcome};
+use crate::other_brokers::ReplicationContext;
 use crate::partition::Partition;
 use crate::read::{Read, ReadRequest, ServedBy, Waiting};
 use crate::remote::{FollowerFetch, RemoteReplica};
-use crate::session_notifier::Alarm;
+use crate::session_notifier::SessionNotifier;
 use crate::state::{CommitSlot, Role, State, take_reached};
 use crate::throttle::{Allowance, Throttled};
 use crate::trim::trim_partial_batch;
@@ -31,14 +31,14 @@ pub struct Deleted {
 
 /// Completes with the low watermark when every live replica has deleted up to an offset.
 #[derive(Debug)]
-pub struct AllDeleted {
+pub struct LowWatermarkWait {
     partition: Arc<Partition>,
     deleted: Deleted,
     slot: Option<Arc<CommitSlot>>,
 }
 
 /// An ISR change and the handle through which to propose it.
-type Proposal = (Arc<dyn OtherBrokers>, Arc<IsrChange>);
+type Proposal = (Arc<dyn ReplicationContext>, Arc<IsrChange>);
 
 impl Partition {
     /// Serves a follower's fetch and records its progress. A diverged follower gets the diverging
@@ -83,9 +83,9 @@ impl Partition {
     /// Registers `alarm` to receive the caller's token on the next append or role change. Returns
     /// false without registering unless the follower is in sync and fully caught up, everything is
     /// committed, and nothing changed since `seen`.
-    pub fn leave_with(
+    pub fn watch_idle(
         &self,
-        alarm: &Arc<Alarm>,
+        alarm: &Arc<SessionNotifier>,
         token: u64,
         follower: BrokerId,
         seen: Seen,
@@ -156,7 +156,7 @@ impl Partition {
     pub fn finish_isr_change(
         self: &Arc<Self>,
         change: &Arc<IsrChange>,
-        result: Result<IsrAnswer, ErrorCode>,
+        result: Result<AlterPartitionResult, ErrorCode>,
     ) -> IsrOutcome {
         let mut state = self.state();
         let is_pending =
@@ -240,7 +240,7 @@ impl Partition {
     fn propose(
         &self,
         state: &mut State,
-        brokers: Arc<dyn OtherBrokers>,
+        brokers: Arc<dyn ReplicationContext>,
         isr: Vec<BrokerId>,
         kind: IsrChangeKind,
     ) -> Option<Proposal> {
@@ -293,8 +293,8 @@ impl Partition {
     }
 
     /// Waits until every live replica has deleted what was asked for.
-    pub fn all_deleted(self: &Arc<Self>, deleted: Deleted) -> AllDeleted {
-        AllDeleted { partition: Arc::clone(self), deleted, slot: None }
+    pub fn all_deleted(self: &Arc<Self>, deleted: Deleted) -> LowWatermarkWait {
+        LowWatermarkWait { partition: Arc::clone(self), deleted, slot: None }
     }
 }
 
@@ -385,7 +385,7 @@ impl State {
     }
 }
 
-impl Future for AllDeleted {
+impl Future for LowWatermarkWait {
     type Output = Result<Offset, PartitionError>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {

@@ -3,7 +3,7 @@
 //! A [`Partition`] is a mutex around a `keld_log::PartitionLog`. As the leader (`leader`, `remote`,
 //! `isr`), it tracks the followers and advances the high watermark to the offset that all in-sync
 //! replicas have. With an ISR of one, that is the log end offset, or the durable offset if only
-//! synced records count ([`CountsWhen`], `commit`). As a follower (`follower`), it appends the
+//! synced records count ([`AckPolicy`], `commit`). As a follower (`follower`), it appends the
 //! leader's batches and truncates where it diverges. The leader of a mirror does the same with
 //! batches from another cluster (`mirror`). This crate does no networking.
 
@@ -31,26 +31,26 @@ mod trim;
 mod verifications;
 mod waiter;
 
-pub use append::{Append, Appended, Committed, HeldUpBy};
-pub use commit::Committers;
-pub use dirty::Touched;
+pub use append::{Append, Appended, CommitBottleneck, Committed};
+pub use commit::GroupCommitters;
+pub use dirty::DirtyPartitions;
 pub use error::PartitionError;
 pub use follower::{Durable, Fetched, FollowerAppend, FollowerPosition, Truncated};
-pub use isr::{IsrAnswer, IsrChange, IsrChangeKind, IsrOutcome};
-pub use leader::{AllDeleted, Deleted};
+pub use isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrOutcome};
+pub use leader::{Deleted, LowWatermarkWait};
 pub use lease::Lease;
 pub use mirror::{LeftOpen, MirrorPosition};
-pub use other_brokers::{BrokerStatus, OtherBrokers};
-pub use partition::{Applied, CountsWhen, Mirror, Partition, Settings};
+pub use other_brokers::{BrokerStatus, ReplicationContext};
+pub use partition::{AckPolicy, Applied, Mirror, Partition, Settings};
 pub use read::{
-    OffsetAnswer, OffsetQuery, Offsets, Read, ReadFrom, ReadRequest, ServedBy, Waiting,
+    ListOffsetsResult, OffsetQuery, Offsets, Read, ReadFrom, ReadRequest, ServedBy, Waiting,
 };
 pub use remote::{FollowerFetch, RemoteReplica};
-pub use replica_selector::NearerReplica;
-pub use session_notifier::Alarm;
+pub use replica_selector::PreferredReplica;
+pub use session_notifier::SessionNotifier;
 pub use state::{Leadership, Role};
-pub use stats::{Awaited, Glance};
-pub use tail::Tails;
+pub use stats::{Awaited, PartitionStats};
+pub use tail::TailCaches;
 pub use throttle::{Allowance, RateWindow, ThrottleWindow, Throttled, ThrottledPartitions};
 pub use transactions::TransactionMarker;
 pub use verifications::{FirstBatch, VerificationGuard};

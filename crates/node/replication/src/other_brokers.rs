@@ -19,7 +19,7 @@ pub struct BrokerStatus {
 
 /// The broker services that a partition needs. Methods are called under the partition lock, so they
 /// must not block or call into a partition.
-pub trait OtherBrokers: Send + Sync + Debug {
+pub trait ReplicationContext: Send + Sync + Debug {
     /// The state of a broker, or `None` if it is not registered.
     fn broker(&self, id: BrokerId) -> Option<BrokerStatus>;
 

@@ -1,12 +1,12 @@
 //! The local replica of one partition.
 
-use crate::commit::Committers;
-use crate::dirty::{DirtyFlag, Touched};
+use crate::commit::GroupCommitters;
+use crate::dirty::{DirtyFlag, DirtyPartitions};
 use crate::error::PartitionError;
-use crate::other_brokers::OtherBrokers;
+use crate::other_brokers::ReplicationContext;
 use crate::remote::Followers;
 use crate::state::{Leadership, Role, State};
-use crate::tail::{TailCache, Tails};
+use crate::tail::{TailCache, TailCaches};
 use crate::throttle::ThrottledPartitions;
 use crate::waiter::Waiters;
 use keld_env::Env;
@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 /// When a replica counts as having a record. This determines the high watermark, and so `acks=all`
 /// and consumer visibility.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum CountsWhen {
+pub enum AckPolicy {
     /// When the record is on stable storage.
     Durable,
     /// When it is appended, as in Kafka.
@@ -37,7 +37,7 @@ pub struct Settings {
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
     /// `keld.durability`.
-    pub counts_when: CountsWhen,
+    pub ack_policy: AckPolicy,
     /// The partitions subject to the leader replication throttle.
     pub throttled_leading: ThrottledPartitions,
     /// The partitions subject to the follower replication throttle.
@@ -61,7 +61,7 @@ pub struct Mirror {
 #[derive(Debug)]
 pub struct Partition {
     pub(crate) env: Env,
-    committers: Arc<Committers>,
+    committers: Arc<GroupCommitters>,
     /// A self-reference for submitting the partition to group commit.
     this: Weak<Partition>,
     topic_partition: TopicPartition,
@@ -105,7 +105,7 @@ impl Partition {
     /// Creates a replica that has no leader until a registration is applied. `log` is `None` if the
     /// log directory is offline.
     pub fn new(
-        committers: &Arc<Committers>,
+        committers: &Arc<GroupCommitters>,
         topic_partition: TopicPartition,
         topic_id: TopicId,
         local: BrokerId,
@@ -203,14 +203,14 @@ impl Partition {
     }
 
     /// Adds the partition to the dirty list now and whenever it is modified.
-    pub fn report_to(&self, touched: &Arc<Touched>) {
+    pub fn report_to(&self, touched: &Arc<DirtyPartitions>) {
         let mut state = self.locked();
         state.dirty = DirtyFlag::on(Arc::clone(touched));
         state.dirty.set(|| self.id());
     }
 
     /// Enables the tail cache for caught-up consumers, within the node-wide budget of `tails`.
-    pub fn keep_tail_in(&self, tails: &Arc<Tails>) {
+    pub fn enable_tail_cache(&self, tails: &Arc<TailCaches>) {
         self.state().tail.allow(tails);
     }
 
@@ -293,7 +293,7 @@ impl Partition {
     }
 
     /// Connects the partition to broker metadata and the controller, which enables replication.
-    pub fn replicate_with(&self, brokers: Arc<dyn OtherBrokers>) {
+    pub fn replicate_with(&self, brokers: Arc<dyn ReplicationContext>) {
         self.state().brokers = Some(brokers);
     }
 

@@ -7,7 +7,7 @@ use crate::tail::TailRead;
 use crate::throttle::Throttled;
 use crate::waiter::{Seen, Waiter};
 use keld_log::{EpochEndOffset, FetchData, LogError, PartitionLog, ReadBounds};
-use keld_types::{IsolationLevel, LeaderEpoch, Mistake, Offset};
+use keld_types::{InjectedBug, IsolationLevel, LeaderEpoch, Offset};
 use std::sync::Arc;
 
 /// The kind of caller, which determines the upper bound of a read.
@@ -97,7 +97,7 @@ pub enum OffsetQuery {
 
 /// The result of a ListOffsets query. Unknown fields are −1.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct OffsetAnswer {
+pub struct ListOffsetsResult {
     /// The record's timestamp.
     pub timestamp: i64,
     /// The offset.
@@ -106,7 +106,7 @@ pub struct OffsetAnswer {
     pub leader_epoch: LeaderEpoch,
 }
 
-impl OffsetAnswer {
+impl ListOffsetsResult {
     /// No such record.
     pub const NONE: Self =
         Self { timestamp: -1, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE };
@@ -218,7 +218,7 @@ impl Partition {
                 return Err(out_of_range().into());
             }
             let diverges = found.leader_epoch < epoch || found.end_offset < request.offset;
-            if diverges && !Mistake::DivergenceUntold.is_planted() {
+            if diverges && !InjectedBug::DivergenceNotReported.is_injected() {
                 let throttled = Throttled::No;
                 return Ok(Read { offsets, seen, data: None, diverging: Some(found), throttled });
             }
@@ -228,7 +228,7 @@ impl Partition {
             bytes_max: request.bytes_max,
             min_one_batch: request.min_one_batch,
             with_aborted: request.from == ReadFrom::Consumer(IsolationLevel::ReadCommitted)
-                && !Mistake::AbortedUntold.is_planted(),
+                && !InjectedBug::AbortedNotReported.is_injected(),
         };
         let data = state.read_data(request.offset, &bounds, waiting);
         state.note_failure();
@@ -286,7 +286,7 @@ impl Partition {
         from: ReadFrom,
         current_leader_epoch: Option<LeaderEpoch>,
         waiting: Waiting,
-    ) -> Result<OffsetAnswer, PartitionError> {
+    ) -> Result<ListOffsetsResult, PartitionError> {
         let mut state = self.state();
         let pending = state.begun_epoch();
         let (log, leadership) = state.leader(current_leader_epoch)?;
@@ -303,7 +303,7 @@ impl Partition {
             OffsetQuery::Earliest => {
                 let pending = pending.filter(|(_, start)| *start <= offsets.log_start);
                 let epoch = pending.map(|(epoch, _)| epoch).or_else(|| log.earliest_epoch());
-                return Ok(OffsetAnswer {
+                return Ok(ListOffsetsResult {
                     timestamp: -1,
                     offset: offsets.log_start,
                     leader_epoch: epoch.unwrap_or(LeaderEpoch::NONE),
@@ -311,7 +311,7 @@ impl Partition {
             }
             OffsetQuery::Latest if lagging => return Err(not_available()),
             OffsetQuery::Latest => {
-                return Ok(OffsetAnswer { timestamp: -1, offset: end, leader_epoch });
+                return Ok(ListOffsetsResult { timestamp: -1, offset: end, leader_epoch });
             }
             OffsetQuery::MaxTimestamp => match waiting {
                 Waiting::Allowed => log.max_timestamp(),
@@ -324,14 +324,14 @@ impl Partition {
         };
         state.note_failure();
         match found? {
-            Some(found) if found.offset < end => Ok(OffsetAnswer {
+            Some(found) if found.offset < end => Ok(ListOffsetsResult {
                 timestamp: found.timestamp,
                 offset: found.offset,
                 leader_epoch: found.leader_epoch.unwrap_or(LeaderEpoch::NONE),
             }),
             // The result is unknown until the high watermark reaches the start of this epoch.
             Some(_) | None if lagging => Err(not_available()),
-            Some(_) | None => Ok(OffsetAnswer::NONE),
+            Some(_) | None => Ok(ListOffsetsResult::NONE),
         }
     }
 

@@ -4,10 +4,10 @@
 //! Fetches with a stale broker epoch do not update it.
 
 use crate::isr::IsrChange;
-use crate::other_brokers::{BrokerStatus, OtherBrokers};
+use crate::other_brokers::{BrokerStatus, ReplicationContext};
 use crate::session_notifier::SessionWatchers;
 use crate::waiter::Waiters;
-use keld_types::{BrokerEpoch, BrokerId, Mistake, Offset};
+use keld_types::{BrokerEpoch, BrokerId, InjectedBug, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
@@ -215,7 +215,7 @@ impl Followers {
     /// Whether an injected bug excludes a replica whose removal from the ISR is still pending.
     fn is_left_out(&self, id: BrokerId) -> bool {
         let leaves = |change: &Arc<IsrChange>| change.isr.iter().all(|(stays, _)| *stays != id);
-        Mistake::ShrinkCountsEarly.is_planted() && self.pending.as_ref().is_some_and(leaves)
+        InjectedBug::ShrinkCountsEarly.is_injected() && self.pending.as_ref().is_some_and(leaves)
     }
 
     /// The size of the maximal ISR.
@@ -233,9 +233,9 @@ impl Followers {
         target: Offset,
         leader_end: Offset,
         isr: &[BrokerId],
-        brokers: Option<&dyn OtherBrokers>,
+        brokers: Option<&dyn ReplicationContext>,
     ) -> Offset {
-        if Mistake::AnyFollowerCommits.is_planted() {
+        if InjectedBug::AnyFollowerCommits.is_injected() {
             let ends = self.replicas.iter().map(|replica| replica.log_end);
             return ends.max().map_or(target, |furthest| target.min(furthest));
         }

@@ -11,7 +11,7 @@ use keld_types::BrokerId;
 
 /// The preferred read replica, which the leader returns instead of records.
 #[derive(Clone, Debug)]
-pub struct NearerReplica {
+pub struct PreferredReplica {
     /// The broker to fetch from.
     pub id: BrokerId,
     /// The leader's offsets, without data.
@@ -25,11 +25,11 @@ impl Partition {
     ///
     /// Out-of-sync replicas are never selected, because a consumer that fell behind on one would be
     /// redirected to it forever.
-    pub fn nearer_replica(
+    pub fn select_read_replica(
         &self,
         request: &ReadRequest,
         is_near: impl Fn(BrokerId) -> bool,
-    ) -> Result<Option<NearerReplica>, PartitionError> {
+    ) -> Result<Option<PreferredReplica>, PartitionError> {
         let mut state = self.state();
         let Role::Leader(leadership) = &state.role else { return Ok(None) };
         if state.followers.is_empty() || is_near(state.local) {
@@ -48,6 +48,6 @@ impl Partition {
         let offsets = offsets_of(log);
         let seen = Seen { end: offsets.high_watermark, leader_epoch: leadership.epoch };
         let read = Read { offsets, seen, data: None, diverging: None, throttled: Throttled::No };
-        Ok(Some(NearerReplica { id, read }))
+        Ok(Some(PreferredReplica { id, read }))
     }
 }

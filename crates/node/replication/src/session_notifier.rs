@@ -1,5 +1,5 @@
 //! Change notification for the idle partitions of a follower's fetch session. A partition on which
-//! the follower is caught up registers with the session's [`Alarm`], which outlives single
+//! the follower is caught up registers with the session's [`SessionNotifier`], which outlives single
 //! requests, and is not read again until it changes.
 
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 /// Collects the registered partitions that have changed, reporting each once. As a future, it is
 /// ready while any change is pending.
 #[derive(Debug, Default)]
-pub struct Alarm(Mutex<PendingChanges>);
+pub struct SessionNotifier(Mutex<PendingChanges>);
 
 #[derive(Debug, Default)]
 struct PendingChanges {
@@ -17,7 +17,7 @@ struct PendingChanges {
     waker: Option<Waker>,
 }
 
-impl Alarm {
+impl SessionNotifier {
     fn pending(&self) -> MutexGuard<'_, PendingChanges> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -28,7 +28,7 @@ impl Alarm {
     }
 }
 
-impl Future for &Alarm {
+impl Future for &SessionNotifier {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
@@ -43,10 +43,10 @@ impl Future for &Alarm {
 
 /// The fetch sessions to notify when a partition changes, with at most one entry per session.
 #[derive(Debug, Default)]
-pub(crate) struct SessionWatchers(Vec<(Weak<Alarm>, u64)>);
+pub(crate) struct SessionWatchers(Vec<(Weak<SessionNotifier>, u64)>);
 
 impl SessionWatchers {
-    pub(crate) fn set(&mut self, alarm: &Arc<Alarm>, token: u64) {
+    pub(crate) fn set(&mut self, alarm: &Arc<SessionNotifier>, token: u64) {
         self.0.retain(|(held, _)| held.strong_count() > 0 && held.as_ptr() != Arc::as_ptr(alarm));
         self.0.reserve_exact(1);
         self.0.push((Arc::downgrade(alarm), token));

@@ -10,8 +10,8 @@
 use crate::commit::Committer;
 use crate::dirty::DirtyFlag;
 use crate::error::PartitionError;
-use crate::other_brokers::OtherBrokers;
-use crate::partition::{CountsWhen, Settings};
+use crate::other_brokers::ReplicationContext;
+use crate::partition::{AckPolicy, Settings};
 use crate::remote::Followers;
 use crate::tail::TailCache;
 use crate::verifications::Verifications;
@@ -19,7 +19,7 @@ use crate::waiter::Waiters;
 use keld_env::{Clock, Monotonic};
 use keld_log::PartitionLog;
 use keld_record::Validated;
-use keld_types::{BrokerId, LeaderEpoch, Mistake, Offset, PartitionEpoch, TopicPartition};
+use keld_types::{BrokerId, InjectedBug, LeaderEpoch, Offset, PartitionEpoch, TopicPartition};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Waker};
@@ -105,7 +105,7 @@ pub(crate) struct State {
     /// The other replicas, while this node leads.
     pub(crate) followers: Followers,
     /// Access to broker metadata and the controller. `None` without replication.
-    pub(crate) brokers: Option<Arc<dyn OtherBrokers>>,
+    pub(crate) brokers: Option<Arc<dyn ReplicationContext>>,
     /// Verifications of transactions that may start in this partition.
     pub(crate) verifications: Verifications,
     /// Whether the partition is on the node's dirty list.
@@ -225,7 +225,7 @@ impl State {
 
     /// `min.insync.replicas`, capped at the number of replicas.
     pub(crate) fn min_isr(&self, leadership: &Leadership) -> usize {
-        if Mistake::MinIsrIgnored.is_planted() {
+        if InjectedBug::MinIsrIgnored.is_injected() {
             return 1;
         }
         self.settings.min_insync_replicas.min(leadership.replicas.max(1))
@@ -238,12 +238,12 @@ impl State {
             return false;
         }
         let held_at = self.held_at;
-        let only_durable = self.settings.counts_when == CountsWhen::Durable;
+        let only_durable = self.settings.ack_policy == AckPolicy::Durable;
         let Some(log) = &mut self.log else { return false };
         let mut target =
             held_at.map_or(log.log_end_offset(), |held| held.min(log.log_end_offset()));
         // A damaged log is never flushed, and takes no appends that would wait for it.
-        let counts_all = Mistake::LeaderCountsUnsynced.is_planted();
+        let counts_all = InjectedBug::LeaderCountsUnsynced.is_injected();
         if only_durable && log.damaged().is_empty() && !counts_all {
             target = target.min(log.durable_offset());
         }
@@ -287,7 +287,7 @@ impl State {
     /// Whether committing offset `required` still depends on a local sync.
     pub(crate) fn awaits_disk(&self, required: Offset) -> bool {
         let counts_durable =
-            self.settings.counts_when == CountsWhen::Durable || self.held_at.is_some();
+            self.settings.ack_policy == AckPolicy::Durable || self.held_at.is_some();
         counts_durable && self.log.as_ref().is_some_and(|log| log.durable_offset() < required)
     }
 
@@ -336,7 +336,7 @@ impl State {
 
     /// Whether this leader has unsynced records that hold back the high watermark.
     pub(crate) fn awaits_durability(&self) -> bool {
-        let only_durable = self.settings.counts_when == CountsWhen::Durable;
+        let only_durable = self.settings.ack_policy == AckPolicy::Durable;
         let is_leader = matches!(self.role, Role::Leader(_));
         let is_behind = |log: &PartitionLog| log.durable_offset() < log.log_end_offset();
         let usable = |log: &&PartitionLog| log.damaged().is_empty() && !log.is_failed();

@@ -1,7 +1,7 @@
 //! A snapshot of a leader partition, for diagnosing what producers are waiting for. It is derived
 //! on demand from existing state and adds no bookkeeping.
 
-use crate::partition::{CountsWhen, Partition};
+use crate::partition::{AckPolicy, Partition};
 use crate::state::{Role, State};
 use keld_log::PartitionLog;
 use keld_types::{BrokerId, Offset};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// A snapshot of a leader partition's offsets, size and replication state.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Glance {
+pub struct PartitionStats {
     /// The log start offset.
     pub log_start: Offset,
     /// The log end offset.
@@ -39,7 +39,7 @@ pub struct Awaited {
 
 impl Partition {
     /// Returns a snapshot, or `None` unless this node is the leader and its log is usable.
-    pub fn glance(&self) -> Option<Glance> {
+    pub fn glance(&self) -> Option<PartitionStats> {
         self.peek(|state| {
             let log = state.log.as_ref().filter(|log| !log.is_failed())?;
             let Role::Leader(leadership) = &state.role else { return None };
@@ -51,7 +51,7 @@ impl Partition {
                 // A replica that was never caught up has no lag time.
                 (replica.id, behind_ms.filter(|ms| *ms < i64::MAX / 4))
             });
-            Some(Glance {
+            Some(PartitionStats {
                 log_start: log.log_start_offset(),
                 log_end: log.log_end_offset(),
                 led_from: leadership.epoch_start,
@@ -74,8 +74,7 @@ fn awaited(state: &State, log: &PartitionLog, isr: &[BrokerId]) -> Option<Awaite
     // Ignore the slots of futures that were dropped.
     let waits = state.commits.iter().filter(|(_, slot)| Arc::strong_count(slot) > 1);
     let required = waits.map(|(required, _)| *required).max()?;
-    let counts_durable =
-        state.settings.counts_when == CountsWhen::Durable || state.held_at.is_some();
+    let counts_durable = state.settings.ack_policy == AckPolicy::Durable || state.held_at.is_some();
     let replicas = state.followers.replicas().iter();
     let lacking = replicas.filter(|it| isr.contains(&it.id) && it.log_end < required);
     Some(Awaited {

@@ -11,7 +11,7 @@
 //! - It is ignored once the log's end mark differs from the recorded one, so truncation, rolling
 //!   and replacing the log need no invalidation call.
 //! - A partition's cache is dropped after 4 MiB of appends without a read.
-//! - All caches share the budget of [`Tails`], with LRU eviction.
+//! - All caches share the budget of [`TailCaches`], with LRU eviction.
 //! - Unsent responses copied from caches have a second budget of the same size, however many
 //!   consumers stall. Beyond it, responses are file ranges.
 //! - Lagging consumers never use the cache.
@@ -38,7 +38,7 @@ const BATCH_COST: usize = size_of::<Batch>();
 
 /// The node-wide memory budget and LRU state of the partitions' tail caches.
 #[derive(Debug)]
-pub struct Tails {
+pub struct TailCaches {
     bytes_max: usize,
     bytes: AtomicUsize,
     /// Bytes of unsent responses that were copied from tail caches.
@@ -49,7 +49,7 @@ pub struct Tails {
 
 /// A response buffer that counts against the copy budget until it is dropped.
 struct CopiedResponse {
-    tails: Arc<Tails>,
+    tails: Arc<TailCaches>,
     bytes: Vec<u8>,
     length: usize,
 }
@@ -69,7 +69,7 @@ impl Drop for CopiedResponse {
 /// One partition's cache, shared with the evictor. Lock it after the partition's state.
 #[derive(Debug)]
 struct Slot {
-    tails: Arc<Tails>,
+    tails: Arc<TailCaches>,
     used_at: AtomicU64,
     kept: Mutex<CachedBatches>,
 }
@@ -78,7 +78,7 @@ struct Slot {
 /// end.
 #[derive(Debug, Default)]
 pub(crate) struct TailCache {
-    tails: Option<Arc<Tails>>,
+    tails: Option<Arc<TailCaches>>,
     slot: Option<Arc<Slot>>,
 }
 
@@ -94,7 +94,7 @@ struct CachedBatches {
     bytes: VecDeque<u8>,
     /// Bytes appended since the last read.
     unread: u64,
-    /// This cache's contribution to [`Tails::bytes`].
+    /// This cache's contribution to [`TailCaches::bytes`].
     counted: usize,
 }
 
@@ -115,7 +115,7 @@ struct Batch {
     size: usize,
 }
 
-impl Tails {
+impl TailCaches {
     /// Creates a budget of `bytes_max` bytes. Zero disables tail caching.
     pub fn new(bytes_max: usize) -> Arc<Self> {
         Arc::new(Self {
@@ -210,7 +210,7 @@ impl Drop for Slot {
 
 impl TailCache {
     /// Enables caching within the budget of `tails`.
-    pub(crate) fn allow(&mut self, tails: &Arc<Tails>) {
+    pub(crate) fn allow(&mut self, tails: &Arc<TailCaches>) {
         self.tails = (tails.bytes_max > 0).then(|| Arc::clone(tails));
     }
 
@@ -309,7 +309,7 @@ impl CachedBatches {
         offset: Offset,
         offset_max: Offset,
         bounds: &ReadBounds,
-        tails: &Arc<Tails>,
+        tails: &Arc<TailCaches>,
     ) -> Option<TailRead> {
         let end = self.end.filter(|end| *end == log.end_mark())?;
         let first = self.batches.partition_point(|batch| batch.last_offset < offset);

@@ -1,9 +1,9 @@
 //! Processes share consumers' acknowledgements of acquired records.
 
 use crate::partition::{SharePartition, released};
-use crate::record::{Cause, Outcome, State};
-use crate::settings::Rules;
-use crate::state_write::Ticket;
+use crate::record::{DeadLetterCause, Outcome, State};
+use crate::settings::DeliverySettings;
+use crate::state_write::WriteTicket;
 use keld_types::{MemberId, Offset};
 use std::ops::Range;
 use std::time::Duration;
@@ -37,12 +37,12 @@ impl AcknowledgeType {
     }
 
     /// The record's next state, or `None` if it stays acquired.
-    fn outcome(self, deliveries: i16, rules: &Rules) -> Option<Outcome> {
+    fn outcome(self, deliveries: i16, rules: &DeliverySettings) -> Option<Outcome> {
         Some(match self {
             Self::Gap => Outcome::Archived,
             Self::Accept => Outcome::Acknowledged,
             Self::Release => released(deliveries, rules),
-            Self::Reject if rules.has_dead_letters => Outcome::Archiving(Cause::Rejected),
+            Self::Reject if rules.has_dead_letters => Outcome::Archiving(DeadLetterCause::Rejected),
             Self::Reject => Outcome::Archived,
             Self::Renew => return None,
         })
@@ -94,9 +94,9 @@ impl SharePartition {
         &mut self,
         member: &MemberId,
         acks: &[Acknowledged<'_>],
-        rules: &Rules,
+        rules: &DeliverySettings,
         now: Duration,
-    ) -> Result<Option<Ticket>, Refused> {
+    ) -> Result<Option<WriteTicket>, Refused> {
         self.expire(rules, now);
         let mut behind = self.window.start();
         for acks in acks.iter().filter(|acks| acks.last >= self.window.start()) {
@@ -124,7 +124,7 @@ impl SharePartition {
                 is_settling = true;
             }
         }
-        Ok(is_settling.then_some(Ticket(write)))
+        Ok(is_settling.then_some(WriteTicket(write)))
     }
 
     fn check(

@@ -2,14 +2,14 @@
 
 use crate::partition::SharePartition;
 use crate::record::{Lock, Record, State};
-use crate::settings::Rules;
+use crate::settings::DeliverySettings;
 use keld_types::{MemberId, Offset};
 use std::ops::Range;
 use std::time::Duration;
 
 /// A member's request to acquire records.
 #[derive(Clone, Copy, Debug)]
-pub struct Wanted<'a> {
+pub struct AcquireRequest<'a> {
     /// The member that acquires the records.
     pub member: &'a MemberId,
     /// The maximum number of records to acquire.
@@ -30,12 +30,12 @@ pub struct Batch {
     /// The batch's last offset.
     pub last: Offset,
     /// Whether the batch has deliverable records.
-    pub holds: Holds,
+    pub holds: BatchPayload,
 }
 
 /// Whether a log batch contains deliverable records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Holds {
+pub enum BatchPayload {
     /// Records that can be delivered.
     Records,
     /// Control records, or aborted records under `read_committed`.
@@ -86,10 +86,10 @@ impl SharePartition {
     /// [`next`](Self::next) returned. Batches must be in order. Offsets between them are gaps.
     pub fn acquire(
         &mut self,
-        wanted: &Wanted<'_>,
+        wanted: &AcquireRequest<'_>,
         from: Offset,
         batches: &[Batch],
-        rules: &Rules,
+        rules: &DeliverySettings,
         now: Duration,
     ) -> Vec<Acquired> {
         let lock = Lock { member: wanted.member.clone(), until: now + rules.lock };
@@ -103,7 +103,7 @@ impl SharePartition {
             self.archive_gap(at..batch.first);
             at = at.max(batch.first);
             let end = batch.last.next();
-            if batch.holds == Holds::Nothing {
+            if batch.holds == BatchPayload::Nothing {
                 self.archive_gap(at..end);
                 at = at.max(end);
                 continue;
@@ -138,10 +138,10 @@ impl SharePartition {
     /// `None` to stop acquiring.
     fn acquire_run(
         &mut self,
-        wanted: &Wanted<'_>,
+        wanted: &AcquireRequest<'_>,
         lock: &Lock,
         range: Range<Offset>,
-        (rules, now): (&Rules, Duration),
+        (rules, now): (&DeliverySettings, Duration),
         got: &mut AcquiredRanges,
     ) -> Option<Offset> {
         let left = wanted.records_max - got.count;

@@ -23,9 +23,9 @@ mod window;
 mod tests;
 
 pub use acknowledge::{AcknowledgeType, Acknowledged, Refused};
-pub use acquire::{Acquired, Batch, Holds, Wanted};
-pub use partition::{Departure, InvalidState, SharePartition};
-pub use per_record::Single;
-pub use record::{Cause, DeliveryState};
-pub use settings::Rules;
-pub use state_write::{DeadLetter, StateBatch, Ticket, Write};
+pub use acquire::{AcquireRequest, Acquired, Batch, BatchPayload};
+pub use partition::{InvalidState, SessionEnd, SharePartition};
+pub use per_record::RecordConstraints;
+pub use record::{DeadLetterCause, DeliveryState};
+pub use settings::DeliverySettings;
+pub use state_write::{DeadLetter, StateBatch, Write, WriteTicket};

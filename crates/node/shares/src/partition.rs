@@ -1,8 +1,10 @@
 //! The share partition: loading, lock expiry and releasing records.
 
 use crate::key_order::KeyQueues;
-use crate::record::{AFTER_EARLIER_KEY, Cause, DeliveryState, Lock, Outcome, Record, State};
-use crate::settings::Rules;
+use crate::record::{
+    AFTER_EARLIER_KEY, DeadLetterCause, DeliveryState, Lock, Outcome, Record, State,
+};
+use crate::settings::DeliverySettings;
 use crate::state_write::{DeadLetter, PendingWrites, StateBatch};
 use crate::window::Window;
 use keld_types::{MemberId, Offset};
@@ -29,7 +31,7 @@ pub struct SharePartition {
 
 /// How a member's share session ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Departure {
+pub enum SessionEnd {
     /// The member closed its session. Records it still holds were not processed, so their delivery
     /// does not count.
     Clean,
@@ -72,7 +74,7 @@ impl SharePartition {
     pub fn load(
         start: Offset,
         batches: &[StateBatch],
-        rules: &Rules,
+        rules: &DeliverySettings,
         now: Duration,
     ) -> Result<Self, InvalidState> {
         let mut partition = Self::at(start);
@@ -94,9 +96,9 @@ impl SharePartition {
                 DeliveryState::Archived => State::Archived,
                 DeliveryState::Archiving => {
                     let cause = if deliveries >= rules.deliveries_max {
-                        Cause::DeliveredTooOften
+                        DeadLetterCause::DeliveredTooOften
                     } else {
-                        Cause::Rejected
+                        DeadLetterCause::Rejected
                     };
                     let first = first.max(start);
                     partition.writes.letters.push(DeadLetter { first, last, deliveries, cause });
@@ -126,7 +128,7 @@ impl SharePartition {
     }
 
     /// The offset to fetch from next, or `None` if no record can be acquired now.
-    pub fn next(&mut self, rules: &Rules, now: Duration) -> Option<Offset> {
+    pub fn next(&mut self, rules: &DeliverySettings, now: Duration) -> Option<Offset> {
         self.expire(rules, now);
         self.advance_key_queues();
         let mut paused = None;
@@ -154,13 +156,13 @@ impl SharePartition {
 
     /// Whether new records may be acquired under the lock limit. Held-back records do not count
     /// toward it, but have their own limit.
-    pub(crate) fn has_room(&self, rules: &Rules) -> bool {
+    pub(crate) fn has_room(&self, rules: &DeliverySettings) -> bool {
         self.window.outstanding() - self.parked < rules.locks_max && self.parked < PARKED_MAX
     }
 
     /// Releases records whose lock has expired and ends due delays. Returns whether any record
     /// changed.
-    pub fn expire(&mut self, rules: &Rules, now: Duration) -> bool {
+    pub fn expire(&mut self, rules: &DeliverySettings, now: Duration) -> bool {
         if self.alarm.is_none_or(|alarm| now < alarm) {
             return false;
         }
@@ -195,7 +197,13 @@ impl SharePartition {
     }
 
     /// Releases all records that `member` has acquired, when its session ends.
-    pub fn release(&mut self, member: &MemberId, how: Departure, rules: &Rules, now: Duration) {
+    pub fn release(
+        &mut self,
+        member: &MemberId,
+        how: SessionEnd,
+        rules: &DeliverySettings,
+        now: Duration,
+    ) {
         let runs = self.window.from(self.window.start());
         let own = runs.filter(
             |(_, record)| matches!(&record.state, State::Acquired(lock) if lock.member == *member),
@@ -203,9 +211,9 @@ impl SharePartition {
         let own: Vec<Range<Offset>> = own.map(|(run, _)| run).collect();
         for run in own {
             match how {
-                Departure::Lost => self.release_failed(&run, rules, now),
+                SessionEnd::Lost => self.release_failed(&run, rules, now),
                 // This restores the state that is already persisted, so no write is needed.
-                Departure::Clean => {
+                SessionEnd::Clean => {
                     self.window.change(&run, |record| {
                         record.deliveries = record.deliveries.saturating_sub(1);
                         record.state = State::Available { from: Duration::ZERO };
@@ -236,7 +244,7 @@ impl SharePartition {
     }
 
     /// Releases acquired records after a failed delivery.
-    fn release_failed(&mut self, run: &Range<Offset>, rules: &Rules, now: Duration) {
+    fn release_failed(&mut self, run: &Range<Offset>, rules: &DeliverySettings, now: Duration) {
         let mut from = Duration::ZERO;
         self.window.change(run, |record| {
             from = rules.available_from(record.deliveries, now);
@@ -256,10 +264,10 @@ impl SharePartition {
 }
 
 /// The next state of a released record, given its delivery count.
-pub(crate) fn released(deliveries: i16, rules: &Rules) -> Outcome {
+pub(crate) fn released(deliveries: i16, rules: &DeliverySettings) -> Outcome {
     match (deliveries >= rules.deliveries_max, rules.has_dead_letters) {
         (false, _) => Outcome::Available,
         (true, false) => Outcome::Archived,
-        (true, true) => Outcome::Archiving(Cause::DeliveredTooOften),
+        (true, true) => Outcome::Archiving(DeadLetterCause::DeliveredTooOften),
     }
 }

@@ -1,15 +1,15 @@
 //! Per-record acquisition, for delayed delivery and per-key ordering.
 
-use crate::acquire::{Acquired, AcquiredRanges, Wanted};
+use crate::acquire::{AcquireRequest, Acquired, AcquiredRanges};
 use crate::partition::SharePartition;
 use crate::record::{AFTER_EARLIER_KEY, Lock, Record, State};
-use crate::settings::Rules;
+use crate::settings::DeliverySettings;
 use keld_types::Offset;
 use std::time::Duration;
 
 /// A record's offset and its delivery constraints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Single {
+pub struct RecordConstraints {
     /// The record's offset.
     pub offset: Offset,
     /// The record's ordering key. Only one record per key is acquired at a time.
@@ -48,10 +48,10 @@ impl SharePartition {
     /// record from `from` up to `end`, in order.
     pub fn acquire_each(
         &mut self,
-        wanted: &Wanted<'_>,
+        wanted: &AcquireRequest<'_>,
         from: Offset,
-        (singles, end): (&[Single], Offset),
-        rules: &Rules,
+        (singles, end): (&[RecordConstraints], Offset),
+        rules: &DeliverySettings,
         now: Duration,
     ) -> Vec<Acquired> {
         if from > self.window.end() {
@@ -81,9 +81,9 @@ impl SharePartition {
     /// Acquires one record if its constraints allow. Returns `false` to stop acquiring.
     fn acquire_one(
         &mut self,
-        single: &Single,
+        single: &RecordConstraints,
         lock: &Lock,
-        rules: &Rules,
+        rules: &DeliverySettings,
         now: Duration,
         got: &mut AcquiredRanges,
     ) -> bool {

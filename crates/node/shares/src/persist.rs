@@ -5,8 +5,8 @@
 
 use crate::partition::SharePartition;
 use crate::record::{DeliveryState, Outcome, Record, State};
-use crate::settings::Rules;
-use crate::state_write::{DeadLetter, StateBatch, Ticket, Write};
+use crate::settings::DeliverySettings;
+use crate::state_write::{DeadLetter, StateBatch, Write, WriteTicket};
 use keld_types::Offset;
 use std::time::Duration;
 
@@ -77,7 +77,12 @@ impl SharePartition {
     ///
     /// If the write failed, acknowledged records go back to being acquired by their members. Other
     /// changes stay in effect unpersisted, and the next leader may lose them.
-    pub fn end_write(&mut self, is_written: bool, rules: &Rules, now: Duration) -> Ticket {
+    pub fn end_write(
+        &mut self,
+        is_written: bool,
+        rules: &DeliverySettings,
+        now: Duration,
+    ) -> WriteTicket {
         let number = self.writes.next.saturating_sub(1);
         for range in self.writes.in_flight.take().unwrap_or_default() {
             let mut came_back = None;
@@ -113,21 +118,21 @@ impl SharePartition {
             self.expire(rules, now);
         }
         self.window.advance();
-        Ticket(number)
+        WriteTicket(number)
     }
 
     /// The ticket of the write that will carry the changes made so far.
-    pub fn next_ticket(&self) -> Ticket {
-        Ticket(self.writes.next)
+    pub fn next_ticket(&self) -> WriteTicket {
+        WriteTicket(self.writes.next)
     }
 
     /// Takes the records that are ready to be written to the dead-letter queue.
-    pub fn take_letters(&mut self) -> Vec<DeadLetter> {
+    pub fn take_dead_letters(&mut self) -> Vec<DeadLetter> {
         std::mem::take(&mut self.writes.letters)
     }
 
     /// Archives a dead letter's records, after it was written or abandoned.
-    pub fn bury(&mut self, letter: &DeadLetter) {
+    pub fn archive_dead_letter(&mut self, letter: &DeadLetter) {
         let range = letter.first..letter.last.next();
         self.window.change(&range, |record| {
             if matches!(record.state, State::Archiving(_)) {

@@ -56,7 +56,7 @@ impl DeliveryState {
 
 /// The reason a record is sent to the dead-letter queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
+pub enum DeadLetterCause {
     /// A member rejected the record.
     Rejected,
     /// The record reached `share.delivery.count.limit`.
@@ -76,7 +76,7 @@ pub(crate) enum Outcome {
     Available,
     Acknowledged,
     Archived,
-    Archiving(Cause),
+    Archiving(DeadLetterCause),
 }
 
 impl Outcome {
@@ -106,7 +106,7 @@ pub(crate) enum State {
         write: u64,
     },
     /// Awaiting its write to the dead-letter queue.
-    Archiving(Cause),
+    Archiving(DeadLetterCause),
     Acknowledged,
     Archived,
 }

@@ -7,7 +7,7 @@ const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
 /// The current delivery settings of one share group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rules {
+pub struct DeliverySettings {
     /// `share.record.lock.duration.ms`: how long a member may hold a record.
     pub lock: Duration,
     /// `share.delivery.count.limit`: maximum deliveries per record.
@@ -21,7 +21,7 @@ pub struct Rules {
     pub has_dead_letters: bool,
 }
 
-impl Rules {
+impl DeliverySettings {
     /// The delivery count from which records are redelivered in smaller groups (KAFKA-19889), so
     /// that one poison record does not use up its neighbours' delivery attempts.
     pub(crate) fn isolation_threshold(&self) -> i16 {

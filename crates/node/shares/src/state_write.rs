@@ -1,6 +1,6 @@
 //! Types for a share partition's state writes.
 
-use crate::record::Cause;
+use crate::record::DeadLetterCause;
 use keld_types::Offset;
 use std::ops::Range;
 
@@ -30,7 +30,7 @@ pub struct Write {
 
 /// Identifies the state write that an acknowledgement waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Ticket(pub(crate) u64);
+pub struct WriteTicket(pub(crate) u64);
 
 /// A range of failed records to write to the dead-letter queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,7 +42,7 @@ pub struct DeadLetter {
     /// The delivery count.
     pub deliveries: i16,
     /// The reason the records failed.
-    pub cause: Cause,
+    pub cause: DeadLetterCause,
 }
 
 /// Tracks the next state write and the one in flight.

@@ -5,15 +5,15 @@ mod histories;
 mod per_record;
 mod scenario;
 
-use crate::acquire::{Batch, Holds};
-use crate::settings::Rules;
+use crate::acquire::{Batch, BatchPayload};
+use crate::settings::DeliverySettings;
 use crate::state_write::{StateBatch, Write};
 use keld_types::Offset;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Kafka's defaults.
-const RULES: Rules = Rules {
+const RULES: DeliverySettings = DeliverySettings {
     lock: Duration::from_secs(30),
     deliveries_max: 5,
     locks_max: 2_000,
@@ -21,7 +21,7 @@ const RULES: Rules = Rules {
     has_dead_letters: false,
 };
 
-fn batch(first: i64, last: i64, holds: Holds) -> Batch {
+fn batch(first: i64, last: i64, holds: BatchPayload) -> Batch {
     Batch { first: Offset::new(first), last: Offset::new(last), holds }
 }
 

@@ -50,15 +50,15 @@ pub use listener::{HostPort, Listener, ListenerName, SecurityProtocol};
 pub use node::{
     AuditConfig, AuthorizationConfig, CleanerConfig, ConsoleConfig, ConsumerGroupDefaults,
     DelegationConfig, GroupDefaults, GroupRange, HttpConfig, HttpListener, ListenerConnections,
-    LogManagerConfig, MetadataLogConfig, NodeConfig, OffsetsConfig, OtlpConfig, PipesConfig,
-    ProcessRoles, ProtectionConfig, QuorumConfig, QuotaConfig, QuotaWindow, ReplicationConfig,
+    LogManagerConfig, MetadataLogConfig, NodeConfig, NodeSecurityConfig, OffsetsConfig, OtlpConfig,
+    PipesConfig, ProcessRoles, QuorumConfig, QuotaConfig, QuotaWindow, ReplicationConfig,
     RequestLimits, ShareConfig, SocketConfig, StateTopicConfig, StreamsGroupDefaults,
     ThrottleConfig, TopicCreationConfig, TransactionConfig,
 };
 pub use overrides::validate_topic_override;
 pub use properties::{InvalidProperties, Properties};
 pub use protection::{
-    ClientAuth, ConnectionProtection, ListenerProtection, SaslOptions, Secret, SslOptions,
+    ClientAuth, ConnectionProtection, ListenerSecurity, SaslOptions, Secret, SslOptions,
     StoreOptions, TokenOptions,
 };
 pub use removed::removed;
@@ -73,4 +73,4 @@ pub use topic::{
     CleanupPolicy, Durability, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
 };
 pub use value::{Kind, Value};
-pub use variables::{Surroundings, resolve};
+pub use variables::{ConfigProviderEnv, resolve};

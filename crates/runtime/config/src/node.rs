@@ -39,7 +39,7 @@ pub use sections::{
     StateTopicConfig, StreamsGroupDefaults, TopicCreationConfig, TransactionConfig,
 };
 pub(crate) use sections::{GROUP_RANGES, STREAMS_ASSIGNOR, bound_names};
-pub use security::ProtectionConfig;
+pub use security::NodeSecurityConfig;
 
 use crate::definition::Scope;
 use crate::error::ConfigError;
@@ -71,7 +71,7 @@ pub struct NodeConfig {
     /// The listener for inter-broker traffic.
     pub inter_broker_listener_name: ListenerName,
     /// TLS and SASL settings.
-    pub protection: ProtectionConfig,
+    pub protection: NodeSecurityConfig,
     /// `log.dirs`, else `log.dir`.
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`, else the first of `log_dirs`.
@@ -168,7 +168,7 @@ impl NodeConfig {
         let directories = directories::Directories::new(&parsed)?;
         rules::check_values(&parsed, &directories.logs)?;
         listeners.check(&parsed, roles, &quorum)?;
-        let protection = ProtectionConfig::new(&parsed, &given, &listeners)?;
+        let protection = NodeSecurityConfig::new(&parsed, &given, &listeners)?;
         warnings.extend(protection.advice(&listeners.all));
         warnings.extend(rules::advice(&parsed, &given, roles));
         warnings.extend(authorization::advice(&given));

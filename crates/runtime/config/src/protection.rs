@@ -172,7 +172,7 @@ pub struct SaslOptions {
 
 /// A listener's TLS and SASL settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ListenerProtection {
+pub struct ListenerSecurity {
     /// The TLS options, if the listener uses TLS.
     pub ssl: Option<SslOptions>,
     /// The SASL options, if the listener uses SASL.
@@ -268,7 +268,7 @@ impl ListenerSecurityOptions {
         self.own.get(&name).map(|value| value.trim())
     }
 
-    pub(crate) fn protection(&self) -> Result<ListenerProtection, ConfigError> {
+    pub(crate) fn protection(&self) -> Result<ListenerSecurity, ConfigError> {
         self.reject_custom_classes()?;
         let parsed = &self.parsed;
         let ssl = self.protocol.has_tls().then(|| {
@@ -280,7 +280,7 @@ impl ListenerSecurityOptions {
             }
             ssl
         });
-        Ok(ListenerProtection {
+        Ok(ListenerSecurity {
             ssl,
             sasl: self.protocol.has_login().then(|| self.sasl()).transpose()?,
             mapping_rules: parsed.text("ssl.principal.mapping.rules").to_owned(),

@@ -22,7 +22,7 @@ pub(crate) fn is_provider_option(name: &str) -> bool {
 
 /// The process and file system access that config providers need.
 #[derive(Clone, Copy, Debug)]
-pub struct Surroundings {
+pub struct ConfigProviderEnv {
     /// Reads an environment variable.
     pub variable: fn(&str) -> Option<String>,
     /// Reads a file.
@@ -34,7 +34,7 @@ pub struct Surroundings {
 /// Substitutes the provider variables in all values.
 pub fn resolve(
     properties: &Properties,
-    surroundings: &Surroundings,
+    surroundings: &ConfigProviderEnv,
 ) -> Result<Properties, ConfigError> {
     let providers = providers(properties, surroundings)?;
     if providers.is_empty() {
@@ -98,7 +98,7 @@ const CLASSES: [(&str, Source); 3] = [
 
 fn providers<'a>(
     properties: &'a Properties,
-    surroundings: &Surroundings,
+    surroundings: &ConfigProviderEnv,
 ) -> Result<BTreeMap<&'a str, Provider>, ConfigError> {
     let names = properties.get("config.providers").unwrap_or_default().split(',').map(str::trim);
     let mut providers = BTreeMap::new();
@@ -136,7 +136,7 @@ fn providers<'a>(
 fn allowed_paths(
     option: &str,
     text: &str,
-    surroundings: &Surroundings,
+    surroundings: &ConfigProviderEnv,
 ) -> Result<Vec<PathBuf>, ConfigError> {
     text.split(',')
         .map(str::trim)
@@ -155,7 +155,7 @@ fn fill(
     option: &str,
     text: &str,
     providers: &BTreeMap<&str, Provider>,
-    surroundings: &Surroundings,
+    surroundings: &ConfigProviderEnv,
 ) -> Result<String, ConfigError> {
     let (mut filled, mut rest) = (String::with_capacity(text.len()), text);
     while let Some(variable) = variable(rest) {
@@ -183,7 +183,7 @@ fn fill(
 
 impl Provider {
     /// Resolves `KEY` or `PATH:KEY`, or returns the reason why it cannot.
-    fn get(&self, key: &str, surroundings: &Surroundings) -> Result<String, String> {
+    fn get(&self, key: &str, surroundings: &ConfigProviderEnv) -> Result<String, String> {
         let Some((path, name)) = key.split_once(':') else {
             return match self.source {
                 Source::Environment => self.environment(key, surroundings),
@@ -209,7 +209,7 @@ impl Provider {
         text.map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    fn environment(&self, name: &str, surroundings: &Surroundings) -> Result<String, String> {
+    fn environment(&self, name: &str, surroundings: &ConfigProviderEnv) -> Result<String, String> {
         if self.allowed_names.as_ref().is_some_and(|allowed| !allowed.is_match(name)) {
             return Err("allowlist.pattern does not allow it".to_owned());
         }
@@ -218,7 +218,7 @@ impl Provider {
     }
 
     /// Checks `path` against `allowed.paths`.
-    fn permitted(&self, path: &Path, surroundings: &Surroundings) -> Result<PathBuf, String> {
+    fn permitted(&self, path: &Path, surroundings: &ConfigProviderEnv) -> Result<PathBuf, String> {
         let Some(allowed) = &self.allowed_paths else { return Ok(path.to_owned()) };
         let real = (surroundings.real_path)(path)
             .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
@@ -229,7 +229,7 @@ impl Provider {
     }
 }
 
-fn read(path: &Path, surroundings: &Surroundings) -> Result<Vec<u8>, String> {
+fn read(path: &Path, surroundings: &ConfigProviderEnv) -> Result<Vec<u8>, String> {
     (surroundings.file)(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
@@ -237,7 +237,7 @@ fn read(path: &Path, surroundings: &Surroundings) -> Result<Vec<u8>, String> {
 mod tests {
     use super::*;
 
-    const SURROUNDINGS: Surroundings = Surroundings {
+    const SURROUNDINGS: ConfigProviderEnv = ConfigProviderEnv {
         variable: |name| (name == "DATA").then(|| "/data".to_owned()),
         file: |path| match path.to_str() {
             Some("/run/node.properties") => Ok(b"\xef\xbb\xbfrack=b\n".to_vec()),

@@ -8,7 +8,7 @@ mod reclaim;
 mod spawn;
 
 pub use clock::OsClock;
-pub use disk::{OsDisk, Passing};
+pub use disk::{OsDisk, PageCacheEvictor};
 pub use network::{OsNetwork, free_port};
 pub use random::OsRandom;
 pub use spawn::{OsRuntime, OsSpawn, run_when_idle};

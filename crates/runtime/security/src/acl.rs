@@ -1,6 +1,6 @@
 //! Authorization with Kafka ACLs.
 //!
-//! An [`Acl`] is one entry, and an [`AclFilter`] selects entries. [`Rules`] is a set of ACLs
+//! An [`Acl`] is one entry, and an [`AclFilter`] selects entries. [`CompiledAcls`] is a set of ACLs
 //! compiled for lookup. It is rebuilt on each change and queried by every request without locking,
 //! and without allocating unless the principal has groups or roles.
 //!
@@ -18,7 +18,7 @@ mod tests;
 pub use entry::{Acl, InvalidAcl};
 pub use enums::{AclOperation, PatternType, Permission, ResourceType};
 pub use filter::{AclFilter, PatternFilter};
-pub use rules::{Action, Asker, Refusal, Rules, RulesConfig};
+pub use rules::{Action, AuthorizerConfig, CompiledAcls, Refusal, ResolvedPrincipal};
 
 /// The only valid resource name for [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";

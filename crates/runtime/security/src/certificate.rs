@@ -44,7 +44,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// Whether the certificate is valid at `now_ms`, in Unix milliseconds.
-    pub fn holds_at(&self, now_ms: i64) -> bool {
+    pub fn is_valid_at(&self, now_ms: i64) -> bool {
         (self.from_ms..=self.until_ms).contains(&now_ms)
     }
 

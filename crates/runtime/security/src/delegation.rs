@@ -4,7 +4,7 @@
 //! The HMAC is derived from the ID and a key shared by all nodes, so no metadata record stores it.
 
 use crate::base64;
-use crate::sasl::are_equal;
+use crate::sasl::constant_time_eq;
 use ring::hmac;
 use std::fmt;
 
@@ -36,7 +36,7 @@ impl TokenKey {
 
     /// Checks in constant time whether `secret` is the token's HMAC.
     pub fn is_secret_of(&self, secret: &[u8], token_id: &str) -> bool {
-        are_equal(&self.secret_of(token_id), secret)
+        constant_time_eq(&self.secret_of(token_id), secret)
     }
 }
 

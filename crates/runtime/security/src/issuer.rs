@@ -292,8 +292,8 @@ mod tests {
         assert!(own.subject().starts_with("CN=ours "), "{}", own.subject());
         assert_eq!(signed.subject(), "CN=a\\,b");
         assert!(signed.names_as_issuer(&own) && own.names_as_issuer(&own));
-        assert!(signed.holds_at(FROM_MS) && signed.holds_at(UNTIL_MS));
-        assert!(!signed.holds_at(FROM_MS - 1) && !signed.holds_at(UNTIL_MS + 1));
+        assert!(signed.is_valid_at(FROM_MS) && signed.is_valid_at(UNTIL_MS));
+        assert!(!signed.is_valid_at(FROM_MS - 1) && !signed.is_valid_at(UNTIL_MS + 1));
         let chain = chain_of(signed.public_key(), certificates.to_vec()).expect("a chain");
         assert_eq!(chain, [certificates[1].clone(), certificates[0].clone()]);
     }

@@ -12,7 +12,7 @@ const TOKEN_BYTES_MAX: usize = 64 * 1024;
 
 /// Settings for validating a JWT's claims.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TokenRules {
+pub struct JwtValidationConfig {
     /// `sasl.oauthbearer.expected.issuer`. `None` accepts any issuer.
     pub issuer: Option<String>,
     /// `sasl.oauthbearer.expected.audience`: the token must name one of these. Empty accepts any.
@@ -38,7 +38,7 @@ pub struct TokenOwner {
 
 /// An identity provider's public keys (JWKS).
 #[derive(Clone, Debug, Default)]
-pub struct ProviderKeys(Vec<ProviderKey>);
+pub struct JsonWebKeySet(Vec<ProviderKey>);
 
 #[derive(Clone, Debug)]
 struct ProviderKey {
@@ -61,7 +61,7 @@ enum PublicKey {
     Ed25519(Vec<u8>),
 }
 
-impl ProviderKeys {
+impl JsonWebKeySet {
     /// Parses a JWKS document. Unsupported keys are skipped, and it is an error if none is left.
     pub fn parse(text: &str) -> Result<Self, String> {
         let set: Value = serde_json::from_str(text)
@@ -91,7 +91,7 @@ impl ProviderKeys {
     pub fn check(
         &self,
         token: &str,
-        rules: &TokenRules,
+        rules: &JwtValidationConfig,
         now_ms: i64,
     ) -> Result<TokenOwner, String> {
         if token.len() > TOKEN_BYTES_MAX {
@@ -135,7 +135,11 @@ fn json(part: &str) -> Option<Value> {
     serde_json::from_slice(&base64::decode_url(part)?).ok()
 }
 
-fn check_claims(claims: &Value, rules: &TokenRules, now_ms: i64) -> Result<TokenOwner, String> {
+fn check_claims(
+    claims: &Value,
+    rules: &JwtValidationConfig,
+    now_ms: i64,
+) -> Result<TokenOwner, String> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let time_ms = |name: &str| {
         let seconds = claims.get(name)?;

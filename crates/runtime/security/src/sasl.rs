@@ -1,14 +1,14 @@
 //! SASL authentication, with one state machine per mechanism and side.
 //!
 //! [`Exchange`] is the server side: it takes a client message and returns a [`Step`].
-//! [`ClientExchange`] is the client side. [`Accounts`] looks up a listener's credentials.
+//! [`ClientExchange`] is the client side. [`CredentialStore`] looks up a listener's credentials.
 
 mod client;
 mod oauthbearer;
 mod plain;
 pub mod scram;
 
-pub use client::{ClientExchange, ClientLogin};
+pub use client::{ClientCredentials, ClientExchange};
 
 use crate::jwt::TokenOwner;
 use scram::{ScramCredential, ScramHash};
@@ -56,7 +56,7 @@ impl fmt::Display for Mechanism {
 }
 
 /// The credential store that a listener authenticates clients against.
-pub trait Accounts {
+pub trait CredentialStore {
     /// Checks a PLAIN password, taking the same time for every user.
     fn is_password(&self, user: &str, password: &str) -> bool;
 
@@ -81,7 +81,7 @@ pub trait Accounts {
 
 /// The identity established by a successful SASL exchange.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Proven {
+pub struct AuthenticatedUser {
     /// The user's name.
     pub user: String,
     /// The user's groups, if the token lists any.
@@ -92,7 +92,7 @@ pub struct Proven {
     pub is_by_token: bool,
 }
 
-impl Proven {
+impl AuthenticatedUser {
     fn by_password(user: String) -> Self {
         Self { user, groups: Vec::new(), until_ms: None, is_by_token: false }
     }
@@ -104,7 +104,7 @@ pub enum Step {
     /// Send this challenge and wait for another message.
     Go(Vec<u8>),
     /// Send this final message. Authentication succeeded.
-    Done(Vec<u8>, Proven),
+    Done(Vec<u8>, AuthenticatedUser),
 }
 
 /// A SASL authentication failure.
@@ -153,7 +153,7 @@ impl Exchange {
     }
 
     /// Processes a client message. Any result other than [`Step::Go`] ends the exchange.
-    pub fn step(&mut self, message: &[u8], accounts: &dyn Accounts) -> Result<Step, Denied> {
+    pub fn step(&mut self, message: &[u8], accounts: &dyn CredentialStore) -> Result<Step, Denied> {
         let step = match &mut self.0 {
             State::Plain => plain::check(message, accounts),
             State::Scram(exchange) => exchange.step(message, accounts),
@@ -168,7 +168,7 @@ impl Exchange {
 }
 
 /// Compares two secrets in constant time.
-pub fn are_equal(one: &[u8], other: &[u8]) -> bool {
+pub fn constant_time_eq(one: &[u8], other: &[u8]) -> bool {
     let difference = one.iter().zip(other).fold(0, |sum, (one, other)| sum | (one ^ other));
     one.len() == other.len() && std::hint::black_box(difference) == 0
 }

@@ -2,7 +2,7 @@
 //!
 //! It opens one connection per request, follows no redirects, and limits both time and size.
 
-use crate::tls::{InvalidProtection, TlsConnector};
+use crate::tls::{InvalidSecurityConfig, TlsConnector};
 use bytes::BytesMut;
 use keld_config::SslOptions;
 use keld_env::{Address, Env};
@@ -67,18 +67,18 @@ impl Answer {
 
 impl Endpoint {
     /// Creates an endpoint for an `https://` or `http://` URL. Blocks while reading certificates.
-    pub fn new(env: &Env, url: &str, options: &SslOptions) -> Result<Self, InvalidProtection> {
+    pub fn new(env: &Env, url: &str, options: &SslOptions) -> Result<Self, InvalidSecurityConfig> {
         let parsed = parse(url);
         let (is_tls, address, host, target) =
-            parsed.ok_or_else(|| InvalidProtection(format!("{url} is no URL")))?;
+            parsed.ok_or_else(|| InvalidSecurityConfig(format!("{url} is no URL")))?;
         let tls = is_tls.then(|| TlsConnector::new(env, options)).transpose()?.map(Arc::new);
         Ok(Self { env: env.clone(), tls, address, host: host.to_owned(), target })
     }
 
     /// Returns an endpoint for another path on the same server, reusing the TLS configuration.
-    pub fn at(&self, target: &str) -> Result<Self, InvalidProtection> {
+    pub fn at(&self, target: &str) -> Result<Self, InvalidSecurityConfig> {
         if !target.starts_with('/') || !is_plain(target) {
-            return Err(InvalidProtection(format!("{target} is no path")));
+            return Err(InvalidSecurityConfig(format!("{target} is no path")));
         }
         Ok(Self { target: target.to_owned(), ..self.clone() })
     }
@@ -137,9 +137,9 @@ impl Document {
         url: &str,
         options: &SslOptions,
         bytes_max: usize,
-    ) -> Result<Self, InvalidProtection> {
+    ) -> Result<Self, InvalidSecurityConfig> {
         if parse(url).is_none_or(|(is_tls, ..)| !is_tls) {
-            return Err(InvalidProtection(format!("{url} is no URL of a document by https")));
+            return Err(InvalidSecurityConfig(format!("{url} is no URL of a document by https")));
         }
         Ok(Self { endpoint: Endpoint::new(env, url, options)?, bytes_max })
     }

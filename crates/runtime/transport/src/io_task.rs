@@ -1,7 +1,7 @@
 //! The I/O task of a [`Connection`](crate::Connection). It writes requests in order and passes each
 //! response to the oldest waiting caller.
 
-use crate::read_buffer::Receive;
+use crate::read_buffer::ReadBuffer;
 use crate::tls::Refused;
 use bytes::{Buf as _, Bytes};
 use keld_env::{Address, Stream};
@@ -63,7 +63,7 @@ pub(crate) struct Task {
     close_state: Arc<CloseState>,
     writing: VecDeque<Bytes>,
     waiting: VecDeque<(i32, oneshot::Sender<Bytes>)>,
-    receive: Receive,
+    receive: ReadBuffer,
     response_bytes_max: usize,
     /// Size of the last response in bytes.
     last_answer: usize,
@@ -90,7 +90,7 @@ impl Task {
             close_state,
             writing: VecDeque::new(),
             waiting: VecDeque::new(),
-            receive: Receive::default(),
+            receive: ReadBuffer::default(),
             response_bytes_max,
             last_answer: 0,
         }

@@ -1,6 +1,6 @@
 //! Kafka protocol transport: framing, outbound connections, TLS and client-side SASL.
 //!
-//! - [`Receive`] splits received bytes into frames, for both servers and clients.
+//! - [`ReadBuffer`] splits received bytes into frames, for both servers and clients.
 //! - [`Connection`] is an outbound connection with pipelining and API version negotiation.
 //! - [`Peer`] is a client for another node that connects on demand.
 //! - [`protected`] applies TLS and SASL to all outbound connections.
@@ -23,5 +23,5 @@ pub use keld_wire::FrameError;
 
 pub use connection::{CallError, Connection, ConnectionSettings};
 pub use peer::{Peer, PeerError};
-pub use read_buffer::Receive;
+pub use read_buffer::ReadBuffer;
 pub use secure_network::{protected, protected_later};

@@ -19,7 +19,7 @@ const SPARE_BYTES: usize = 512;
 
 /// A read buffer that splits received bytes into length-prefixed frames.
 #[derive(Debug, Default)]
-pub struct Receive {
+pub struct ReadBuffer {
     buffer: BytesMut,
     longest_frame: usize,
     wanted: usize,
@@ -28,7 +28,7 @@ pub struct Receive {
     limit: usize,
 }
 
-impl Receive {
+impl ReadBuffer {
     /// Removes and returns the next frame if it is complete.
     #[inline]
     pub fn next_frame(&mut self, limit: usize) -> Result<Option<Bytes>, FrameError> {
@@ -130,7 +130,7 @@ impl Receive {
 mod tests {
     use super::*;
 
-    fn feed(receive: &mut Receive, mut data: &[u8]) {
+    fn feed(receive: &mut ReadBuffer, mut data: &[u8]) {
         while !data.is_empty() {
             let (buffer, limit) = receive.room();
             let length = limit.min(data.len());
@@ -148,7 +148,7 @@ mod tests {
             stream.extend((0..length).map(|i| (i % 251) as u8));
         }
         for chunk in [1, 2, 5, 4096, 100_000] {
-            let mut receive = Receive::default();
+            let mut receive = ReadBuffer::default();
             let mut lengths = Vec::new();
             for piece in stream.chunks(chunk) {
                 feed(&mut receive, piece);
@@ -164,10 +164,10 @@ mod tests {
 
     #[test]
     fn lengths_below_zero_and_above_the_limit_are_refused() {
-        let mut receive = Receive::default();
+        let mut receive = ReadBuffer::default();
         feed(&mut receive, &(-1i32).to_be_bytes());
         assert_eq!(receive.next_frame(100), Err(FrameError::Negative { length: -1 }));
-        let mut receive = Receive::default();
+        let mut receive = ReadBuffer::default();
         feed(&mut receive, &101i32.to_be_bytes());
         let too_long = FrameError::TooLong { length: 101, limit: 100 };
         assert_eq!(receive.next_frame(100), Err(too_long));
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn memory_follows_the_bytes_received_and_not_the_length_announced() {
-        let mut receive = Receive::default();
+        let mut receive = ReadBuffer::default();
         feed(&mut receive, &90_000_000i32.to_be_bytes());
         for sent in [100usize, 20_000, 100_000] {
             feed(&mut receive, &vec![0; sent]);
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_large_buffer_is_given_back() {
-        let mut receive = Receive::default();
+        let mut receive = ReadBuffer::default();
         let length = 3 * 1024 * 1024;
         feed(&mut receive, &(length as i32).to_be_bytes());
         assert_eq!(receive.next_frame(usize::MAX), Ok(None));

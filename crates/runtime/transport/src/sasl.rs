@@ -4,13 +4,13 @@
 //! Sessions are not reauthenticated. Shortly before a session expires the connection stops taking
 //! requests, and the next connection authenticates again.
 
-use crate::read_buffer::Receive;
-use crate::tls::{InvalidProtection, Refused};
+use crate::read_buffer::ReadBuffer;
+use crate::tls::{InvalidSecurityConfig, Refused};
 use bytes::Bytes;
 use keld_config::{ConnectionProtection, Secret};
 use keld_env::{Env, File, Monotonic, Stream, Tuning};
 use keld_security::jaas::{Login, LoginModule};
-use keld_security::sasl::{ClientExchange, ClientLogin, Mechanism};
+use keld_security::sasl::{ClientCredentials, ClientExchange, Mechanism};
 use keld_types::ErrorCode;
 use keld_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use keld_wire::{Decode as _, Decoder, EncodedPart, ResponseHeader, Rpc, Str, encode_request};
@@ -41,7 +41,7 @@ pub(crate) struct SaslClient {
 
 #[derive(Debug)]
 enum Source {
-    Known(ClientLogin),
+    Known(ClientCredentials),
     /// An OAuth token file, read again for each connection.
     TokenFile(PathBuf),
 }
@@ -51,8 +51,8 @@ impl SaslClient {
     pub(crate) fn new(
         env: &Env,
         options: &ConnectionProtection,
-    ) -> Result<Self, InvalidProtection> {
-        let invalid = |reason: String| Err(InvalidProtection(reason));
+    ) -> Result<Self, InvalidSecurityConfig> {
+        let invalid = |reason: String| Err(InvalidSecurityConfig(reason));
         let name = &*options.mechanism;
         let Some(mechanism) = Mechanism::named(name) else {
             let known = Mechanism::ALL.map(Mechanism::name).join(", ");
@@ -63,16 +63,16 @@ impl SaslClient {
             return invalid(text);
         };
         let login = Login::parse(Secret::reveal(login));
-        let login = login.map_err(|error| InvalidProtection(error.to_string()))?;
+        let login = login.map_err(|error| InvalidSecurityConfig(error.to_string()))?;
         let credentials = login.credentials();
         let credentials = credentials.map(|(user, secret)| (user.to_owned(), secret.to_owned()));
         let source = match (mechanism, login.module, credentials) {
             (Mechanism::Plain, LoginModule::Plain, Some((user, password))) => {
-                Source::Known(ClientLogin::Plain { user, password })
+                Source::Known(ClientCredentials::Plain { user, password })
             }
             (Mechanism::Scram(hash), LoginModule::Scram, Some((user, password))) => {
                 let is_token = login.option("tokenauth") == Some("true");
-                Source::Known(ClientLogin::Scram { hash, user, password, is_token })
+                Source::Known(ClientCredentials::Scram { hash, user, password, is_token })
             }
             (Mechanism::OAuthBearer, LoginModule::OAuthBearer, _) => {
                 let url = options.token_url.as_deref().unwrap_or_default();
@@ -97,7 +97,7 @@ impl SaslClient {
         Ok(Self { env: env.clone(), source })
     }
 
-    async fn login(&self) -> io::Result<ClientLogin> {
+    async fn login(&self) -> io::Result<ClientCredentials> {
         let path = match &self.source {
             Source::Known(login) => return Ok(login.clone()),
             Source::TokenFile(path) => path.clone(),
@@ -110,14 +110,14 @@ impl SaslClient {
             Refused::Login { code: ErrorCode::SASL_AUTHENTICATION_FAILED, message }.into_error()
         })?;
         let token = String::from_utf8_lossy(&token).trim().to_owned();
-        Ok(ClientLogin::OAuthBearer { token })
+        Ok(ClientCredentials::OAuthBearer { token })
     }
 
     /// Authenticates `stream`. Returns when to stop using it, if the session expires.
     pub(crate) async fn log_in(&self, stream: &mut dyn Stream) -> io::Result<Option<Monotonic>> {
         let login = self.login().await?;
         let mechanism = login.mechanism();
-        let mut line = RawClient { stream, receive: Receive::default(), correlation: 0 };
+        let mut line = RawClient { stream, receive: ReadBuffer::default(), correlation: 0 };
         let hello = SaslHandshakeRequest {
             mechanism: Str::from_static(mechanism.name()),
             ..SaslHandshakeRequest::default()
@@ -164,7 +164,7 @@ impl SaslClient {
 /// Sends requests one at a time on a raw stream.
 struct RawClient<'a> {
     stream: &'a mut dyn Stream,
-    receive: Receive,
+    receive: ReadBuffer,
     correlation: i32,
 }
 

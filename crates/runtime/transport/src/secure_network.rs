@@ -1,7 +1,7 @@
 //! A network wrapper that applies the configured TLS and SASL to outbound connections.
 
 use crate::sasl::{ExpiringStream, SaslClient};
-use crate::tls::{InvalidProtection, Refused, TlsConnector};
+use crate::tls::{InvalidSecurityConfig, Refused, TlsConnector};
 use keld_config::ConnectionProtection;
 use keld_env::{Address, BoxFuture, Env, Listener, Network, Stream};
 use std::io;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 struct SecureNetwork {
     env: Env,
-    layers: Result<Arc<SecurityLayers>, InvalidProtection>,
+    layers: Result<Arc<SecurityLayers>, InvalidSecurityConfig>,
 }
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ struct SecurityLayers {
 
 /// Returns `env` with a network that applies TLS and SASL to every outbound connection. Blocks
 /// while reading certificates and keys.
-pub fn protected(env: &Env, options: &ConnectionProtection) -> Result<Env, InvalidProtection> {
+pub fn protected(env: &Env, options: &ConnectionProtection) -> Result<Env, InvalidSecurityConfig> {
     let tls = options.protocol.has_tls().then(|| TlsConnector::new(env, &options.ssl));
     let sasl_client = options.protocol.has_login().then(|| SaslClient::new(env, options));
     let (tls, sasl_client) = (tls.transpose()?, sasl_client.transpose()?);
@@ -37,7 +37,7 @@ pub fn protected_later(env: &Env, options: &ConnectionProtection) -> Env {
     protected(env, options).unwrap_or_else(|error| over(env, Err(error)))
 }
 
-fn over(env: &Env, layers: Result<Arc<SecurityLayers>, InvalidProtection>) -> Env {
+fn over(env: &Env, layers: Result<Arc<SecurityLayers>, InvalidSecurityConfig>) -> Env {
     Env { network: Arc::new(SecureNetwork { env: env.clone(), layers }), ..env.clone() }
 }
 

@@ -16,7 +16,7 @@ mod stream;
 
 pub use acceptor::TlsAcceptor;
 pub use connector::TlsConnector;
-pub use error::{InvalidProtection, Refused};
+pub use error::{InvalidSecurityConfig, Refused};
 pub use stream::TlsStream;
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use keld_client::{Admin, Append, Client, ClientError, NewTopic, SharedLog};
-use keld_pipes::{Change, Kinds, Refused, State, TOPIC};
+use keld_pipes::{Change, ConnectorTypes, Refused, State, TOPIC};
 use keld_transport::timer;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName, TopicPartition};
 
@@ -20,7 +20,7 @@ const ATTEMPTS_MAX: u32 = 100;
 
 /// A client for the pipe configurations and statuses in `__keld_pipes`.
 #[derive(Debug)]
-pub struct Store {
+pub struct PipeStore {
     client: Client,
     log: SharedLog,
     state: State,
@@ -28,7 +28,7 @@ pub struct Store {
     next: Offset,
 }
 
-impl Store {
+impl PipeStore {
     /// A store for the cluster of `client`. Nothing is read until [`Self::catch_up`].
     pub fn new(client: &Client) -> Self {
         let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
@@ -76,7 +76,7 @@ impl Store {
     pub async fn change(
         &mut self,
         change: &Change,
-        kinds: Kinds,
+        kinds: ConnectorTypes,
     ) -> Result<bool, Refused<ClientError>> {
         for _ in 0..ATTEMPTS_MAX {
             self.catch_up(Duration::ZERO).await?;

@@ -1,12 +1,12 @@
 //! The registry of source and sink types.
 
-use keld_pipes::{Kind, Kinds};
+use keld_pipes::{ConnectorTypes, Kind};
 
 use crate::interface::{SinkKind, Source};
 use crate::{sinks, sources};
 
 /// All source and sink types, for validating pipe configurations.
-pub const KINDS: Kinds = Kinds {
+pub const KINDS: ConnectorTypes = ConnectorTypes {
     sources: &[
         sources::http::SOURCE.kind,
         sources::file::SOURCE.kind,

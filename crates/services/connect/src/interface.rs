@@ -13,7 +13,7 @@ use keld_types::{Offset, TopicPartition};
 
 use crate::source_writer::SourceWriter;
 use crate::status::StatusReporter;
-use crate::worker_context::Place;
+use crate::worker_context::WorkerContext;
 
 /// The implementation of a source type.
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ pub(crate) type SourceFuture = BoxFuture<'static, Result<Infallible, String>>;
 #[derive(Clone, Debug)]
 pub(crate) struct SourceContext {
     /// Tasks spawned through this environment are cancelled when the source stops.
-    pub(crate) place: Place,
+    pub(crate) place: WorkerContext,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
     /// Writes items to topics with the guarantees of their classes.
@@ -66,7 +66,7 @@ pub(crate) type SinkFuture = BoxFuture<'static, Result<Box<dyn Sink>, String>>;
 /// The configuration and services of a sink.
 #[derive(Clone, Debug)]
 pub(crate) struct SinkContext {
-    pub(crate) place: Place,
+    pub(crate) place: WorkerContext,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
 }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::status::StatusReporter;
-use crate::worker_context::Place;
+use crate::worker_context::WorkerContext;
 
 /// The group session timeout, after which another node takes over.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
@@ -24,7 +24,7 @@ pub(crate) const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The configuration, status and cancellation token of one pipe on this node.
 #[derive(Clone, Debug)]
 pub(crate) struct PipeContext {
-    pub(crate) place: Place,
+    pub(crate) place: WorkerContext,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) classes: watch::Receiver<Arc<Classes>>,
     pub(crate) report: Arc<StatusReporter>,

@@ -34,28 +34,28 @@ mod topics;
 mod worker;
 mod worker_context;
 
-pub use config_store::Store;
+pub use config_store::PipeStore;
 pub use connector_types::KINDS;
-pub use rest::{About, routes};
-pub use worker::{Running, start, start_own};
-pub use worker_context::{Folders, Place};
+pub use rest::{ConnectServerInfo, routes};
+pub use worker::{PipeWorker, start, start_standalone};
+pub use worker_context::{AllowedDirectories, WorkerContext};
 
 use keld_client::Client;
-use keld_pipes::{Item, Latest, Pipe, Way};
+use keld_pipes::{Item, LookupTables, Pipe, PipeDirection};
 
 /// Loads the current lookup data for a pipe's `enrich` and `convert` transforms.
-pub async fn latest(client: &Client, pipe: &Pipe) -> Result<Latest, String> {
+pub async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, String> {
     lookups::latest(client, pipe).await
 }
 
 /// The items that a pipe would read from sample input at time `now_ns`. Does no I/O.
 pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
     match &pipe.way {
-        Way::In { kind, options, .. } => match connector_types::source(kind) {
+        PipeDirection::In { kind, options, .. } => match connector_types::source(kind) {
             Some(source) => (source.sample)(options, bytes, now_ns),
             None => Err(format!("there is no source {}", kind.name)),
         },
-        Way::Out { from, .. } => {
+        PipeDirection::Out { from, .. } => {
             let topic = from.first().cloned().unwrap_or_default();
             let values = keld_pipes::bodies::values(bytes)?;
             let now_ms = now_ns.div_euclid(1_000_000);

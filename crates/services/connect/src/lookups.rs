@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use keld_client::{Client, ClientError, Consumer, ConsumerConfig, OffsetReset, Schemas, SharedLog};
-use keld_pipes::{Item, Latest, Payload, Pipe, RegisteredSchema};
+use keld_pipes::{Item, LookupTables, Payload, Pipe, RegisteredSchema};
 use keld_record::RecordError;
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicId, TopicName, TopicPartition};
@@ -31,7 +31,7 @@ const READ_BYTES_MAX: i32 = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct Lookups {
     pipe: Arc<Pipe>,
-    latest: RwLock<Latest>,
+    latest: RwLock<LookupTables>,
     is_read: watch::Sender<bool>,
 }
 
@@ -40,7 +40,7 @@ type Topics = Vec<(TopicId, Vec<TopicPartition>)>;
 
 /// The result of a full load, with the offsets from which to continue.
 struct LoadedLookups {
-    latest: Latest,
+    latest: LookupTables,
     topics: Topics,
     next: BTreeMap<TopicPartition, Offset>,
     schemas: Schemas,
@@ -48,7 +48,7 @@ struct LoadedLookups {
 
 impl Lookups {
     pub(crate) fn new(pipe: &Arc<Pipe>) -> Self {
-        let is_asked = pipe.looked_up().next().or(pipe.subject()).is_some();
+        let is_asked = pipe.lookup_topics().next().or(pipe.subject()).is_some();
         Self {
             pipe: Arc::clone(pipe),
             latest: RwLock::new(pipe.latest()),
@@ -150,7 +150,7 @@ impl Lookups {
 }
 
 /// Loads a pipe's lookup data once.
-pub(crate) async fn latest(client: &Client, pipe: &Pipe) -> Result<Latest, String> {
+pub(crate) async fn latest(client: &Client, pipe: &Pipe) -> Result<LookupTables, String> {
     read(client, pipe).await.map(|read| read.latest)
 }
 
@@ -159,7 +159,7 @@ fn told(error: ClientError) -> String {
 }
 
 async fn topics(client: &Client, pipe: &Pipe) -> Result<Topics, String> {
-    let names: BTreeSet<TopicName> = pipe.looked_up().map(TopicName::new).collect();
+    let names: BTreeSet<TopicName> = pipe.lookup_topics().map(TopicName::new).collect();
     if names.is_empty() {
         return Ok(Vec::new());
     }
@@ -240,6 +240,6 @@ async fn plain(
     }
 }
 
-fn put(latest: &mut Latest, item: &Item) -> Result<(), String> {
+fn put(latest: &mut LookupTables, item: &Item) -> Result<(), String> {
     latest.put(&item.topic, item.key.as_deref(), item.bytes().as_deref())
 }

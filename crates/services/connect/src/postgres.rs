@@ -12,10 +12,10 @@ use keld_env::{Address, Env, Stream};
 use keld_pipes::postgres::{EPOCH_US, Type, literal, quoted};
 use keld_pipes::{Form, Options, Setting};
 use keld_security::sasl::scram::ScramHash;
-use keld_security::sasl::{ClientExchange, ClientLogin};
+use keld_security::sasl::{ClientCredentials, ClientExchange};
 use keld_transport::tls::TlsConnector;
 
-use crate::worker_context::Place;
+use crate::worker_context::WorkerContext;
 
 const VERSION: u32 = 3 << 16;
 const TLS_REQUEST: u32 = 80_877_103;
@@ -62,7 +62,7 @@ pub(crate) struct PgConfig {
 
 impl PgConfig {
     /// Reads the connection settings of a source or sink.
-    pub(crate) fn new(place: &Place, options: &Options) -> Result<Self, String> {
+    pub(crate) fn new(place: &WorkerContext, options: &Options) -> Result<Self, String> {
         let port = u16::try_from(options.number("port")).unwrap_or_default();
         Ok(Self {
             address: Address { host: options.text("host").to_owned(), port },
@@ -181,7 +181,7 @@ impl PgConnection {
                             let hash = ScramHash::Sha256;
                             let (user, password) = (String::new(), login.password.clone());
                             let scram =
-                                ClientLogin::Scram { hash, user, password, is_token: false };
+                                ClientCredentials::Scram { hash, user, password, is_token: false };
                             let (begun, first) = ClientExchange::begin(scram, nonce);
                             let length =
                                 u32::try_from(first.len()).unwrap_or_default().to_be_bytes();

@@ -22,17 +22,17 @@ use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use keld_client::Client;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, unescaped, whole_body};
-use keld_pipes::{Change, Pipe, Refused, State, Status, Way};
+use keld_pipes::{Change, Pipe, PipeDirection, Refused, State, Status};
 use serde_json::{Map, Value, json};
 
 use self::plugins::{class_of, described, end_of, name_there, plugins, settings_of, validated};
-use crate::config_store::Store;
+use crate::config_store::PipeStore;
 use crate::connector_types::KINDS;
 use crate::http_server::answer;
 
 /// The server information that `GET /` of the Connect REST API returns.
 #[derive(Clone, Debug)]
-pub struct About {
+pub struct ConnectServerInfo {
     /// The cluster id.
     pub cluster_id: String,
     /// Keld's version.
@@ -45,7 +45,7 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 type Settings = BTreeMap<String, String>;
 
 /// The routes of the Connect REST API for the cluster of `client`.
-pub fn routes(client: Client, about: About) -> Router {
+pub fn routes(client: Client, about: ConnectServerInfo) -> Router {
     Router::new().fallback(move |request: Request| {
         let (client, about) = (client.clone(), about.clone());
         async move { serve(&client, &about, request).await }
@@ -67,7 +67,7 @@ impl RestError {
 
 type Answer = Result<(StatusCode, Value), RestError>;
 
-async fn serve(client: &Client, about: &About, request: Request) -> Response {
+async fn serve(client: &Client, about: &ConnectServerInfo, request: Request) -> Response {
     let answered = match request.headers().get(header::ORIGIN) {
         // Reject requests from browsers, to prevent cross-site request forgery.
         Some(_) => Err(RestError(
@@ -85,7 +85,7 @@ async fn serve(client: &Client, about: &About, request: Request) -> Response {
     }
 }
 
-async fn handle(client: &Client, about: &About, request: Request) -> Answer {
+async fn handle(client: &Client, about: &ConnectServerInfo, request: Request) -> Answer {
     let (head, body) = request.into_parts();
     let path = head.uri.path().split('/').filter(|part| !part.is_empty());
     let path: Vec<String> = path.map(|part| unescaped(part, false)).collect();
@@ -103,7 +103,7 @@ async fn handle(client: &Client, about: &About, request: Request) -> Answer {
             .map_err(|error| RestError::invalid(format!("the body is no JSON: {error}")))
     };
     let known = async || {
-        let mut store = Store::new(client);
+        let mut store = PipeStore::new(client);
         let read = store.catch_up(Duration::ZERO).await;
         read.map_err(|error| RestError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
         Ok::<_, RestError>(store)
@@ -164,7 +164,7 @@ async fn handle(client: &Client, about: &About, request: Request) -> Answer {
 }
 
 async fn of_connector(
-    store: &mut Store,
+    store: &mut PipeStore,
     name: &str,
     method: &Method,
     rest: &[&str],
@@ -191,8 +191,8 @@ async fn of_connector(
         ("GET", ["topics"]) => {
             let pipe = pipe(state, name)?;
             let topics = match &pipe.way {
-                Way::In { to, .. } => vec![to.clone()],
-                Way::Out { from, .. } => from.clone(),
+                PipeDirection::In { to, .. } => vec![to.clone()],
+                PipeDirection::Out { from, .. } => from.clone(),
             };
             ok(json!({ name: { "topics": topics } }))
         }
@@ -254,7 +254,7 @@ fn parsed(name: &str, config: &Settings, class: &str) -> Result<Settings, String
     Pipe::parse(name, &settings, KINDS).map(|_| settings)
 }
 
-async fn change(store: &mut Store, change: Change) -> Result<(), RestError> {
+async fn change(store: &mut PipeStore, change: Change) -> Result<(), RestError> {
     match store.change(&change, KINDS).await {
         Ok(_) => Ok(()),
         Err(Refused::Invalid(reason)) => Err(RestError::invalid(reason)),
@@ -264,7 +264,7 @@ async fn change(store: &mut Store, change: Change) -> Result<(), RestError> {
     }
 }
 
-async fn declare(store: &mut Store, name: &str, config: &Settings) -> Result<(), RestError> {
+async fn declare(store: &mut PipeStore, name: &str, config: &Settings) -> Result<(), RestError> {
     let class = config.get("connector.class").cloned().unwrap_or_default();
     let invalid = |reason: String| {
         RestError::invalid(format!(
@@ -287,7 +287,7 @@ fn pipe(state: &State, name: &str) -> Result<Pipe, RestError> {
 }
 
 fn is_source(pipe: &Pipe) -> bool {
-    matches!(pipe.way, Way::In { .. })
+    matches!(pipe.way, PipeDirection::In { .. })
 }
 
 /// The pipe's status on each node.

@@ -12,7 +12,7 @@ use keld_client::{
     Assignor, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata,
     OffsetReset, Producer, ProducerConfig, RebalanceEvent, Schemas,
 };
-use keld_pipes::{Item, Payload, Restarts};
+use keld_pipes::{Item, Payload, RestartBackoff};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 
@@ -102,7 +102,7 @@ impl SinkRunner<'_> {
     /// Flushes the sink's due buffers and commits their offsets. Retries until that succeeds or the
     /// group rebalances.
     async fn settle(&mut self) -> Result<(), String> {
-        let mut restarts = Restarts::default();
+        let mut restarts = RestartBackoff::default();
         let safe = loop {
             match self.sink.settle(false).await {
                 Ok(safe) => break safe,
@@ -177,7 +177,7 @@ impl SinkRunner<'_> {
             }
         }
         batch.items = items;
-        let mut restarts = Restarts::default();
+        let mut restarts = RestartBackoff::default();
         let WriteOutcome { note, refused, is_buffered } = loop {
             match self.sink.write(&batch).await {
                 Ok(written) => break written,
@@ -207,7 +207,11 @@ impl SinkRunner<'_> {
     }
 
     /// Reports a sink failure and backs off. Returns false if the group rebalanced meanwhile.
-    async fn rest_after(&mut self, reason: &str, restarts: &mut Restarts) -> Result<bool, String> {
+    async fn rest_after(
+        &mut self,
+        reason: &str,
+        restarts: &mut RestartBackoff,
+    ) -> Result<bool, String> {
         self.job.report.is("failed", reason);
         let is_same = self.rest(restarts.failed(Duration::ZERO)).await?;
         if is_same {

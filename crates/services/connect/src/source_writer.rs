@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use keld_client::{Client, ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
 use keld_pipes::{
-    Admission, Class, Classes, Counts, Item, MemoryBudget, Overload, Pipe, SamplingDecision, Way,
+    Admission, Class, Classes, Counts, Item, MemoryBudget, Overload, Pipe, PipeDirection,
+    SamplingDecision,
 };
 use keld_record::Header;
 use keld_transport::timer;
@@ -148,9 +149,9 @@ impl SourceWriter {
         let PipeContext { place, pipe, classes, report, end } = job.clone();
         let client = place.client;
         let (class, memory_bytes) = match &pipe.way {
-            Way::In { class, memory_bytes, .. } => (class.clone(), *memory_bytes),
+            PipeDirection::In { class, memory_bytes, .. } => (class.clone(), *memory_bytes),
             // Sink pipes do not use this writer.
-            Way::Out { .. } => (String::new(), 0),
+            PipeDirection::Out { .. } => (String::new(), 0),
         };
         let class_state = ClassState {
             classes: Arc::clone(&classes.borrow()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use keld_client::{ConsumerConfig, RebalanceEvent};
-use keld_pipes::{Restarts, TOPIC, Way};
+use keld_pipes::{PipeDirection, RestartBackoff, TOPIC};
 use keld_transport::timer;
 use keld_types::TopicName;
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,7 @@ use crate::lookups::Lookups;
 use crate::sink_runner::drain;
 use crate::source_writer::SourceWriter;
 use crate::task_scope::TaskScope;
-use crate::worker_context::Place;
+use crate::worker_context::WorkerContext;
 
 /// The poll timeout of the group membership of a single-node source.
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,11 +26,11 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs and restarts a pipe until it is cancelled.
 pub(crate) async fn supervise(job: PipeContext) {
     let clock = Arc::clone(&job.place.env.clock);
-    let mut restarts = Restarts::default();
+    let mut restarts = RestartBackoff::default();
     while !job.end.is_cancelled() {
         let began = clock.monotonic();
         let scope = TaskScope::default();
-        let place = Place { env: scope.env(&job.place.env), ..job.place.clone() };
+        let place = WorkerContext { env: scope.env(&job.place.env), ..job.place.clone() };
         let job = PipeContext { place, ..job.clone() };
         job.report.is("running", "");
         let ended = AssertUnwindSafe(once(&job)).catch_unwind().await;
@@ -67,7 +67,7 @@ async fn once(job: &PipeContext) -> Option<String> {
 
 async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
     match &job.pipe.way {
-        Way::In { kind, options, .. } => {
+        PipeDirection::In { kind, options, .. } => {
             let Some(source) = source(kind) else {
                 return Some(format!("there is no {}", kind.name));
             };
@@ -83,7 +83,7 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
                 Err(reason) = (source.run)(flow) => Some(reason),
             }
         }
-        Way::Out { from, kind, options } => {
+        PipeDirection::Out { from, kind, options } => {
             let Some(sink) = sink(kind) else { return Some(format!("there is no {}", kind.name)) };
             let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
             let flow = SinkContext { place, pipe, options: options.clone() };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use keld_env::{Bell, BoxFuture, Env, Spawn};
+use keld_env::{BoxFuture, Env, Spawn, Wakeup};
 use tokio_util::sync::CancellationToken;
 
 /// Cancels all tasks spawned through its environment when it is dropped.
@@ -67,7 +67,7 @@ impl Spawn for ScopedSpawn {
         self.spawn.pause(duration);
     }
 
-    fn bell(&self) -> Arc<dyn Bell> {
+    fn bell(&self) -> Arc<dyn Wakeup> {
         self.spawn.bell()
     }
 }

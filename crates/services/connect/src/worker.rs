@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_env::BoxFuture;
-use keld_pipes::{Classes, Declared, Pipe, State};
+use keld_pipes::{Classes, Pipe, PipeDefinition, State};
 use keld_transport::timer;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config_store::Store;
+use crate::config_store::PipeStore;
 use crate::connector_types::KINDS;
 use crate::job::PipeContext;
 use crate::status::{StatusPublisher, StatusReporter};
 use crate::supervisor::supervise;
-use crate::worker_context::Place;
+use crate::worker_context::WorkerContext;
 
 /// The long-poll timeout for configuration changes.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to the pipes that run in this process.
 #[derive(Clone, Debug, Default)]
-pub struct Running {
+pub struct PipeWorker {
     end: CancellationToken,
     tasks: TaskTracker,
     /// The statuses of standalone pipes, which are not stored in the cluster.
@@ -44,14 +44,14 @@ pub struct Running {
 /// A running pipe and the configuration with which it was started.
 #[derive(Debug)]
 struct RunningPipe {
-    declared: Declared,
+    declared: PipeDefinition,
     report: Arc<StatusReporter>,
     end: CancellationToken,
 }
 
-impl Running {
+impl PipeWorker {
     /// Stops all pipes and leaves their groups, so that other nodes take over immediately.
-    pub async fn stop(&self, place: &Place) {
+    pub async fn stop(&self, place: &WorkerContext) {
         self.end.cancel();
         self.tasks.close();
         let clock = &*place.env.clock;
@@ -63,7 +63,7 @@ impl Running {
     }
 
     /// The statuses of the standalone pipes.
-    pub fn state(&self, place: &Place) -> State {
+    pub fn state(&self, place: &WorkerContext) -> State {
         let status = |(pipe, report): (&String, &Arc<StatusReporter>)| {
             ((pipe.clone(), place.name.clone()), report.status())
         };
@@ -99,15 +99,20 @@ impl Running {
     }
 
     /// Spawns a task that `stop` waits for.
-    fn spawn(&self, place: &Place, worker: usize, task: impl Future<Output = ()> + Send + 'static) {
+    fn spawn(
+        &self,
+        place: &WorkerContext,
+        worker: usize,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         place.env.spawn.spawn_on(worker, "pipe", Box::pin(self.tasks.track_future(task)));
     }
 }
 
 /// Starts the worker for the cluster's pipes. It stays idle until `wanted` completes, which signals
 /// that a pipe has been created.
-pub fn start(place: Place, wanted: BoxFuture<()>) -> Running {
-    let running = Running::default();
+pub fn start(place: WorkerContext, wanted: BoxFuture<()>) -> PipeWorker {
+    let running = PipeWorker::default();
     let (own, at) = (running.clone(), place.clone());
     let follow = async move {
         tokio::select! {
@@ -121,8 +126,8 @@ pub fn start(place: Place, wanted: BoxFuture<()>) -> Running {
 }
 
 /// Starts standalone pipes, which are not stored in the cluster.
-pub fn start_own(place: &Place, pipes: Vec<Pipe>, classes: Classes) -> Running {
-    let mut running = Running::default();
+pub fn start_standalone(place: &WorkerContext, pipes: Vec<Pipe>, classes: Classes) -> PipeWorker {
+    let mut running = PipeWorker::default();
     let (_, classes) = watch::channel(Arc::new(classes));
     let news = Arc::new(Notify::new());
     for (worker, pipe) in pipes.into_iter().enumerate() {
@@ -140,9 +145,9 @@ pub fn start_own(place: &Place, pipes: Vec<Pipe>, classes: Classes) -> Running {
     running
 }
 
-async fn follow(place: Place, running: Running) {
+async fn follow(place: WorkerContext, running: PipeWorker) {
     let clock = Arc::clone(&place.env.clock);
-    let mut store = Store::new(&place.client);
+    let mut store = PipeStore::new(&place.client);
     let (classes_are, classes) = watch::channel(Arc::new(Classes::default()));
     let news = Arc::new(Notify::new());
     let told = running.reports.subscribe();
@@ -210,8 +215,8 @@ async fn follow(place: Place, running: Running) {
 }
 
 /// The pipes that should run on `node`.
-fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a Declared> {
-    let is_for = |declared: &Declared| {
+fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a PipeDefinition> {
+    let is_for = |declared: &PipeDefinition| {
         let nodes = declared.settings.get("nodes").map(|nodes| nodes.trim()).unwrap_or_default();
         nodes.is_empty() || nodes.split(',').any(|one| one.trim() == node)
     };
@@ -220,7 +225,7 @@ fn wanted<'a>(state: &'a State, node: &str) -> BTreeMap<&'a String, &'a Declared
 }
 
 async fn publish_statuses(
-    place: Place,
+    place: WorkerContext,
     reports: watch::Receiver<BTreeMap<String, Arc<StatusReporter>>>,
     news: Arc<Notify>,
     end: CancellationToken,

@@ -9,7 +9,7 @@ use keld_pipes::{Form, Options, Setting};
 
 /// The context of a process that runs pipes: a cluster node or `keld pipe run`.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct WorkerContext {
     /// The clock, disk, network and task spawner.
     pub env: Env,
     /// The client for the cluster.
@@ -17,7 +17,7 @@ pub struct Place {
     /// The worker's name in statuses and positions: a node id or a host name.
     pub name: String,
     /// The directories that pipes may read and write.
-    pub folders: Folders,
+    pub folders: AllowedDirectories,
     /// The TLS configuration for source listeners.
     pub https: Option<SslOptions>,
 }
@@ -30,7 +30,7 @@ pub(crate) const CA_CERTIFICATES: Setting = Setting {
     about: "a file with the certificates of authorities that count; without it those that the machine trusts",
 };
 
-impl Place {
+impl WorkerContext {
     /// The TLS configuration for a pipe's outbound connections.
     pub(crate) fn outbound_tls(&self, options: &Options) -> Result<SslOptions, String> {
         let mut truststore = StoreOptions::default();
@@ -50,14 +50,14 @@ impl Place {
 
 /// The directories that pipes may access.
 #[derive(Clone, Debug)]
-pub enum Folders {
+pub enum AllowedDirectories {
     /// No restriction.
     Any,
     /// Only paths inside these directories, after resolving symbolic links.
     Below(Vec<PathBuf>),
 }
 
-impl Folders {
+impl AllowedDirectories {
     /// Checks that an existing path is allowed. The error names the option to change.
     pub(crate) fn check(&self, path: &Path) -> Result<(), String> {
         let Self::Below(folders) = self else { return Ok(()) };
@@ -88,7 +88,7 @@ mod tests {
             std::fs::write(folder.join("a"), "").expect("written");
         }
         std::os::unix::fs::symlink(keys.join("a"), logs.join("b")).expect("a link");
-        let folders = Folders::Below(vec![logs.clone(), root.path().join("missing")]);
+        let folders = AllowedDirectories::Below(vec![logs.clone(), root.path().join("missing")]);
         assert_eq!(folders.check(&logs.join("a")), Ok(()));
         assert_eq!(folders.check(&logs), Ok(()));
         for outside in [logs.join("b"), logs.join("../keys/a"), root.path().to_owned()] {
@@ -96,6 +96,6 @@ mod tests {
             assert!(refused.contains("keld.pipes.folders"), "{refused}");
         }
         assert!(folders.check(&logs.join("c")).is_err(), "not there");
-        assert_eq!(Folders::Any.check(&keys), Ok(()));
+        assert_eq!(AllowedDirectories::Any.check(&keys), Ok(()));
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use keld_record::{BatchHeader, HEADER_LENGTH, RecordBatch};
 use keld_types::{Offset, TopicPartition};
 
-use crate::condition::Patterns;
+use crate::condition::RegexOptions;
 use crate::search::Search;
 
 /// The limit on the compiled size of all patterns of a search. Matching time per byte grows with
@@ -21,14 +21,14 @@ const RECORD_BYTES_MAX: usize = 256 * 1024;
 
 /// Filters the batches of one partition with an untrusted search.
 #[derive(Debug)]
-pub struct Sieve {
+pub struct BatchFilter {
     search: Search,
     partition: TopicPartition,
     offsets: Range<Offset>,
     scratch: Vec<u8>,
 }
 
-impl Sieve {
+impl BatchFilter {
     /// The largest batch that is scanned, stored or decompressed. It is twice the size that
     /// producers create.
     pub const BATCH_BYTES_MAX: usize = 2 << 20;
@@ -42,7 +42,8 @@ impl Sieve {
     ) -> Option<Self> {
         let within: usize = conditions.iter().map(|text| text.as_ref().matches('~').count()).sum();
         let bytes_max = PATTERNS_BYTES_MAX / (patterns.len() + within).max(1);
-        let search = Search::new(patterns, conditions, Patterns { ignore_case, bytes_max }).ok()?;
+        let search =
+            Search::new(patterns, conditions, RegexOptions { ignore_case, bytes_max }).ok()?;
         Some(Self { search, partition, offsets, scratch: Vec::new() })
     }
 
@@ -61,8 +62,9 @@ impl Sieve {
             return None;
         }
         let bytes_max = Self::BATCH_BYTES_MAX as u64;
-        let glance = self.search.glance((header, payload), &mut self.scratch, bytes_max).ok()?;
-        if glance.may_have {
+        let scan_batch =
+            self.search.scan_batch((header, payload), &mut self.scratch, bytes_max).ok()?;
+        if scan_batch.may_have {
             for record in RecordBatch::parse(&Bytes::copy_from_slice(batch)).ok()?.records().ok()? {
                 let record = record.ok()?;
                 let length: usize = record.key.iter().chain(&record.value).map(Bytes::len).sum();
@@ -71,7 +73,7 @@ impl Sieve {
                 }
             }
         }
-        Some(glance.bytes)
+        Some(scan_batch.bytes)
     }
 }
 
@@ -82,9 +84,9 @@ mod tests {
 
     use super::*;
 
-    fn sieve(patterns: &[&str], conditions: &[&str]) -> Option<Sieve> {
+    fn sieve(patterns: &[&str], conditions: &[&str]) -> Option<BatchFilter> {
         let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
-        Sieve::new((patterns, conditions), false, partition, Offset::new(10)..Offset::new(20))
+        BatchFilter::new((patterns, conditions), false, partition, Offset::new(10)..Offset::new(20))
     }
 
     fn batch(first: i64, values: &[&str], codec: Compression) -> Vec<u8> {
@@ -95,7 +97,7 @@ mod tests {
         builder.finish().expect("records").to_vec()
     }
 
-    fn leaves_out(sieve: &mut Sieve, batch: &[u8]) -> bool {
+    fn leaves_out(sieve: &mut BatchFilter, batch: &[u8]) -> bool {
         sieve.leaves_out(&BatchHeader::parse(batch).expect("a batch"), batch).is_some()
     }
 

@@ -245,14 +245,14 @@ impl PartValue<'_> {
 
 /// Options for compiling regular expressions.
 #[derive(Clone, Copy, Debug)]
-pub struct Patterns {
+pub struct RegexOptions {
     /// Whether matching is case-insensitive.
     pub ignore_case: bool,
     /// The size limit of each compiled regular expression in bytes.
     pub bytes_max: usize,
 }
 
-impl Patterns {
+impl RegexOptions {
     /// Options with the default size limit of the `regex` crate.
     pub fn new(ignore_case: bool) -> Self {
         Self { ignore_case, bytes_max: 10 << 20 }
@@ -279,10 +279,10 @@ impl InvalidCondition {
 impl Condition {
     /// Parses a condition.
     pub fn parse(text: &str, ignore_case: bool) -> Result<Self, InvalidCondition> {
-        Self::parse_with(text, Patterns::new(ignore_case))
+        Self::parse_with(text, RegexOptions::new(ignore_case))
     }
 
-    pub(crate) fn parse_with(text: &str, patterns: Patterns) -> Result<Self, InvalidCondition> {
+    pub(crate) fn parse_with(text: &str, patterns: RegexOptions) -> Result<Self, InvalidCondition> {
         let wrong = |reason: String| {
             InvalidCondition(format!(
                 "`{text}` is no condition: {reason}; write such as: .customer.id = 42 and key ~ '^eu-'"
@@ -411,7 +411,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
 
 struct Parser {
     tokens: Peekable<IntoIter<Token>>,
-    patterns: Patterns,
+    patterns: RegexOptions,
 }
 
 impl Parser {

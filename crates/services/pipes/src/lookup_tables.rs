@@ -13,7 +13,7 @@ const RECORD_BYTES: u64 = 100;
 
 /// The lookup tables and the schema that a pipe's transforms use.
 #[derive(Clone, Debug)]
-pub struct Latest {
+pub struct LookupTables {
     /// The schema with which `convert` serializes values.
     pub schema: Option<RegisteredSchema>,
     topics: BTreeMap<String, BTreeMap<Box<str>, Box<str>>>,
@@ -21,7 +21,7 @@ pub struct Latest {
     bytes_max: u64,
 }
 
-impl Latest {
+impl LookupTables {
     /// Empty lookup tables for `topics`, limited to `bytes_max` in total.
     pub(crate) fn new<'a>(topics: impl Iterator<Item = &'a str>, bytes_max: u64) -> Self {
         let topics = topics.map(|topic| (topic.to_owned(), BTreeMap::new())).collect();
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn keys_are_found_however_they_are_written_and_the_last_record_counts() {
-        let mut latest = Latest::new(["a"].into_iter(), 1000);
+        let mut latest = LookupTables::new(["a"].into_iter(), 1000);
         let mut put = |key: &str, value: Value| {
             let value = (!value.is_null()).then(|| value.to_string());
             latest.put("a", Some(key.as_bytes()), value.as_ref().map(|it| it.as_bytes()))
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn memory_has_a_bound_that_old_records_do_not_count_for() {
-        let mut latest = Latest::new(["a"].into_iter(), 250);
+        let mut latest = LookupTables::new(["a"].into_iter(), 250);
         for _ in 0..10 {
             assert_eq!(latest.put("a", Some(b"1"), Some(b"1")), Ok(()));
         }

@@ -22,8 +22,8 @@ use regex::Regex;
 use crate::class::{Class, Classes};
 use crate::did_you_mean::did_you_mean;
 use crate::item::Item;
-use crate::lookup_tables::Latest;
-use crate::transform::{Step, steps};
+use crate::lookup_tables::LookupTables;
+use crate::transform::{Transform, steps};
 
 /// A source or sink type: its name and the settings that it accepts.
 #[derive(Debug)]
@@ -88,7 +88,7 @@ impl Form {
 
 /// The available source and sink types.
 #[derive(Clone, Copy, Debug)]
-pub struct Kinds {
+pub struct ConnectorTypes {
     /// The source types.
     pub sources: &'static [&'static Kind],
     /// The sink types.
@@ -135,9 +135,9 @@ pub struct Pipe {
     /// The pipe's name.
     pub name: String,
     /// The pipe's source or sink.
-    pub way: Way,
+    pub way: PipeDirection,
     /// The transforms, in order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<Transform>,
     /// The dead-letter topic.
     pub errors: String,
     /// The memory limit of the `enrich` lookup tables in bytes.
@@ -150,7 +150,7 @@ pub struct Pipe {
 
 /// The direction of a pipe, with its source or sink.
 #[derive(Clone, Debug)]
-pub enum Way {
+pub enum PipeDirection {
     /// From a source into topics.
     In {
         /// The source type.
@@ -212,7 +212,7 @@ impl Pipe {
     pub fn parse(
         name: &str,
         settings: &BTreeMap<String, String>,
-        kinds: Kinds,
+        kinds: ConnectorTypes,
     ) -> Result<Self, String> {
         check_name(name)?;
         let get =
@@ -230,7 +230,7 @@ impl Pipe {
                 check_topic(&to.replace(CLASS, "class"), "to")?;
                 let memory_bytes = bytes("memory.bytes", MEMORY_BYTES)?;
                 let class = get("class").unwrap_or_default().to_owned();
-                ("source.", Way::In { kind, options, to, class, memory_bytes })
+                ("source.", PipeDirection::In { kind, options, to, class, memory_bytes })
             }
             (None, Some(sink)) => {
                 let kind = find(sink, kinds.sinks, "sink")?;
@@ -239,7 +239,7 @@ impl Pipe {
                 if from.is_empty() {
                     return Err("a pipe with a sink needs topics: from=orders,payments".to_owned());
                 }
-                ("sink.", Way::Out { from, kind, options })
+                ("sink.", PipeDirection::Out { from, kind, options })
             }
             (Some(_), Some(_)) => {
                 let text =
@@ -258,8 +258,8 @@ impl Pipe {
             }
         };
         let others: &[&str] = match way {
-            Way::In { .. } => &["from"],
-            Way::Out { .. } => &["to", "class", "memory.bytes"],
+            PipeDirection::In { .. } => &["from"],
+            PipeDirection::Out { .. } => &["to", "class", "memory.bytes"],
         };
         for key in settings.keys() {
             let is_known = COMMON.contains(&key.as_str()) && !others.contains(&key.as_str());
@@ -273,13 +273,15 @@ impl Pipe {
             }
         }
         let steps = steps(settings)?;
-        for topic in steps.iter().filter_map(Step::topic) {
+        for topic in steps.iter().filter_map(Transform::topic) {
             check_topic(topic, "route")?;
         }
-        for topic in steps.iter().filter_map(Step::lookup_topic) {
+        for topic in steps.iter().filter_map(Transform::lookup_topic) {
             check_topic(topic, "enrich")?;
         }
-        if matches!(way, Way::Out { .. }) && steps.iter().any(|step| step.subject().is_some()) {
+        if matches!(way, PipeDirection::Out { .. })
+            && steps.iter().any(|step| step.subject().is_some())
+        {
             let text =
                 "`convert` is for pipes with a source: a sink gets values as their schemas say";
             return Err(text.to_owned());
@@ -300,10 +302,10 @@ impl Pipe {
     /// Checks that every class named by the pipe exists.
     pub fn check_classes(&self, classes: &Classes) -> Result<(), String> {
         let own = match &self.way {
-            Way::In { class, .. } if !class.is_empty() => Some(&**class),
+            PipeDirection::In { class, .. } if !class.is_empty() => Some(&**class),
             _ => None,
         };
-        let mut named = own.into_iter().chain(self.steps.iter().filter_map(Step::class));
+        let mut named = own.into_iter().chain(self.steps.iter().filter_map(Transform::class));
         match named.find(|name| classes.find(name).is_none()) {
             None => Ok(()),
             Some(name) => {
@@ -314,23 +316,23 @@ impl Pipe {
     }
 
     /// The topics that `enrich` transforms read.
-    pub fn looked_up(&self) -> impl Iterator<Item = &str> {
-        self.steps.iter().filter_map(Step::lookup_topic)
+    pub fn lookup_topics(&self) -> impl Iterator<Item = &str> {
+        self.steps.iter().filter_map(Transform::lookup_topic)
     }
 
     /// The Schema Registry subject of the `convert` transform, if any.
     pub fn subject(&self) -> Option<&str> {
-        self.steps.last().and_then(Step::subject)
+        self.steps.last().and_then(Transform::subject)
     }
 
     /// Creates empty lookup tables for the pipe's transforms.
-    pub fn latest(&self) -> Latest {
-        Latest::new(self.looked_up(), self.latest_bytes_max)
+    pub fn latest(&self) -> LookupTables {
+        LookupTables::new(self.lookup_topics(), self.latest_bytes_max)
     }
 
     /// Applies all transforms. Returns false if the item is filtered out. The error has the failed
     /// transform's key, such as `step.2`, and the reason.
-    pub fn carry(&self, item: &mut Item, latest: &Latest) -> Result<bool, (String, String)> {
+    pub fn carry(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, (String, String)> {
         for (place, step) in self.steps.iter().enumerate() {
             if !step
                 .apply(item, latest)
@@ -359,7 +361,7 @@ impl Pipe {
 
     fn class_of_level<'a>(&self, classes: &'a Classes, level: &str) -> &'a Class {
         match &self.way {
-            Way::In { class, .. } if !class.is_empty() => classes.get(class),
+            PipeDirection::In { class, .. } if !class.is_empty() => classes.get(class),
             _ => classes.of_level(level),
         }
     }
@@ -367,7 +369,7 @@ impl Pipe {
     /// The output topic of an item, and whether that topic is dedicated to the item's class.
     pub fn topic_of(&self, class: &Class, item: &Item) -> (String, bool) {
         let topic = match &self.way {
-            Way::In { to, .. } if item.topic.is_empty() => to,
+            PipeDirection::In { to, .. } if item.topic.is_empty() => to,
             _ => &item.topic,
         };
         (topic.replace(CLASS, &class.name), topic.contains(CLASS))
@@ -376,13 +378,13 @@ impl Pipe {
     /// The type of the pipe's source or sink.
     pub fn kind(&self) -> &'static Kind {
         match self.way {
-            Way::In { kind, .. } | Way::Out { kind, .. } => kind,
+            PipeDirection::In { kind, .. } | PipeDirection::Out { kind, .. } => kind,
         }
     }
 
     /// The raw configuration with secrets redacted.
     pub fn shown(&self) -> BTreeMap<String, String> {
-        let prefix = if matches!(self.way, Way::In { .. }) { "source." } else { "sink." };
+        let prefix = if matches!(self.way, PipeDirection::In { .. }) { "source." } else { "sink." };
         let is_secret = |key: &str| {
             let setting = key.strip_prefix(prefix).and_then(|name| self.kind().setting(name));
             setting.is_some_and(|setting| setting.form == Form::Secret)
@@ -486,7 +488,7 @@ mod tests {
             Setting { name: "header.", default: None, form: Form::Secret, about: "a header." },
         ],
     };
-    const KINDS: Kinds = Kinds { sources: &[&WEB], sinks: &[&WEB] };
+    const KINDS: ConnectorTypes = ConnectorTypes { sources: &[&WEB], sinks: &[&WEB] };
 
     fn parse(text: &str) -> Result<Pipe, String> {
         let lines = text.split('|').filter_map(|line| line.split_once('='));
@@ -498,14 +500,14 @@ mod tests {
     fn a_pipe_goes_one_way_and_has_every_setting() {
         let pipe = parse("source=web|source.listen=a:1|step.10=key .b|step.9=filter .a|nodes=1, 2");
         let pipe = pipe.expect("valid");
-        let Way::In { options, to, .. } = &pipe.way else { panic!("inwards") };
+        let PipeDirection::In { options, to, .. } = &pipe.way else { panic!("inwards") };
         assert_eq!((options.text("listen"), options.number("size"), &**to), ("a:1", 5, TO));
         assert_eq!((&*pipe.errors, &pipe.nodes[..]), ("shop-errors", &[1, 2][..]));
         let steps: Vec<&str> = pipe.steps.iter().map(|step| &*step.text).collect();
         assert_eq!(steps, ["filter .a", "key .b"]);
         let pipe = parse("from=a, b|sink=web|sink.listen=x|sink.header.Authorization=Bearer 5");
         let pipe = pipe.expect("valid");
-        let Way::Out { from, options, .. } = &pipe.way else { panic!("outwards") };
+        let PipeDirection::Out { from, options, .. } = &pipe.way else { panic!("outwards") };
         assert_eq!(from, &["a", "b"]);
         assert_eq!(options.all("header.").collect::<Vec<_>>(), [("Authorization", "Bearer 5")]);
         assert_eq!(pipe.shown()["sink.header.Authorization"], HIDDEN);

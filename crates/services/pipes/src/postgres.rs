@@ -77,7 +77,7 @@ pub enum DecodedMessage {
     /// The records for one insert, update, delete or truncate.
     Change(Vec<Item>),
     /// The relation with this OID has `REPLICA IDENTITY FULL` or no replica identity, so the message does
-    /// not identify its primary key. The caller supplies it with [`Changes::set_keys`].
+    /// not identify its primary key. The caller supplies it with [`PgOutputDecoder::set_keys`].
     WithoutKey(u32),
     /// A message that needs no action.
     Nothing,
@@ -85,7 +85,7 @@ pub enum DecodedMessage {
 
 /// A stateful decoder of `pgoutput` messages.
 #[derive(Clone, Debug)]
-pub struct Changes {
+pub struct PgOutputDecoder {
     /// The topic prefix, which is also `source.name` in the envelope.
     pub name: String,
     /// The database name.
@@ -144,7 +144,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-impl Changes {
+impl PgOutputDecoder {
     /// A decoder for `database`, with `name` as the topic prefix.
     pub fn new(name: &str, database: &str) -> Self {
         Self {
@@ -251,7 +251,7 @@ impl Changes {
 }
 
 struct Change<'a> {
-    of: &'a Changes,
+    of: &'a PgOutputDecoder,
     table: &'a Table,
     is_snapshot: bool,
     now_ms: i64,
@@ -297,7 +297,7 @@ impl Change<'_> {
     }
 
     fn item(&self, op: &str, before: Option<&Vec<Cell>>, after: Option<&Vec<Cell>>) -> Item {
-        let Changes { name, database, transaction, place, time_ms, .. } = self.of;
+        let PgOutputDecoder { name, database, transaction, place, time_ms, .. } = self.of;
         let at_ms = if self.is_snapshot { self.now_ms } else { *time_ms };
         // Serialize directly, since most changes reach their topic without a transform.
         let mut out = Vec::with_capacity(512);
@@ -380,7 +380,7 @@ mod tests {
 
     #[test]
     fn changes_have_the_envelope_that_consumers_know() {
-        let mut changes = Changes::new("db", "shop");
+        let mut changes = PgOutputDecoder::new("db", "shop");
         let begin = [&b"B"[..], &[0, 0, 0, 0, 0, 0, 0, 9], &[0; 8], &[0, 0, 0, 5]].concat();
         assert_eq!(changes.take(&begin, 8, 1), Some(DecodedMessage::Begin(9)));
         assert_eq!(changes.take(&relation(), 8, 1), Some(DecodedMessage::Nothing));

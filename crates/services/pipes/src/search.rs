@@ -8,7 +8,7 @@ use keld_record::{BatchHeader, Compression, Record};
 use keld_types::TopicPartition;
 use regex::bytes::Regex;
 
-use crate::condition::{Condition, Content, InvalidCondition, Patterns, RecordView};
+use crate::condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions};
 
 /// Syntax that may be an anchor or word boundary. False positives, such as `^` in `[^a]`, only
 /// disable the batch scan.
@@ -37,7 +37,7 @@ impl Search {
     pub fn new<T: AsRef<str>>(
         patterns: &[T],
         conditions: &[T],
-        made: Patterns,
+        made: RegexOptions,
     ) -> Result<Self, InvalidCondition> {
         let is_plain = |text: &&str| !LOOKS_AROUND.iter().any(|sign| text.contains(sign));
         let (plain, others): (Vec<&str>, Vec<&str>) =
@@ -55,7 +55,7 @@ impl Search {
     }
 
     /// Scans a batch's payload, decompressing at most `bytes_max` bytes.
-    pub fn glance(
+    pub fn scan_batch(
         &self,
         (header, payload): (&BatchHeader, &[u8]),
         scratch: &mut Vec<u8>,

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use crate::class::Classes;
-use crate::pipe::{Kinds, Pipe};
+use crate::pipe::{ConnectorTypes, Pipe};
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.
 pub const TOPIC: &str = "__keld_pipes";
@@ -25,7 +25,7 @@ pub type Record = (Vec<u8>, Option<Vec<u8>>);
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct State {
     /// Pipes by name.
-    pub pipes: BTreeMap<String, Declared>,
+    pub pipes: BTreeMap<String, PipeDefinition>,
     /// The event classes.
     pub classes: Classes,
     /// The reported statuses, by pipe name and node.
@@ -34,7 +34,7 @@ pub struct State {
 
 /// The stored configuration of a pipe.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Declared {
+pub struct PipeDefinition {
     /// The raw settings.
     pub settings: BTreeMap<String, String>,
     /// Whether the pipe is paused.
@@ -190,7 +190,7 @@ fn settings_of(value: &Value) -> BTreeMap<String, String> {
     texts.collect()
 }
 
-impl Declared {
+impl PipeDefinition {
     fn record(&self, name: &str) -> Record {
         let value = json!({ "settings": self.settings, "paused": self.is_paused });
         (format!("pipe/{name}").into_bytes(), Some(value.to_string().into_bytes()))
@@ -209,7 +209,7 @@ impl State {
         match (kind, value) {
             ("pipe", Some(value)) => {
                 let is_paused = value["paused"] == true;
-                let declared = Declared { settings: settings_of(&value), is_paused };
+                let declared = PipeDefinition { settings: settings_of(&value), is_paused };
                 self.pipes.insert(name.to_owned(), declared);
             }
             ("pipe", None) => {
@@ -231,7 +231,7 @@ impl State {
     }
 
     /// Validates a change and returns the records that apply it. Empty if nothing would change.
-    pub fn decide(&self, change: &Change, kinds: Kinds) -> Result<Vec<Record>, String> {
+    pub fn decide(&self, change: &Change, kinds: ConnectorTypes) -> Result<Vec<Record>, String> {
         let declared = |name: &String| {
             self.pipes.get(name).ok_or_else(|| {
                 let near = keld_config::nearest(name, self.pipes.keys().map(String::as_str));
@@ -241,7 +241,7 @@ impl State {
         };
         let paused = |name: &String, is_paused: bool| {
             let pipe = declared(name)?;
-            let changed = Declared { is_paused, ..pipe.clone() };
+            let changed = PipeDefinition { is_paused, ..pipe.clone() };
             Ok(if pipe.is_paused == is_paused { Vec::new() } else { vec![changed.record(name)] })
         };
         match change {
@@ -255,7 +255,7 @@ impl State {
                     return Err(format!("there is another pipe {name} already"));
                 }
                 let is_paused = there.is_some_and(|pipe| pipe.is_paused);
-                Ok(vec![Declared { settings: settings.clone(), is_paused }.record(name)])
+                Ok(vec![PipeDefinition { settings: settings.clone(), is_paused }.record(name)])
             }
             Change::Pause(name) => paused(name, true),
             Change::Resume(name) => paused(name, false),
@@ -292,7 +292,7 @@ mod tests {
     use crate::pipe::Kind;
 
     const WEB: Kind = Kind { name: "web", about: "", settings: &[] };
-    const KINDS: Kinds = Kinds { sources: &[&WEB], sinks: &[] };
+    const KINDS: ConnectorTypes = ConnectorTypes { sources: &[&WEB], sinks: &[] };
 
     fn settings(text: &str) -> BTreeMap<String, String> {
         let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));

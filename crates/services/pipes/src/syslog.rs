@@ -33,11 +33,11 @@ pub struct TooLong(pub String);
 
 /// Splits a TCP stream into syslog messages.
 #[derive(Debug, Default)]
-pub struct Frames {
+pub struct SyslogFramer {
     pending: BytesMut,
 }
 
-impl Frames {
+impl SyslogFramer {
     /// Appends bytes from the stream.
     pub fn push(&mut self, bytes: &[u8]) {
         self.pending.extend_from_slice(bytes);
@@ -266,7 +266,7 @@ mod tests {
     fn messages_are_cut_out_of_a_stream_in_both_ways() {
         let stream = b"5 <1>ab<2>line\n<3>zero\x008 <4>a\nbcd12 x\n";
         for chunk in 1..stream.len() {
-            let mut frames = Frames::default();
+            let mut frames = SyslogFramer::default();
             let mut found = Vec::new();
             for bytes in stream.chunks(chunk) {
                 frames.push(bytes);
@@ -282,10 +282,10 @@ mod tests {
 
     #[test]
     fn what_is_announced_and_too_long_is_refused_and_lines_are_cut() {
-        let mut frames = Frames::default();
+        let mut frames = SyslogFramer::default();
         frames.push(b"99999999 x");
         assert_eq!(frames.next_message(), Err(TooLong("99999999".to_owned())));
-        let mut frames = Frames::default();
+        let mut frames = SyslogFramer::default();
         frames.push(&vec![b'x'; MESSAGE_BYTES_MAX + 5]);
         let long = frames.next_message().expect("cut").expect("a part");
         assert_eq!(long.len(), MESSAGE_BYTES_MAX);

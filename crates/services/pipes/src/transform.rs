@@ -25,11 +25,11 @@ use crate::condition::{Condition, InvalidCondition};
 use crate::did_you_mean::did_you_mean;
 use crate::item::{Item, Payload};
 use crate::json_path::JsonPath;
-use crate::lookup_tables::Latest;
+use crate::lookup_tables::LookupTables;
 
 /// A parsed transform of a pipe.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct Transform {
     /// The transform as written in the configuration.
     pub text: String,
     action: Action,
@@ -58,7 +58,7 @@ const ACTIONS: [&str; 10] =
 /// Replaces each masked character.
 const MASK: char = '*';
 
-impl Step {
+impl Transform {
     /// Parses a transform. The error shows a valid example.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
@@ -159,7 +159,7 @@ impl Step {
     }
 
     /// Applies the transform. Returns false if the item is filtered out.
-    pub fn apply(&self, item: &mut Item, latest: &Latest) -> Result<bool, String> {
+    pub fn apply(&self, item: &mut Item, latest: &LookupTables) -> Result<bool, String> {
         let holds = |when: &Option<Condition>| when.as_ref().is_none_or(|when| item.is(when));
         match &self.action {
             Action::Filter(condition) => return Ok(item.is(condition)),
@@ -294,13 +294,13 @@ fn masked(text: &str, keep: usize) -> String {
 }
 
 /// Parses the `step.N` settings in numeric order.
-pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Step>, String> {
+pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Transform>, String> {
     let mut numbered = BTreeMap::new();
     for (key, text) in settings {
         let Some(number) = key.strip_prefix("step.") else { continue };
         let place: u32 =
             number.parse().map_err(|_| format!("{key}: write step.1, step.2 and so on"))?;
-        let step = Step::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
+        let step = Transform::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
         if numbered.insert(place, step).is_some() {
             return Err(format!("{key}: there are two steps of this number"));
         }

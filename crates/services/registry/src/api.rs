@@ -12,7 +12,7 @@ mod tags;
 pub(crate) use compatibility::compare;
 
 use crate::content::Content;
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::Record;
 use crate::state::State;
 use crate::subject::{Subject, context};
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 
 /// A REST request, independent of the HTTP server.
 #[derive(Clone, Debug, Default)]
-pub struct Call {
+pub struct ApiRequest {
     /// `GET`, `POST`, `PUT` or `DELETE`.
     pub method: String,
     /// The percent-decoded path segments.
@@ -39,12 +39,12 @@ pub struct RequestOutcome {
     /// Records to append atomically, and only if the log has not changed since the state was read.
     pub records: Vec<Record>,
     /// The response to send once the records are written.
-    pub answer: Answer,
+    pub answer: ResponseBody,
 }
 
 /// The body of a successful response.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Answer {
+pub enum ResponseBody {
     /// A JSON body.
     Json(Value),
     /// Raw schema text.
@@ -55,7 +55,7 @@ pub enum Answer {
 
 /// The server metadata that `/v1/metadata` returns.
 #[derive(Clone, Debug, Default)]
-pub struct About {
+pub struct ServerInfo {
     /// The cluster's id.
     pub cluster_id: String,
     /// The Keld version.
@@ -67,16 +67,20 @@ const SCHEMAS_MAX: usize = 1000;
 
 impl RequestOutcome {
     fn read(value: Value) -> Self {
-        Self { records: Vec::new(), answer: Answer::Json(value) }
+        Self { records: Vec::new(), answer: ResponseBody::Json(value) }
     }
 
     fn write(records: Vec<Record>, value: Value) -> Self {
-        Self { records, answer: Answer::Json(value) }
+        Self { records, answer: ResponseBody::Json(value) }
     }
 }
 
 /// Routes a request and evaluates it against `state`, without changing anything.
-pub fn handle(state: &State, call: &Call, about: &About) -> Result<RequestOutcome, Refusal> {
+pub fn handle(
+    state: &State,
+    call: &ApiRequest,
+    about: &ServerInfo,
+) -> Result<RequestOutcome, RegistryError> {
     let path: Vec<&str> = call.path.iter().map(String::as_str).collect();
     let (within, path) = match &*path {
         ["contexts", name, rest @ ..] if !rest.is_empty() => (Some(context(name)?), rest.to_vec()),
@@ -153,7 +157,7 @@ pub fn handle(state: &State, call: &Call, about: &About) -> Result<RequestOutcom
         }
         (method, path) => {
             let message = format!("there is nothing for {method} at /{}", path.join("/"));
-            Err(Refusal::new(RegistryErrorKind::NoSuchPath, message))
+            Err(RegistryError::new(RegistryErrorKind::NoSuchPath, message))
         }
     }
 }
@@ -161,14 +165,14 @@ pub fn handle(state: &State, call: &Call, about: &About) -> Result<RequestOutcom
 /// A request together with the state that it is evaluated against.
 struct RequestContext<'a> {
     state: &'a State,
-    call: &'a Call,
+    call: &'a ApiRequest,
     /// The schema context from a `/contexts/NAME` path prefix.
     context: Option<&'a str>,
 }
 
 impl RequestContext<'_> {
     /// Parses a subject name and follows its configured alias, if any.
-    fn subject(&self, name: &str) -> Result<Subject, Refusal> {
+    fn subject(&self, name: &str) -> Result<Subject, RegistryError> {
         let subject = Subject::parse(name, self.context)?;
         let config = self.state.config(&subject.key());
         let alias = config.and_then(|config| config.get("alias")).and_then(Value::as_str);
@@ -192,11 +196,14 @@ impl RequestContext<'_> {
     }
 
     /// Applies the `offset` and `limit` query parameters to a list.
-    fn page<T>(&self, all: Vec<T>, most: usize) -> Result<Vec<T>, Refusal> {
+    fn page<T>(&self, all: Vec<T>, most: usize) -> Result<Vec<T>, RegistryError> {
         let number = |name: &str, default: i64| match self.text(name) {
             None => Ok(default),
             Some(text) => text.parse::<i64>().map_err(|_| {
-                Refusal::new(RegistryErrorKind::BadRequest, format!("{name} is no number: {text}"))
+                RegistryError::new(
+                    RegistryErrorKind::BadRequest,
+                    format!("{name} is no number: {text}"),
+                )
             }),
         };
         let offset = usize::try_from(number("offset", 0)?).unwrap_or(0);
@@ -206,8 +213,8 @@ impl RequestContext<'_> {
     }
 
     /// Parses the body as a JSON object.
-    fn body(&self) -> Result<Map<String, Value>, Refusal> {
-        let refused = |reason: String| Refusal::new(RegistryErrorKind::BadRequest, reason);
+    fn body(&self) -> Result<Map<String, Value>, RegistryError> {
+        let refused = |reason: String| RegistryError::new(RegistryErrorKind::BadRequest, reason);
         match serde_json::from_slice(&self.call.body) {
             Ok(Value::Object(members)) => Ok(members),
             Ok(_) => Err(refused("the body must be a JSON object".to_owned())),
@@ -219,15 +226,15 @@ impl RequestContext<'_> {
 /// Whether any version of a subject (or its alias target), even a soft-deleted one, has schema ID
 /// `id`.
 pub(crate) fn has_id(state: &State, subject: &str, id: i32) -> bool {
-    let request = RequestContext { state, call: &Call::default(), context: None };
+    let request = RequestContext { state, call: &ApiRequest::default(), context: None };
     let subject = request.subject(subject).ok();
     let versions = subject.and_then(|subject| state.versions(&subject));
     versions.into_iter().flatten().any(|(_, version)| version.id == id)
 }
 
 /// Parses a registered schema of the default context.
-pub(crate) fn stored_schema(state: &State, content: &Content) -> Result<Schema, Refusal> {
-    let request = RequestContext { state, call: &Call::default(), context: None };
+pub(crate) fn stored_schema(state: &State, content: &Content) -> Result<Schema, RegistryError> {
+    let request = RequestContext { state, call: &ApiRequest::default(), context: None };
     request.parse_stored(content, request.context())
 }
 

@@ -115,23 +115,23 @@ impl RegistryErrorKind {
 
 /// A registry API error: its kind and message.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Refusal {
+pub struct RegistryError {
     /// The kind of error.
     pub reason: RegistryErrorKind,
     /// The human-readable message.
     pub message: String,
 }
 
-impl Refusal {
+impl RegistryError {
     pub(crate) fn new(reason: RegistryErrorKind, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for RegistryError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for RegistryError {}

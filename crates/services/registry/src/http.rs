@@ -1,7 +1,7 @@
 //! The Schema Registry's HTTP handlers.
 
-use crate::api::{Answer, Call};
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::api::{ApiRequest, ResponseBody};
+use crate::error::{RegistryError, RegistryErrorKind};
 use crate::service::Registry;
 use axum::Router;
 use axum::body::Body;
@@ -49,10 +49,10 @@ async fn call(State(registry): State<Arc<Registry>>, request: Request) -> Respon
         Err(refusal) => Err(refusal),
     };
     let (status, body) = match answer {
-        Ok(Answer::Json(value)) => (StatusCode::OK, value.to_string()),
-        Ok(Answer::Text(text)) => (StatusCode::OK, text),
-        Ok(Answer::Empty) => return StatusCode::NO_CONTENT.into_response(),
-        Err(Refusal { reason, message }) => {
+        Ok(ResponseBody::Json(value)) => (StatusCode::OK, value.to_string()),
+        Ok(ResponseBody::Text(text)) => (StatusCode::OK, text),
+        Ok(ResponseBody::Empty) => return StatusCode::NO_CONTENT.into_response(),
+        Err(RegistryError { reason, message }) => {
             let status = StatusCode::from_u16(reason.status());
             let body = json!({ "error_code": reason.code(), "message": message });
             (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body.to_string())
@@ -64,17 +64,17 @@ async fn call(State(registry): State<Arc<Registry>>, request: Request) -> Respon
 /// Rejects cross-origin browser requests. Any web page can make a browser post a schema here, even
 /// to a loopback address, and the browser then sends `Origin`. Only `Sec-Fetch-Site` is trusted as
 /// proof of the same origin: pages cannot set it, and DNS-rebinding pages do not receive it.
-fn reject_cross_origin(headers: &HeaderMap) -> Result<(), Refusal> {
+fn reject_cross_origin(headers: &HeaderMap) -> Result<(), RegistryError> {
     let is_own = headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin");
     if is_own || !headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
     let message = "pages of other sites are not answered: serve the page and the registry at one \
                    address by https, or have the proxy leave out the header Origin";
-    Err(Refusal::new(RegistryErrorKind::ForeignPage, message))
+    Err(RegistryError::new(RegistryErrorKind::ForeignPage, message))
 }
 
-async fn read(request: Request) -> Result<Call, Refusal> {
+async fn read(request: Request) -> Result<ApiRequest, RegistryError> {
     let (head, body) = request.into_parts();
     reject_cross_origin(&head.headers)?;
     let parts = head.uri.path().split('/').filter(|part| !part.is_empty());
@@ -92,13 +92,13 @@ async fn read(request: Request) -> Result<Call, Refusal> {
     }
     let body = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
         let message = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
-        Refusal::new(RegistryErrorKind::TooLarge, message)
+        RegistryError::new(RegistryErrorKind::TooLarge, message)
     })?;
     let is_read_only =
         head.method == Method::GET || path.first().is_some_and(|first| first == "compatibility");
-    let invalid = |message: String| Refusal::new(Reason::BadRequest, message);
+    let invalid = |message: String| RegistryError::new(Reason::BadRequest, message);
     if !is_read_only && is_dry_run(head.uri.query().unwrap_or_default(), &body).map_err(invalid)? {
         return Err(invalid(DRY_RUN_UNSUPPORTED.to_owned()));
     }
-    Ok(Call { method: head.method.to_string(), path, query, body })
+    Ok(ApiRequest { method: head.method.to_string(), path, query, body })
 }

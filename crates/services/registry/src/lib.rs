@@ -16,12 +16,12 @@ mod state;
 mod subject;
 mod validation;
 
-pub use api::{About, Answer, Call, RequestOutcome, handle};
+pub use api::{ApiRequest, RequestOutcome, ResponseBody, ServerInfo, handle};
 pub use content::{Content, Guid, Reference};
-pub use error::{Refusal, RegistryErrorKind};
+pub use error::{RegistryError, RegistryErrorKind};
 pub use http::routes;
 pub use record::{Record, UnreadableRecord};
 pub use service::Registry;
 pub use state::{Applied, State, Version};
 pub use subject::{DEFAULT_CONTEXT, Subject};
-pub use validation::{Expected, Fault};
+pub use validation::{ValidationError, ValidationSettings};

@@ -11,11 +11,11 @@
 //! | conflict | catch up and evaluate again |
 //! | no response | catch up and check whether the records were written; if not, evaluate again |
 
-use crate::api::{About, Answer, Call, RequestOutcome, compare, handle};
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::api::{ApiRequest, RequestOutcome, ResponseBody, ServerInfo, compare, handle};
+use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::Record;
 use crate::state::{Applied, State};
-use crate::validation::{Expected, Fault, SchemaCache, find, validator};
+use crate::validation::{SchemaCache, ValidationError, ValidationSettings, find, validator};
 use keld_client::{
     Admin, Append, Client, ClientError, ConfigResource, ConfigResourceType, LogRead, NewTopic,
     SharedLog,
@@ -55,7 +55,7 @@ pub struct Registry {
     wanted: Notify,
     /// Serializes writes, because each depends on the result of the previous one.
     write_lock: Mutex<()>,
-    about: About,
+    about: ServerInfo,
     unreadable: AtomicU64,
     conflicts: AtomicU64,
     parsed: SchemaCache,
@@ -72,7 +72,7 @@ struct AppliedState {
 
 impl Registry {
     /// Starts a registry that follows `_schemas` in the client's cluster.
-    pub fn start(env: &Env, client: Client, about: About) -> Arc<Self> {
+    pub fn start(env: &Env, client: Client, about: ServerInfo) -> Arc<Self> {
         let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
         let registry = Arc::new(Self {
             env: env.clone(),
@@ -125,7 +125,7 @@ impl Registry {
     }
 
     /// Handles a request, responding only after its changes are written. Times out after 30 s.
-    pub async fn call(&self, call: &Call) -> Result<Answer, Refusal> {
+    pub async fn call(&self, call: &ApiRequest) -> Result<ResponseBody, RegistryError> {
         let deadline = self.env.clock.monotonic() + CALL_TIMEOUT;
         let call = self.answer(call);
         tokio::pin!(call);
@@ -134,7 +134,7 @@ impl Registry {
             answer = &mut call => answer,
             () = self.env.clock.sleep_until(deadline) => {
                 let message = format!("the topic {TOPIC} cannot be read or written; see the brokers' logs");
-                Err(Refusal::new(RegistryErrorKind::Timeout, message))
+                Err(RegistryError::new(RegistryErrorKind::Timeout, message))
             }
         }
     }
@@ -145,7 +145,7 @@ impl Registry {
         subject: &str,
         from: &str,
         to: &str,
-    ) -> Result<Vec<String>, Refusal> {
+    ) -> Result<Vec<String>, RegistryError> {
         let mut position = self.position.subscribe();
         // Cannot fail, because `self` owns the sender.
         let _ = position.wait_for(Option::is_some).await;
@@ -157,15 +157,15 @@ impl Registry {
     /// if any.
     pub fn judge<'a>(
         &'a self,
-        expected: Expected<'a>,
-    ) -> impl FnMut(&[u8], Option<&[u8]>) -> Result<(), Fault> + 'a {
+        expected: ValidationSettings<'a>,
+    ) -> impl FnMut(&[u8], Option<&[u8]>) -> Result<(), ValidationError> + 'a {
         validator(expected, move |framed| {
             let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
             find(&applied.state, &self.parsed, expected, framed)
         })
     }
 
-    async fn answer(&self, call: &Call) -> Result<Answer, Refusal> {
+    async fn answer(&self, call: &ApiRequest) -> Result<ResponseBody, RegistryError> {
         let mut position = self.position.subscribe();
         // Cannot fail, because `self` owns the sender.
         let _ = position.wait_for(Option::is_some).await;
@@ -187,13 +187,13 @@ impl Registry {
     }
 
     /// Evaluates a request. Also returns the log end offset at which the result is valid.
-    fn decide(&self, call: &Call) -> (Result<RequestOutcome, Refusal>, Offset) {
+    fn decide(&self, call: &ApiRequest) -> (Result<RequestOutcome, RegistryError>, Offset) {
         let applied = self.applied.read().unwrap_or_else(PoisonError::into_inner);
         (handle(&applied.state, call, &self.about), applied.next)
     }
 
     /// Appends `records` at offset `at`. Returns `false` if the request must be evaluated again.
-    async fn write(&self, at: Offset, records: &[Record]) -> Result<bool, Refusal> {
+    async fn write(&self, at: Offset, records: &[Record]) -> Result<bool, RegistryError> {
         self.check_topic().await?;
         let error = match self.log.append(at, records).await {
             Ok(Append::Written) => {
@@ -219,12 +219,12 @@ impl Registry {
             Some(ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
                 let message =
                     format!("the schema is larger than max.message.bytes of {TOPIC} allows");
-                return Err(Refusal::new(RegistryErrorKind::TooLarge, message));
+                return Err(RegistryError::new(RegistryErrorKind::TooLarge, message));
             }
             _ if error.is_retriable() => tracing::debug!(%error, "a write of {TOPIC} is uncertain"),
             _ => {
                 tracing::warn!(%error, "{TOPIC} cannot be written");
-                return Err(Refusal::new(
+                return Err(RegistryError::new(
                     RegistryErrorKind::Store,
                     format!("{TOPIC} cannot be written: {error}"),
                 ));
@@ -281,7 +281,7 @@ impl Registry {
     }
 
     /// Refuses to write unless the topic is compacted, because retention would delete schemas.
-    async fn check_topic(&self) -> Result<(), Refusal> {
+    async fn check_topic(&self) -> Result<(), RegistryError> {
         if self.is_compacted.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -301,16 +301,16 @@ impl Registry {
                 let message = format!(
                     "the topic {TOPIC} has cleanup.policy={policy}, by which schemas would be lost: set it to compact"
                 );
-                return Err(Refusal::new(RegistryErrorKind::Store, message));
+                return Err(RegistryError::new(RegistryErrorKind::Store, message));
             }
             None => {}
         }
         Ok(())
     }
 
-    async fn create_topic(&self) -> Result<(), Refusal> {
+    async fn create_topic(&self) -> Result<(), RegistryError> {
         let store = |error: String| {
-            Refusal::new(
+            RegistryError::new(
                 RegistryErrorKind::Store,
                 format!("the topic {TOPIC} cannot be created: {error}"),
             )

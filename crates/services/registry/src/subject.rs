@@ -1,6 +1,6 @@
 //! Subject names and schema contexts: `orders-value`, `:.dev:orders-value`.
 
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::error::{RegistryError, RegistryErrorKind};
 use std::fmt;
 
 /// The context of unqualified subjects.
@@ -24,9 +24,10 @@ pub struct Subject {
 
 impl Subject {
     /// Parses and validates a subject name. `context` comes from the request path.
-    pub(crate) fn parse(text: &str, context: Option<&str>) -> Result<Self, Refusal> {
-        let refused =
-            |why: &str| Refusal::new(RegistryErrorKind::InvalidSubject, format!("{text:?} {why}"));
+    pub(crate) fn parse(text: &str, context: Option<&str>) -> Result<Self, RegistryError> {
+        let refused = |why: &str| {
+            RegistryError::new(RegistryErrorKind::InvalidSubject, format!("{text:?} {why}"))
+        };
         let (own, name) = split(text);
         if name.is_empty() {
             return Err(refused("names no subject"));
@@ -103,11 +104,11 @@ pub(crate) fn split(text: &str) -> (Option<&str>, &str) {
 }
 
 /// Validates a context name from a path, and adds the leading dot if it is missing.
-pub(crate) fn context(text: &str) -> Result<String, Refusal> {
+pub(crate) fn context(text: &str) -> Result<String, RegistryError> {
     let text = text.strip_prefix(':').and_then(|text| text.strip_suffix(':')).unwrap_or(text);
     let text = if text.starts_with('.') { text.to_owned() } else { format!(".{text}") };
     if text.contains(':') || text.chars().any(char::is_control) || text.len() > LENGTH_MAX {
-        return Err(Refusal::new(
+        return Err(RegistryError::new(
             RegistryErrorKind::InvalidSubject,
             format!("{text:?} is no context"),
         ));

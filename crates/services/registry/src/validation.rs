@@ -23,7 +23,7 @@ const CACHE_CAPACITY: usize = 1000;
 
 /// The validation settings for the keys or the values of a topic.
 #[derive(Clone, Copy, Debug)]
-pub struct Expected<'a> {
+pub struct ValidationSettings<'a> {
     /// The topic name.
     pub topic: &'a str,
     /// Whether keys are validated, rather than values.
@@ -36,7 +36,7 @@ pub struct Expected<'a> {
 
 /// Why a key or value failed schema validation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub enum ValidationError {
     /// The schema is unknown or not registered under the subject. It may have just been registered.
     Unknown(String),
     /// The data is invalid, and a retry cannot help.
@@ -79,9 +79,9 @@ type CachedSchema = (Arc<Content>, Arc<Schema>);
 /// Returns a closure that validates successive payloads. It calls `find` only when the schema
 /// changes.
 pub(crate) fn validator<'a>(
-    expected: Expected<'a>,
-    find: impl Fn(Framed<'_>) -> Result<CheckedSchema, Fault> + 'a,
-) -> impl FnMut(&[u8], Option<&[u8]>) -> Result<(), Fault> + 'a {
+    expected: ValidationSettings<'a>,
+    find: impl Fn(Framed<'_>) -> Result<CheckedSchema, ValidationError> + 'a,
+) -> impl FnMut(&[u8], Option<&[u8]>) -> Result<(), ValidationError> + 'a {
     let mut last: Option<(SchemaIdentifier, CheckedSchema)> = None;
     move |data, header| {
         let framed = framed(data, header)?;
@@ -95,7 +95,7 @@ pub(crate) fn validator<'a>(
         let schema = last.as_ref().and_then(|(_, found)| found.schema.as_ref());
         match schema.filter(|_| expected.is_decoded) {
             Some(schema) => schema.check_data(header_indexes, value).map_err(|error| {
-                Fault::Wrong(format!("the data is not as {identifier} has it: {error}"))
+                ValidationError::Wrong(format!("the data is not as {identifier} has it: {error}"))
             }),
             None => Ok(()),
         }
@@ -103,16 +103,18 @@ pub(crate) fn validator<'a>(
 }
 
 /// Splits off the schema identifier, from the header if there is one.
-fn framed<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, Fault> {
+fn framed<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, ValidationError> {
     match (header.map(name), name(data)) {
         (Some(Some((identifier, header_indexes))), _) => {
             Ok(Framed { identifier, header_indexes: Some(header_indexes), value: data })
         }
-        (Some(None), _) => Err(Fault::Wrong("the header for the schema names none".to_owned())),
+        (Some(None), _) => {
+            Err(ValidationError::Wrong("the header for the schema names none".to_owned()))
+        }
         (None, Some((identifier, value))) => Ok(Framed { identifier, header_indexes: None, value }),
         (None, None) => {
             let reason = "the data does not begin with a 0 and the id of a schema";
-            Err(Fault::Wrong(reason.to_owned()))
+            Err(ValidationError::Wrong(reason.to_owned()))
         }
     }
 }
@@ -135,22 +137,22 @@ fn name(bytes: &[u8]) -> Option<(SchemaIdentifier, &[u8])> {
 pub(crate) fn find(
     state: &State,
     parsed: &SchemaCache,
-    expected: Expected<'_>,
+    expected: ValidationSettings<'_>,
     Framed { identifier, header_indexes, value }: Framed<'_>,
-) -> Result<CheckedSchema, Fault> {
+) -> Result<CheckedSchema, ValidationError> {
     let id = match identifier {
         SchemaIdentifier::Id(id) => Some(id),
         SchemaIdentifier::Guid(guid) => state.id_of(DEFAULT_CONTEXT, guid),
     };
     let known = id.and_then(|id| Some((id, state.content(DEFAULT_CONTEXT, id)?)));
     let (id, content) =
-        known.ok_or_else(|| Fault::Unknown(format!("{identifier} is not known")))?;
+        known.ok_or_else(|| ValidationError::Unknown(format!("{identifier} is not known")))?;
     let needs_schema = expected.is_decoded || expected.naming != SubjectNaming::Topic;
     let schema = needs_schema.then(|| parsed.get(state, id, content)).transpose()?;
     let record = || {
         let name = schema.as_ref().and_then(|schema| schema.name_of_data(header_indexes, value));
         name.ok_or_else(|| {
-            Fault::Wrong(format!("{identifier} has no name that a subject could have"))
+            ValidationError::Wrong(format!("{identifier} has no name that a subject could have"))
         })
     };
     let topic = expected.topic;
@@ -162,7 +164,7 @@ pub(crate) fn find(
         SubjectNaming::TopicRecord => format!("{topic}-{}", record()?),
     };
     if !has_id(state, &subject, id) {
-        return Err(Fault::Unknown(format!("{identifier} is none of {subject}")));
+        return Err(ValidationError::Unknown(format!("{identifier} is none of {subject}")));
     }
     let has_one_name = !matches!(schema.as_deref(), Some(Schema::Protobuf(_)));
     Ok(CheckedSchema {
@@ -172,13 +174,18 @@ pub(crate) fn find(
 }
 
 impl SchemaCache {
-    fn get(&self, state: &State, id: i32, content: &Arc<Content>) -> Result<Arc<Schema>, Fault> {
+    fn get(
+        &self,
+        state: &State,
+        id: i32,
+        content: &Arc<Content>,
+    ) -> Result<Arc<Schema>, ValidationError> {
         let mut parsed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, schema)) = parsed.get(&id).filter(|(of, _)| Arc::ptr_eq(of, content)) {
             return Ok(Arc::clone(schema));
         }
         let schema = stored_schema(state, content).map_err(|refusal| {
-            Fault::Wrong(format!("schema {id} cannot be read here: {}", refusal.message))
+            ValidationError::Wrong(format!("schema {id} cannot be read here: {}", refusal.message))
         })?;
         if parsed.len() >= CACHE_CAPACITY {
             parsed.clear();
@@ -235,12 +242,12 @@ mod tests {
         header: Option<&[u8]>,
     ) -> String {
         let (state, parsed) = (state(), SchemaCache::default());
-        let expected = Expected { topic: "t", is_key: false, naming, is_decoded };
+        let expected = ValidationSettings { topic: "t", is_key: false, naming, is_decoded };
         let find = |framed: Framed<'_>| find(&state, &parsed, expected, framed);
         match validator(expected, find)(data, header) {
             Ok(()) => "fine".to_owned(),
-            Err(Fault::Unknown(reason)) => format!("unknown: {reason}"),
-            Err(Fault::Wrong(reason)) => reason,
+            Err(ValidationError::Unknown(reason)) => format!("unknown: {reason}"),
+            Err(ValidationError::Wrong(reason)) => reason,
         }
     }
 

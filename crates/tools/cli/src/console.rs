@@ -51,7 +51,7 @@ impl Output {
 }
 
 /// A command's standard input, output and error.
-pub struct Console {
+pub struct Terminal {
     out: Arc<Mutex<Output>>,
     /// Completes when the background write has finished.
     writing: Option<oneshot::Receiver<()>>,
@@ -74,13 +74,13 @@ pub struct Console {
 /// The width assumed when the terminal does not report one.
 const COLUMNS_DEFAULT: usize = 80;
 
-impl std::fmt::Debug for Console {
+impl std::fmt::Debug for Terminal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Console").field("is_closed", &self.is_closed).finish_non_exhaustive()
+        f.debug_struct("Terminal").field("is_closed", &self.is_closed).finish_non_exhaustive()
     }
 }
 
-impl Console {
+impl Terminal {
     /// The process's own streams.
     pub fn process() -> Self {
         let input = io::BufReader::with_capacity(64 * 1024, io::stdin());

@@ -3,14 +3,14 @@
 
 use futures_util::future::join_all;
 use keld_client::{Admin, ClientError};
-use keld_diagnostics::Question;
+use keld_diagnostics::DiagnosticsQuery;
 use keld_types::BrokerId;
 use serde_json::Value;
 
 /// Sends the query to every broker. Apache Kafka brokers return no data.
 pub(crate) async fn ask(
     admin: &Admin,
-    question: &Question,
+    question: &DiagnosticsQuery,
 ) -> Vec<(BrokerId, Result<Vec<Value>, ClientError>)> {
     let brokers: Vec<BrokerId> = admin.client().metadata().brokers.keys().copied().collect();
     let name = question.to_string();

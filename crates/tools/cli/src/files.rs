@@ -3,12 +3,12 @@
 
 use std::path::Path;
 
-use keld_config::{Properties, Surroundings, Text, resolve};
+use keld_config::{ConfigProviderEnv, Properties, Text, resolve};
 
 use crate::failure::Failure;
 
 /// Gives config providers access to the process's environment variables and files.
-pub const SURROUNDINGS: Surroundings = Surroundings {
+pub const SURROUNDINGS: ConfigProviderEnv = ConfigProviderEnv {
     variable: |name| std::env::var(name).ok(),
     file: |path| std::fs::read(path),
     real_path: |path| path.canonicalize(),

@@ -3,15 +3,15 @@
 use keld_env::Env;
 use serde_json::{Value, json};
 
-use crate::Lent;
-use crate::console::Console;
+use crate::CliBackends;
+use crate::console::Terminal;
 use crate::failure::{Failure, Refused};
 use crate::stop::Stop;
 use crate::verbs;
 
 /// The result of a subcommand that ran in-process.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Answered {
+pub struct CommandOutput {
     /// The `-o json` output, or null if there was none.
     pub value: Value,
     /// The text written to standard error.
@@ -26,10 +26,10 @@ pub async fn answer(
     env: &Env,
     words: &[String],
     input: Vec<u8>,
-    lent: Lent,
+    lent: CliBackends,
     stop: Stop,
-) -> Answered {
-    let (mut console, out, err) = Console::buffers(input);
+) -> CommandOutput {
+    let (mut console, out, err) = Terminal::buffers(input);
     console.keep_values();
     let line: Vec<String> =
         std::iter::once("keld".to_owned()).chain(words.iter().cloned()).collect();
@@ -50,7 +50,7 @@ pub async fn answer(
         Ok(()) | Err(Failure::Silent) => None,
         Err(failure) => Some(failure.into()),
     };
-    Answered { value, said: err.text().trim_end().to_owned(), refused }
+    CommandOutput { value, said: err.text().trim_end().to_owned(), refused }
 }
 
 #[cfg(test)]
@@ -64,7 +64,8 @@ mod tests {
         let env = Simulation::new(1).process("node").env().clone();
         let (_stopper, stop) = Stop::by_wish();
         let words = ["config", "explain", "retention.ms", "--output=json"].map(str::to_owned);
-        let lent = Lent { registry: |_, _| panic!("no schemas"), pipes: |_, _| panic!("no pipes") };
+        let lent =
+            CliBackends { registry: |_, _| panic!("no schemas"), pipes: |_, _| panic!("no pipes") };
         let asked = answer(&env, &words, Vec::new(), lent, stop);
         assert!(size_of_val(&asked) < 4096, "{} bytes", size_of_val(&asked));
     }

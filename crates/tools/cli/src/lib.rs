@@ -48,23 +48,23 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-pub use console::{Buffer, Console};
+pub use console::{Buffer, Terminal};
 pub use failure::Refused;
 pub use files::SURROUNDINGS;
-pub use in_process::{Answered, answer};
+pub use in_process::{CommandOutput, answer};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
 pub use pipes::{OpenPipes, PipeRefusal, Pipes};
 pub use registry::{OpenRegistry, RegistryCall, RegistryRefusal, SchemaRegistry};
 pub use stop::{Stop, StopSignals, Stopper};
-pub use verbs::{Piece, Records, Tail, Wanted, write_record};
+pub use verbs::{RecordChunk, RecordQuery, Records, Tail, write_record};
 
 use crate::scripts::Script;
 
 /// Services from other crates of the same layer, injected by the binary.
 #[derive(Clone, Copy, Debug)]
-pub struct Lent {
+pub struct CliBackends {
     /// Opens the schema registry.
     pub registry: OpenRegistry,
     /// Opens the pipe manager.
@@ -100,17 +100,17 @@ pub fn command() -> clap::Command {
 ///
 /// The program name must be a script name, or the first argument a script name or a subcommand.
 /// Anything else is a usage error.
-pub fn run(arguments: Vec<OsString>, lent: Lent) -> ExitCode {
+pub fn run(arguments: Vec<OsString>, lent: CliBackends) -> ExitCode {
     let runtime = match OsRuntime::start(1, 4) {
         Ok(runtime) => runtime,
         Err(error) => {
-            Console::process().error(format!("cannot start threads: {error}"));
+            Terminal::process().error(format!("cannot start threads: {error}"));
             return ExitCode::FAILURE;
         }
     };
     let env = runtime.env();
     let code = runtime.block_on(async move {
-        let mut console = Console::process();
+        let mut console = Terminal::process();
         run_with(&mut console, &env, arguments, lent).await
     });
     // `None` means a panic, whose message has already been printed.
@@ -119,10 +119,10 @@ pub fn run(arguments: Vec<OsString>, lent: Lent) -> ExitCode {
 
 /// Runs a command with the given streams and environment, and returns the exit code.
 pub async fn run_with(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     arguments: Vec<OsString>,
-    lent: Lent,
+    lent: CliBackends,
 ) -> i32 {
     let mut words: Vec<String> = Vec::with_capacity(arguments.len());
     for argument in arguments {

@@ -3,7 +3,7 @@
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 
-use crate::console::Console;
+use crate::console::Terminal;
 
 /// Minimum width of wrapped text.
 const WIDTH_MIN: usize = 20;
@@ -39,7 +39,7 @@ impl Rows {
     }
 
     /// Writes all rows.
-    pub(crate) fn print(&self, console: &mut Console, form: Form) {
+    pub(crate) fn print(&self, console: &mut Terminal, form: Form) {
         match form {
             Form::Json => console.json(self.json()),
             Form::Table => console.line(self.table()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use keld_client::{Client, ClientError};
 use keld_env::{BoxFuture, Env};
-use keld_pipes::{Change, Classes, Item, Kinds, Latest, Pipe, Refused, State};
+use keld_pipes::{Change, Classes, ConnectorTypes, Item, LookupTables, Pipe, Refused, State};
 
 use crate::failure::Failure;
 
@@ -15,7 +15,7 @@ pub type PipeRefusal = Refused<ClientError>;
 /// Manages a cluster's pipes.
 pub trait Pipes: Send + Sync {
     /// The available source and sink types.
-    fn kinds(&self) -> Kinds;
+    fn kinds(&self) -> ConnectorTypes;
 
     /// Returns the pipe definitions and their status.
     fn state(&self) -> BoxFuture<Result<State, ClientError>>;
@@ -27,7 +27,7 @@ pub trait Pipes: Send + Sync {
     fn sample(&self, pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String>;
 
     /// Loads the current contents of the lookup topics that a pipe's transforms use.
-    fn latest(&self, pipe: &Pipe) -> BoxFuture<Result<Latest, String>>;
+    fn latest(&self, pipe: &Pipe) -> BoxFuture<Result<LookupTables, String>>;
 
     /// Runs pipes in this process, as the host `name`, until `end` completes. Returns their final
     /// status.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanDuration};
 use keld_env::{Clock, Monotonic};
 
-use crate::console::Console;
+use crate::console::Terminal;
 
 /// Interval between redraws on a terminal.
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
@@ -33,7 +33,7 @@ impl Progress {
     }
 
     /// Reports progress if the interval has elapsed.
-    pub(crate) fn tell(&mut self, console: &mut Console, text: impl FnOnce(Duration) -> String) {
+    pub(crate) fn tell(&mut self, console: &mut Terminal, text: impl FnOnce(Duration) -> String) {
         let now = self.clock.monotonic();
         let interval = if console.is_watched { DRAW_INTERVAL } else { LINE_INTERVAL };
         if now - self.told < interval {

@@ -8,7 +8,7 @@ use keld_client::{Consumer, ConsumerRecord};
 use keld_env::Env;
 use keld_types::{Offset, TopicPartition};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 
 /// Bytes per write.
@@ -23,7 +23,7 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 #[derive(Debug)]
 pub(crate) struct Receiving<'a> {
     env: &'a Env,
-    pub(crate) console: &'a mut Console,
+    pub(crate) console: &'a mut Terminal,
     pub(crate) consumer: &'a mut Consumer,
     /// Records written.
     pub(crate) count: u64,
@@ -61,7 +61,7 @@ impl UnderWay {
 }
 
 impl<'a> Receiving<'a> {
-    pub(crate) fn new(env: &'a Env, console: &'a mut Console, consumer: &'a mut Consumer) -> Self {
+    pub(crate) fn new(env: &'a Env, console: &'a mut Terminal, consumer: &'a mut Consumer) -> Self {
         Self { env, console, consumer, count: 0, under_way: None }
     }
 
@@ -137,7 +137,7 @@ impl<'a> Receiving<'a> {
 }
 
 /// Fails if standard output did not accept all records that the group consumed.
-pub(crate) fn check_written(console: &mut Console, group: &str) -> Outcome {
+pub(crate) fn check_written(console: &mut Terminal, group: &str) -> Outcome {
     console.take_failure().map_or(Ok(()), |error| {
         let message = format!("cannot write to standard output: {error}");
         let hint = format!("group {group} goes on at the first record that was not written");

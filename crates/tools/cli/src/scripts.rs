@@ -46,7 +46,7 @@ pub(crate) use dump_log::dump_files;
 use keld_env::Env;
 pub(crate) use reset::parse_datetime;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{CommandSpec, OptionSpec, Options, Short, command_help, flag};
 
@@ -240,7 +240,7 @@ impl Script {
     }
 
     /// Runs the script and returns the exit code.
-    pub(crate) async fn run(self, console: &mut Console, env: &Env, arguments: &[String]) -> i32 {
+    pub(crate) async fn run(self, console: &mut Terminal, env: &Env, arguments: &[String]) -> i32 {
         let arguments = &match self {
             Self::ProducerPerformance => performance::single(arguments),
             Self::EndToEndLatency => performance::named(console, arguments),
@@ -286,7 +286,7 @@ impl Script {
         }
     }
 
-    async fn execute(self, console: &mut Console, env: &Env, options: &Options) -> Outcome {
+    async fn execute(self, console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
         match self {
             Self::Topics => topics::run(console, env, options).await,
             Self::ConsoleProducer => console_producer::run(console, env, options).await,

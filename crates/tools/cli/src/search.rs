@@ -6,9 +6,9 @@ mod stretches;
 use std::sync::atomic::AtomicU32;
 
 use keld_client::ConsumerRecord;
-use keld_pipes::Patterns;
+use keld_pipes::RegexOptions;
 use keld_record::Record;
-use keld_wire::{Sought, Str};
+use keld_wire::{FetchFilter, Str};
 
 pub(crate) use self::batches::ScanResult;
 pub(crate) use self::stretches::{Stretch, stretches};
@@ -19,7 +19,7 @@ use crate::failure::Failure;
 pub(crate) struct Search {
     tests: keld_pipes::Search,
     /// The same filter in the form sent to brokers.
-    sought: Option<Sought>,
+    sought: Option<FetchFilter>,
     /// The number of fetches until the filter is sent to brokers again.
     untold: AtomicU32,
 }
@@ -34,11 +34,11 @@ impl Search {
         if patterns.is_empty() && conditions.is_empty() {
             return Ok(None);
         }
-        let tests = keld_pipes::Search::new(patterns, conditions, Patterns::new(ignore_case));
+        let tests = keld_pipes::Search::new(patterns, conditions, RegexOptions::new(ignore_case));
         let tests = tests.map_err(|error| Failure::usage(error.to_string()))?;
         let words = |texts: &[String]| texts.iter().map(|text| Str::from(text.as_str())).collect();
         let sought =
-            Sought { patterns: words(patterns), conditions: words(conditions), ignore_case };
+            FetchFilter { patterns: words(patterns), conditions: words(conditions), ignore_case };
         Ok(Some(Self { tests, sought: Some(sought), untold: AtomicU32::new(0) }))
     }
 

@@ -14,7 +14,7 @@ use keld_client::{
 };
 use keld_env::Clock;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::stop::Stop;
 
@@ -85,7 +85,7 @@ impl Sending {
         })
     }
 
-    pub(crate) async fn send(&mut self, console: &mut Console, record: ProducerRecord) -> Outcome {
+    pub(crate) async fn send(&mut self, console: &mut Terminal, record: ProducerRecord) -> Outcome {
         tokio::select! {
             biased;
             sent = self.records.send(console, record) => sent,
@@ -99,7 +99,7 @@ impl Sending {
     /// if `is_whole`, meaning that the input was read completely.
     pub(crate) async fn finish(
         mut self,
-        console: &mut Console,
+        console: &mut Terminal,
         is_whole: bool,
     ) -> Result<u64, Failure> {
         let is_finished = tokio::select! {
@@ -118,7 +118,7 @@ impl Sending {
 }
 
 impl Records {
-    async fn send(&mut self, console: &mut Console, record: ProducerRecord) -> Outcome {
+    async fn send(&mut self, console: &mut Terminal, record: ProducerRecord) -> Outcome {
         let sent = match &self.sender {
             Sender::Plain(producer) => producer.send(record).await,
             Sender::Transaction(producer) => Ok(producer.send(record).await?),
@@ -143,7 +143,7 @@ impl Records {
         Ok(())
     }
 
-    fn count(&mut self, console: &mut Console, answer: Result<(), ClientError>) {
+    fn count(&mut self, console: &mut Terminal, answer: Result<(), ClientError>) {
         match answer {
             Ok(()) => self.written += 1,
             Err(error) => {
@@ -158,7 +158,7 @@ impl Records {
         }
     }
 
-    async fn finish(&mut self, console: &mut Console, is_whole: bool) -> Outcome {
+    async fn finish(&mut self, console: &mut Terminal, is_whole: bool) -> Outcome {
         let ended = match &mut self.sender {
             Sender::Plain(producer) => {
                 producer.flush().await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use keld_client::{AcknowledgeType, ShareConsumer, ShareRecord};
 use keld_env::Env;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 
 /// Bytes per write.
@@ -16,7 +16,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct Sharing<'a> {
     pub(crate) env: &'a Env,
-    pub(crate) console: &'a mut Console,
+    pub(crate) console: &'a mut Terminal,
     pub(crate) consumer: ShareConsumer,
     /// The acknowledgement type for written records.
     pub(crate) kind: AcknowledgeType,

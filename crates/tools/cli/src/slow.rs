@@ -1,7 +1,7 @@
 //! The slowest requests of the last hour, merged from all brokers.
 
 use keld_client::Admin;
-use keld_diagnostics::{Question, Subject};
+use keld_diagnostics::{DiagnosticsQuery, Subject};
 use keld_types::ErrorCode;
 use serde_json::{Value, json};
 
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 /// Returns the requests as JSON objects, slowest first.
 pub(crate) async fn slowest(admin: &Admin) -> Result<Vec<Value>, Failure> {
     let mut requests = Vec::new();
-    for (broker, lines) in diagnostics::ask(admin, &Question::Slow).await {
+    for (broker, lines) in diagnostics::ask(admin, &DiagnosticsQuery::Slow).await {
         match lines {
             Ok(lines) => requests.extend(lines.into_iter().map(|mut line| {
                 line["broker"] = json!(broker.get());

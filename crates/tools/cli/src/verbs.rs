@@ -31,9 +31,9 @@ use keld_config::Scope;
 use keld_env::Env;
 use keld_types::TopicName;
 
-pub use self::consume::{Piece, Records, Tail, Wanted, write_record};
-use crate::Lent;
-use crate::console::Console;
+pub use self::consume::{RecordChunk, RecordQuery, Records, Tail, write_record};
+use crate::CliBackends;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::Form;
 use crate::profiles;
@@ -336,7 +336,7 @@ impl Shown {
     }
 
     /// Reports the result of a command that changed something.
-    fn done(&self, console: &mut Console, text: &str) {
+    fn done(&self, console: &mut Terminal, text: &str) {
         match self.form() {
             Form::Table => console.line(text),
             Form::Json => console.json(serde_json::json!({ "done": text })),
@@ -350,7 +350,12 @@ pub(crate) fn command() -> Command {
 }
 
 /// Runs a subcommand and returns the exit code. `words` starts with the program name.
-pub(crate) async fn run(console: &mut Console, env: &Env, words: &[String], lent: Lent) -> i32 {
+pub(crate) async fn run(
+    console: &mut Terminal,
+    env: &Env,
+    words: &[String],
+    lent: CliBackends,
+) -> i32 {
     let matches = Line::command().try_get_matches_from(words);
     let line = match matches.and_then(|matches| {
         let unread = unread_settings(&matches);
@@ -376,10 +381,10 @@ pub(crate) async fn run(console: &mut Console, env: &Env, words: &[String], lent
 
 /// Runs a subcommand for an in-process caller. Usage errors carry no help text.
 pub(crate) async fn answer(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     words: &[String],
-    lent: Lent,
+    lent: CliBackends,
 ) -> Outcome {
     let matches = Line::command().try_get_matches_from(words);
     let line = matches.and_then(|matches| Line::from_arg_matches(&matches)).map_err(|error| {
@@ -390,7 +395,7 @@ pub(crate) async fn answer(
     carry_out(console, env, line.verb, lent).await
 }
 
-async fn carry_out(console: &mut Console, env: &Env, verb: Verb, lent: Lent) -> Outcome {
+async fn carry_out(console: &mut Terminal, env: &Env, verb: Verb, lent: CliBackends) -> Outcome {
     match verb {
         Verb::Topic(verb) => topic::run(console, env, verb).await,
         Verb::Produce(verb) => produce::run(console, env, verb).await,
@@ -440,7 +445,7 @@ fn unread_settings(matches: &ArgMatches) -> Vec<String> {
         .collect()
 }
 
-fn finish(console: &mut Console, outcome: Outcome) -> i32 {
+fn finish(console: &mut Terminal, outcome: Outcome) -> i32 {
     console.flush();
     match outcome {
         Ok(()) => 0,

@@ -13,7 +13,7 @@ pub(crate) struct Call {
     /// Whether it changes state and therefore requires POST.
     pub(crate) is_change: bool,
     verb: &'static [&'static str],
-    takes: &'static [Taken],
+    takes: &'static [Parameter],
     /// The parameter that is passed to the command as standard input.
     pub(crate) input: Option<&'static str>,
     /// Whether the command connects to the cluster.
@@ -22,7 +22,7 @@ pub(crate) struct Call {
 
 /// A parameter of an endpoint.
 #[derive(Debug)]
-struct Taken {
+struct Parameter {
     name: &'static str,
     form: Form,
 }
@@ -39,39 +39,39 @@ enum Form {
     Switch(&'static str),
 }
 
-const fn words(name: &'static str) -> Taken {
-    Taken { name, form: Form::Words }
+const fn words(name: &'static str) -> Parameter {
+    Parameter { name, form: Form::Words }
 }
 
-const fn always(word: &'static str) -> Taken {
-    Taken { name: word, form: Form::Always }
+const fn always(word: &'static str) -> Parameter {
+    Parameter { name: word, form: Form::Always }
 }
 
-const fn option(name: &'static str, option: &'static str) -> Taken {
-    Taken { name, form: Form::Option(option) }
+const fn option(name: &'static str, option: &'static str) -> Parameter {
+    Parameter { name, form: Form::Option(option) }
 }
 
-const fn switch(name: &'static str, option: &'static str) -> Taken {
-    Taken { name, form: Form::Switch(option) }
+const fn switch(name: &'static str, option: &'static str) -> Parameter {
+    Parameter { name, form: Form::Switch(option) }
 }
 
 type Verb = &'static [&'static str];
 
-const fn look(at: &'static str, verb: Verb, takes: &'static [Taken]) -> Call {
+const fn look(at: &'static str, verb: Verb, takes: &'static [Parameter]) -> Call {
     Call { at, is_change: false, verb, takes, input: None, is_of_cluster: true }
 }
 
-const fn change(at: &'static str, verb: Verb, takes: &'static [Taken]) -> Call {
+const fn change(at: &'static str, verb: Verb, takes: &'static [Parameter]) -> Call {
     Call { at, is_change: true, verb, takes, input: None, is_of_cluster: true }
 }
 
 const fn with_schema(at: &'static str, verb: Verb) -> Call {
     // The schema comes from standard input, so a request cannot name a local file.
-    const TAKES: &[Taken] = &[words("subject"), always("-"), option("format", "--format")];
+    const TAKES: &[Parameter] = &[words("subject"), always("-"), option("format", "--format")];
     Call { at, is_change: true, verb, takes: TAKES, input: Some("schema"), is_of_cluster: true }
 }
 
-const OPERATIONS: &[Taken] = &[
+const OPERATIONS: &[Parameter] = &[
     words("principal"),
     words("operations"),
     option("topic", "--topic"),
@@ -80,7 +80,7 @@ const OPERATIONS: &[Taken] = &[
     switch("cluster", "--cluster"),
 ];
 
-const OF_LINK: &[Taken] = &[words("link"), words("topic"), switch("dry_run", "--dry-run")];
+const OF_LINK: &[Parameter] = &[words("link"), words("topic"), switch("dry_run", "--dry-run")];
 
 /// The endpoints that start and cancel a background rebalance.
 pub(crate) const MOVES_START: &str = "moves/start";
@@ -243,7 +243,7 @@ impl Call {
         takes_all(self.at, &names, params)?;
         let mut options: Vec<String> = self.verb.iter().map(|word| (*word).to_owned()).collect();
         let (mut words, mut shown) = (Vec::new(), Vec::new());
-        for Taken { name, form } in self.takes {
+        for Parameter { name, form } in self.takes {
             let values = texts(name, params.get(*name))?;
             match form {
                 Form::Always => words.push((*name).to_owned()),

@@ -13,7 +13,7 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use keld_cli::{Answered, Lent, Stop, answer, write_record};
+use keld_cli::{CliBackends, CommandOutput, Stop, answer, write_record};
 use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
@@ -55,7 +55,7 @@ pub struct About {
     /// Keld's version.
     pub version: &'static str,
     /// Opens the cluster's schema registry and pipes.
-    pub lent: Lent,
+    pub lent: CliBackends,
 }
 
 /// The console of a node. It starts no threads before the first request.
@@ -509,7 +509,8 @@ impl Caller<'_> {
         let (env, lent) = (self.session.env.clone(), self.console.about.lent);
         let work = async move {
             let (_stopper, stop) = Stop::by_wish();
-            let Answered { value, said, refused } = answer(&env, &line, input, lent, stop).await;
+            let CommandOutput { value, said, refused } =
+                answer(&env, &line, input, lent, stop).await;
             // Lists can be long, so they are paginated on the console's thread too.
             let (value, total) = part.take(value);
             (value, total, said, refused)

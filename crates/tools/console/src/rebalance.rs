@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use keld_cli::{Answered, Stopper};
+use keld_cli::{CommandOutput, Stopper};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -82,8 +82,8 @@ impl Rebalances {
 }
 
 impl RebalanceHandle {
-    pub(crate) fn end(self, answered: Answered) {
-        let Answered { value, refused, .. } = answered;
+    pub(crate) fn end(self, answered: CommandOutput) {
+        let CommandOutput { value, refused, .. } = answered;
         let refused = refused.map(|refused| refused.message);
         let number = |name: &str| value[name].as_u64().unwrap_or_default();
         let outcome = json!({

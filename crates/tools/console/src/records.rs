@@ -15,7 +15,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
-use keld_cli::{Piece, Records, Refused, Tail, Wanted};
+use keld_cli::{RecordChunk, RecordQuery, Records, Refused, Tail};
 use keld_client::Client;
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -45,7 +45,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// A parsed `api/records` request.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordsRequest {
-    wanted: Wanted,
+    wanted: RecordQuery,
     is_live: bool,
     shown: String,
 }
@@ -89,7 +89,7 @@ impl RecordsRequest {
             number.map_err(|_| HttpError::bad_request(format!("`{name}` is a number")))
         };
         let partition = number("partition")?.map(i32::try_from).transpose();
-        let wanted = Wanted {
+        let wanted = RecordQuery {
             topic: text("topic").ok_or_else(|| HttpError::bad_request("`topic` is missing"))?,
             partition: partition
                 .map_err(|_| HttpError::bad_request("there is no such partition"))?,
@@ -221,11 +221,11 @@ impl RecordsRequest {
     }
 }
 
-fn is_search(wanted: &Wanted) -> bool {
+fn is_search(wanted: &RecordQuery) -> bool {
     !wanted.patterns.is_empty() || !wanted.conditions.is_empty()
 }
 
-fn records_event(piece: &Piece) -> Bytes {
+fn records_event(piece: &RecordChunk) -> Bytes {
     let data = json!({
         "records": piece.records, "looked": piece.looked, "bytes": piece.bytes, "left": piece.left,
         "all": piece.all, "skipped": piece.skipped, "next": piece.next,
@@ -240,7 +240,7 @@ fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
 }
 
 /// The command that prints the same records.
-fn shown(wanted: &Wanted, is_live: bool, bootstrap: Option<&str>) -> String {
+fn shown(wanted: &RecordQuery, is_live: bool, bootstrap: Option<&str>) -> String {
     let mut words = vec!["keld consume".to_owned(), quoted(&wanted.topic)];
     words.extend(wanted.partition.map(|partition| format!("-p {partition}")));
     let is_search = is_search(wanted);

@@ -98,7 +98,7 @@ fn old_messages_become_batches_with_the_same_records() {
         check(&found.next().expect("a batch").expect("readable"), timestamps, &what);
         assert!(found.next().is_none(), "{what}");
         assert_eq!(found.consumed(), old.len(), "{what}");
-        let (kept, size) = batch_of_old(&old, true).expect("readable");
+        let (kept, size) = convert_legacy(&old, true).expect("readable");
         assert_eq!((kept.header().compression(), size), (Some(codec), old.len()));
         check(&kept, timestamps, &what);
         // The client path accepts only magic 2 and rejects them.

@@ -14,7 +14,8 @@ fn read(
     read_file: ReadFile,
 ) -> anyhow::Result<NodeSpec> {
     let variable = |name: &str| Some(format!("value of {name}"));
-    let surroundings = Surroundings { variable, file: read_file, real_path: |it| Ok(it.into()) };
+    let surroundings =
+        ConfigProviderEnv { variable, file: read_file, real_path: |it| Ok(it.into()) };
     super::read(variables, file, &surroundings)
 }
 

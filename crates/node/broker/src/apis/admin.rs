@@ -20,19 +20,19 @@ pub(crate) mod elect_leaders;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_partition_reassignments;
-mod mutations;
+mod mutation_quota;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
 
-use crate::facts::Facts;
-use crate::figures::Figures;
+use crate::diagnostics::Diagnostics;
 use crate::links::Links;
+use crate::node_context::NodeContext;
 use crate::quotas::Quotas;
 use crate::replicas::directory_moves::DirectoryMoves;
 use crate::replicas::logs::LogDirectories;
 use crate::replicas::partitions::PartitionTable;
-use keld_controller::{ApiError, Reply as Decided};
+use keld_controller::{ApiError, Reply as ControllerReply};
 use keld_quorum::QuorumHandle;
 use keld_types::ErrorCode;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ use std::sync::Arc;
 /// State shared by the admin handlers.
 #[derive(Debug)]
 pub(crate) struct AdminApi {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     /// Mutations are forwarded to the active controller before they reach this handle.
     pub(crate) quorum: QuorumHandle,
     pub(crate) logs: Arc<LogDirectories>,
@@ -48,17 +48,17 @@ pub(crate) struct AdminApi {
     pub(crate) moves: Arc<DirectoryMoves>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) links: Arc<Links>,
-    pub(crate) figures: Arc<Figures>,
+    pub(crate) diagnostics: Arc<Diagnostics>,
 }
 
 /// Kafka's message for a throttled mutation.
 const QUOTA_EXCEEDED: &str = "The throttling quota has been exceeded.";
 
 /// Awaits the result of a controller command that has no response body.
-async fn done(decided: impl Future<Output = Decided>) -> ApiError {
+async fn done(decided: impl Future<Output = ControllerReply>) -> ApiError {
     match decided.await {
-        Decided::Done => ApiError::bare(ErrorCode::NONE),
-        Decided::Refused(error) => error,
+        ControllerReply::Done => ApiError::bare(ErrorCode::NONE),
+        ControllerReply::Refused(error) => error,
         _other => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
     }
 }

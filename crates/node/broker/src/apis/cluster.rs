@@ -3,17 +3,17 @@
 pub(crate) mod api_versions;
 pub(crate) mod describe_cluster;
 pub(crate) mod describe_topic_partitions;
-mod described;
 mod encoded_topics;
 pub(crate) mod get_telemetry_subscriptions;
 pub(crate) mod metadata;
+mod metadata_entries;
 pub(crate) mod push_telemetry;
 pub(crate) mod sasl;
 mod telemetry;
 
-use crate::controller::NewTopics;
-use crate::facts::Facts;
-use crate::membership::departures::Departures;
+use crate::controller::TopicCreator;
+use crate::membership::recently_fenced::RecentlyFenced;
+use crate::node_context::NodeContext;
 use crate::replicas::fetchers::Fetchers;
 use keld_quorum::QuorumHandle;
 use keld_wire::ApiKey;
@@ -25,11 +25,11 @@ pub(crate) use telemetry::Telemetry;
 /// State shared by the cluster handlers.
 #[derive(Debug)]
 pub(crate) struct ClusterApi {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) quorum: QuorumHandle,
-    pub(crate) topics: Arc<NewTopics>,
+    pub(crate) topics: Arc<TopicCreator>,
     /// Recently fenced brokers.
-    pub(crate) departures: Arc<Departures>,
+    pub(crate) recently_fenced: Arc<RecentlyFenced>,
     /// Used to find unreachable leaders.
     pub(crate) fetchers: Arc<Fetchers>,
     /// Client metrics.

@@ -23,10 +23,10 @@ pub(crate) mod streams_group_heartbeat;
 pub(crate) mod streams_group_topology_description_update;
 pub(crate) mod sync_group;
 
-use crate::brokers::Brokers;
-use crate::controller::NewTopics;
+use crate::broker_client::BrokerClient;
+use crate::controller::TopicCreator;
 use crate::coordination::Groups;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use crate::share_state::{Persister, ShareStates};
 use crate::transactions::Transactions;
@@ -38,14 +38,14 @@ use std::sync::Arc;
 /// State shared by the group handlers.
 #[derive(Debug)]
 pub(crate) struct GroupsApi {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) share_states: Arc<ShareStates>,
     pub(crate) persister: Arc<Persister>,
     pub(crate) partitions: Arc<PartitionTable>,
-    pub(crate) brokers: Brokers,
-    pub(crate) topics: Arc<NewTopics>,
+    pub(crate) brokers: BrokerClient,
+    pub(crate) topics: Arc<TopicCreator>,
 }
 
 impl GroupsApi {
@@ -62,6 +62,6 @@ impl GroupsApi {
         if group_id.is_empty() {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
-        self.groups.look_at(group_id, describe)
+        self.groups.read_shard(group_id, describe)
     }
 }

@@ -7,15 +7,15 @@ pub(crate) mod peers;
 pub(crate) mod raft_voters;
 
 use crate::controller::ControllerClient;
-use crate::facts::Facts;
 use crate::membership::liveness::Liveness;
+use crate::node_context::NodeContext;
 use keld_quorum::QuorumHandle;
 use std::sync::Arc;
 
 /// State shared by the quorum handlers.
 #[derive(Debug)]
 pub(crate) struct QuorumApi {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) quorum: QuorumHandle,
     pub(crate) controller: Arc<ControllerClient>,
     pub(crate) liveness: Arc<Liveness>,

@@ -6,7 +6,7 @@ pub(crate) mod share_fetch;
 
 use crate::apis::records::leader_hint::LeaderHint;
 use crate::context::RequestContext;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use crate::shares::Shares;
 use keld_metadata::Feature;
@@ -20,7 +20,7 @@ const MEMBER_ID_LENGTH_MAX: usize = 36;
 /// State shared by the share group handlers.
 #[derive(Debug)]
 pub(crate) struct SharesApi {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) shares: Arc<Shares>,
 }
@@ -37,7 +37,7 @@ impl SharesApi {
         group: Option<&Str>,
         member: Option<&Str>,
     ) -> Result<(GroupId, MemberId), ErrorCode> {
-        if self.facts.image_now().features.level(Feature::SHARE_VERSION) < 1 {
+        if self.node_context.image_now().features.level(Feature::SHARE_VERSION) < 1 {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
         let member = member.filter(|id| (1..=MEMBER_ID_LENGTH_MAX).contains(&id.len()));
@@ -55,10 +55,10 @@ impl SharesApi {
         if context.access.is_none() {
             return true;
         }
-        let image = self.facts.image();
+        let image = self.node_context.image();
         let topic = image.topic_by_id(partition.topic_id);
         topic.is_none_or(|topic| {
-            context.may(AclOperation::Read, ResourceType::Topic, topic.name.as_str())
+            context.authorize(AclOperation::Read, ResourceType::Topic, topic.name.as_str())
         })
     }
 
@@ -72,8 +72,13 @@ impl SharesApi {
         if !matches!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH) {
             return None;
         }
-        let topic = self.facts.image_now().topic_by_id(partition.topic_id)?.name.clone();
+        let topic = self.node_context.image_now().topic_by_id(partition.topic_id)?.name.clone();
         let index = partition.partition;
-        Some(LeaderHint::find(&self.facts, &self.partitions, &context.listener, (&topic, index)))
+        Some(LeaderHint::find(
+            &self.node_context,
+            &self.partitions,
+            &context.listener,
+            (&topic, index),
+        ))
     }
 }

@@ -11,7 +11,7 @@ pub(crate) mod write_txn_markers;
 
 use crate::controller::ProducerIds;
 use crate::coordination::Groups;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::transactions::{Markers, Transactions};
 use keld_types::ErrorCode;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// State shared by the transaction handlers.
 #[derive(Debug)]
 pub(crate) struct TransactionsApi {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) markers: Arc<Markers>,
     pub(crate) groups: Arc<Groups>,

@@ -1,6 +1,6 @@
 //! Describes the changes that a request makes, with old values, new values and outcomes.
 //!
-//! [`Changes::of`] inspects the request before it runs, and [`Changes::told`] inspects the
+//! [`Changes::of`] inspects the request before it runs, and [`Changes::events`] inspects the
 //! response. Secrets are redacted.
 
 use super::event::Event;
@@ -52,7 +52,7 @@ pub(crate) const fn is_change(key: ApiKey) -> bool {
 
 /// One resource to be changed.
 #[derive(Debug)]
-struct Item {
+struct ChangedResource {
     kind: &'static str,
     name: String,
     /// The changed properties, each with its name, old value and new value.
@@ -61,7 +61,7 @@ struct Item {
 
 /// The changes that a request asks for.
 #[derive(Debug)]
-pub(crate) struct Changes(Vec<Item>);
+pub(crate) struct Changes(Vec<ChangedResource>);
 
 /// The error codes of a request's items.
 enum Outcomes {
@@ -90,7 +90,7 @@ fn value(name: impl Into<Value>, before: impl Into<Value>, after: impl Into<Valu
     json!({ "name": name, "before": before, "after": after })
 }
 
-fn result(item: Item, code: ErrorCode) -> Event {
+fn result(item: ChangedResource, code: ErrorCode) -> Event {
     let is_refused = [
         ErrorCode::TOPIC_AUTHORIZATION_FAILED,
         ErrorCode::GROUP_AUTHORIZATION_FAILED,
@@ -113,12 +113,13 @@ impl Changes {
     /// requests.
     pub(crate) fn of(image: &ClusterImage, request: &Request) -> Option<Self> {
         let mut items = Vec::new();
-        let mut add = |kind, name: String, values| items.push(Item { kind, name, values });
+        let mut add =
+            |kind, name: String, values| items.push(ChangedResource { kind, name, values });
         match request {
             Request::CreateTopics(asked) if !asked.validate_only => {
                 for topic in &asked.topics {
                     let options = topic.configs.iter().map(|option| {
-                        shown(Scope::Topic, &option.name, None, option.value.as_deref())
+                        config_change(Scope::Topic, &option.name, None, option.value.as_deref())
                     });
                     let mut values = match topic.num_partitions {
                         count @ 1.. => vec![value("partitions", Value::Null, count)],
@@ -156,7 +157,7 @@ impl Changes {
                     after.extend(given.map(|option| (&*option.name, option.value.as_deref())));
                     let values = after.into_iter().filter_map(|(name, after)| {
                         let before = before.get(name).map(String::as_str);
-                        (before != after).then(|| shown(scope, name, before, after))
+                        (before != after).then(|| config_change(scope, name, before, after))
                     });
                     add(kind, resource.resource_name.to_string(), values.collect());
                 }
@@ -176,7 +177,7 @@ impl Changes {
                             }
                             _set => Some(given.to_owned()),
                         };
-                        shown(scope, &option.name, before, after.as_deref())
+                        config_change(scope, &option.name, before, after.as_deref())
                     });
                     add(kind, resource.resource_name.to_string(), values.collect());
                 }
@@ -299,40 +300,40 @@ impl Changes {
     }
 
     /// Builds one audit event per item from the response.
-    pub(crate) fn told(self, response: &Response) -> Vec<Event> {
+    pub(crate) fn events(self, response: &Response) -> Vec<Event> {
         if let Response::DeleteAcls(answer) = response {
             return self.deleted_acls(answer);
         }
         let outcomes = outcomes(response);
         let items = self.0.into_iter().enumerate();
-        let told = items.map(|(place, item)| {
+        let events = items.map(|(place, item)| {
             let code = outcomes.of(place, &item.name);
             result(item, code)
         });
-        told.collect()
+        events.collect()
     }
 
     /// Only the response lists the ACLs that a filter matched.
     fn deleted_acls(self, answer: &keld_wire::messages::DeleteAclsResponse) -> Vec<Event> {
-        let mut told = Vec::new();
+        let mut events = Vec::new();
         for (item, found) in self.0.into_iter().zip(&answer.filter_results) {
             if !found.error_code.is_none() {
-                told.push(result(item, found.error_code));
+                events.push(result(item, found.error_code));
                 continue;
             }
-            told.extend(found.matching_acls.iter().map(|deleted| {
+            events.extend(found.matching_acls.iter().map(|deleted| {
                 let before = Acl::from_deleted(deleted).map(|acl| acl.to_string());
                 let values = vec![value("acl", before, Value::Null)];
                 let name = deleted.resource_name.to_string();
-                result(Item { kind: "ACL", name, values }, deleted.error_code)
+                result(ChangedResource { kind: "ACL", name, values }, deleted.error_code)
             }));
         }
-        told
+        events
     }
 }
 
 /// A config change, with secret values redacted.
-fn shown(scope: Scope, name: &str, before: Option<&str>, after: Option<&str>) -> Value {
+fn config_change(scope: Scope, name: &str, before: Option<&str>, after: Option<&str>) -> Value {
     let is_secret = is_secret(scope, name);
     let show = |text| if is_secret { HIDDEN } else { text };
     value(name, before.map(show), after.map(show))
@@ -409,7 +410,7 @@ fn replicas(
 }
 
 /// The first error, if any.
-fn worst(codes: impl IntoIterator<Item = ErrorCode>) -> ErrorCode {
+fn first_error(codes: impl IntoIterator<Item = ErrorCode>) -> ErrorCode {
     codes.into_iter().find(|code| !code.is_none()).unwrap_or_default()
 }
 
@@ -426,7 +427,9 @@ fn outcomes(response: &Response) -> Outcomes {
                 $answer
                     .$list
                     .iter()
-                    .map(|it| (&it.$name, worst(it.$partitions.iter().map(|one| one.error_code))))
+                    .map(|it| {
+                        (&it.$name, first_error(it.$partitions.iter().map(|one| one.error_code)))
+                    })
                     .collect(),
             )
         };

@@ -2,8 +2,8 @@
 
 use super::changes::is_change;
 use super::event::{Caller, Event};
-use super::trail::{AuditBatch, AuditPlace, Trail};
-use crate::facts::Facts;
+use super::queue::{AuditBatch, AuditDestination, AuditQueue};
+use crate::node_context::NodeContext;
 use bytes::Bytes;
 use keld_config::AuditConfig;
 use keld_env::Monotonic;
@@ -19,33 +19,33 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Interval in which a repeated use or login is logged only once.
-const PAUSE: Duration = Duration::from_secs(300);
+const DEDUP_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum distinct events remembered for deduplication. The set is cleared when full.
 const SEEN_MAX: usize = 65_536;
 
 /// A node's audit log. It queues events for the writers of each destination.
 #[derive(Debug)]
 pub struct AuditLog {
-    pub(super) facts: Arc<Facts>,
+    pub(super) node_context: Arc<NodeContext>,
     config: AuditConfig,
-    trails: Vec<Trail>,
-    seen: Seen,
+    queues: Vec<AuditQueue>,
+    seen: RecentEvents,
 }
 
 /// Recently logged events, for deduplication.
 #[derive(Debug, Default)]
-struct Seen {
+struct RecentEvents {
     hasher: RandomState,
     /// The start of the interval, and the hashes of its events.
     known: Mutex<(Monotonic, HashSet<u64>)>,
 }
 
-impl Seen {
+impl RecentEvents {
     fn is_new(&self, what: impl Hash, now: Monotonic) -> bool {
         let what = self.hasher.hash_one(what);
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         let (since, known) = &mut *known;
-        if now.saturating_sub(*since) >= PAUSE || known.len() >= SEEN_MAX {
+        if now.saturating_sub(*since) >= DEDUP_INTERVAL || known.len() >= SEEN_MAX {
             known.clear();
             *since = now;
         }
@@ -55,24 +55,30 @@ impl Seen {
 
 impl AuditLog {
     /// Returns `None` if auditing is not configured.
-    pub(crate) fn new(facts: &Arc<Facts>) -> Option<Arc<Self>> {
-        let node = facts.config();
+    pub(crate) fn new(node_context: &Arc<NodeContext>) -> Option<Arc<Self>> {
+        let node = node_context.config();
         let config = node.audit.clone()?;
         // A controller-only node cannot write to a topic.
         let to_topic = config.to_topic && node.roles.broker;
-        let places = [(config.file.is_some(), AuditPlace::File), (to_topic, AuditPlace::Topic)];
+        let places =
+            [(config.file.is_some(), AuditDestination::File), (to_topic, AuditDestination::Topic)];
         let wanted = places.into_iter().filter(|(is_wanted, _)| *is_wanted);
-        let trails = wanted.map(|(_, place)| Trail::new(place)).collect();
-        Some(Arc::new(Self { facts: Arc::clone(facts), config, trails, seen: Seen::default() }))
+        let queues = wanted.map(|(_, place)| AuditQueue::new(place)).collect();
+        Some(Arc::new(Self {
+            node_context: Arc::clone(node_context),
+            config,
+            queues,
+            seen: RecentEvents::default(),
+        }))
     }
 
     /// Whether requests of this API are logged with their changes.
-    pub(crate) fn watches(&self, api: ApiKey) -> bool {
+    pub(crate) fn audits(&self, api: ApiKey) -> bool {
         self.config.changes && is_change(api)
     }
 
     /// Whether allowed operations, such as reads and writes, are logged.
-    pub(crate) fn tells_uses(&self) -> bool {
+    pub(crate) fn audits_uses(&self) -> bool {
         self.config.uses
     }
 
@@ -85,7 +91,7 @@ impl AuditLog {
         repeated: u64,
     ) {
         // A denied mutation is logged from its response instead.
-        if !self.config.refusals || self.watches(who.api) {
+        if !self.config.refusals || self.audits(who.api) {
             return;
         }
         let reason = json!({
@@ -93,38 +99,38 @@ impl AuditLog {
             "reason": reason.to_string(),
             "repeated": (repeated > 0).then_some(repeated),
         });
-        self.tell("refusal", [whose(who), what(action), reason]);
+        self.record("refusal", [caller_fields(who), what(action), reason]);
     }
 
     /// Records an allowed operation.
     pub(crate) fn used(&self, who: &Caller<'_>, action: Action<'_>) {
         let Action { operation, resource_type, name } = action;
         let key = (who.principal, who.host, operation, resource_type, name);
-        if !self.watches(who.api) && self.seen.is_new(key, self.facts.env.clock.monotonic()) {
-            self.tell("use", [whose(who), what(action), json!({ "allowed": true })]);
+        if !self.audits(who.api) && self.seen.is_new(key, self.node_context.env.clock.monotonic()) {
+            self.record("use", [caller_fields(who), what(action), json!({ "allowed": true })]);
         }
     }
 
     /// Records a successful connection to a secured listener.
-    pub(crate) fn entered(&self, principal: &Principal, host: IpAddr, listener: &str) {
-        let now = self.facts.env.clock.monotonic();
+    pub(crate) fn login_succeeded(&self, principal: &Principal, host: IpAddr, listener: &str) {
+        let now = self.node_context.env.clock.monotonic();
         if self.config.logins && self.seen.is_new((principal, host, listener), now) {
             let event = json!({
                 "principal": principal.to_string(), "host": host.to_string(), "listener": listener,
                 "allowed": true,
             });
-            self.tell("login", [event]);
+            self.record("login", [event]);
         }
     }
 
     /// Records a failed authentication. `repeated` counts the earlier ones that were suppressed.
-    pub(crate) fn turned_away(&self, host: IpAddr, listener: &str, reason: &str, repeated: u64) {
+    pub(crate) fn login_failed(&self, host: IpAddr, listener: &str, reason: &str, repeated: u64) {
         if self.config.logins {
             let event = json!({
                 "host": host.to_string(), "listener": listener, "allowed": false, "reason": reason,
                 "repeated": (repeated > 0).then_some(repeated),
             });
-            self.tell("login", [event]);
+            self.record("login", [event]);
         }
     }
 
@@ -132,19 +138,18 @@ impl AuditLog {
     pub(crate) fn changed(&self, who: &Caller<'_>, client_id: &str, results: Vec<Event>) {
         let client_id = json!({ "client_id": (!client_id.is_empty()).then_some(client_id) });
         for result in results {
-            self.tell("change", [whose(who), client_id.clone(), result]);
+            self.record("change", [caller_fields(who), client_id.clone(), result]);
         }
     }
 
-    fn tell<const PARTS: usize>(&self, event: &str, parts: [Event; PARTS]) {
+    fn record<const PARTS: usize>(&self, event: &str, parts: [Event; PARTS]) {
         let line = Bytes::from(self.line(event, parts));
-        self.trails.iter().for_each(|trail| trail.push(&line));
+        self.queues.iter().for_each(|queue| queue.push(&line));
     }
 
     fn line<const PARTS: usize>(&self, event: &str, parts: [Event; PARTS]) -> Vec<u8> {
-        let time = time(self.facts.env.clock.wall_ms());
-        let head =
-            json!({ "time": time, "node": self.facts.config().node_id.get(), "event": event });
+        let time = time(self.node_context.env.clock.wall_ms());
+        let head = json!({ "time": time, "node": self.node_context.config().node_id.get(), "event": event });
         let mut line = serde_json::Map::new();
         for part in std::iter::once(head).chain(parts) {
             if let Value::Object(members) = part {
@@ -156,34 +161,39 @@ impl AuditLog {
 
     /// Waits for the next lines for a destination. Each is a JSON object without a newline. Calling
     /// this again confirms that the previous batch was written or reported as lost.
-    pub async fn next(&self, place: AuditPlace) -> AuditBatch {
-        let Some(trail) = self.trails.iter().find(|trail| trail.place == place) else {
+    pub async fn next(&self, place: AuditDestination) -> AuditBatch {
+        let Some(queue) = self.queues.iter().find(|queue| queue.place == place) else {
             return std::future::pending().await;
         };
         let dropped = |count: u64| self.line("dropped", [json!({ "count": count })]).into();
-        trail.next(dropped).await
+        queue.next(dropped).await
     }
 
     /// Reports lines of a batch that could not be written. `is_lost` selects them by index.
-    pub fn lose(&self, place: AuditPlace, batch: &AuditBatch, is_lost: impl Fn(usize) -> bool) {
-        let trail = self.trails.iter().find(|trail| trail.place == place);
-        trail.into_iter().for_each(|trail| trail.lose(batch, &is_lost));
+    pub fn lose(
+        &self,
+        place: AuditDestination,
+        batch: &AuditBatch,
+        is_lost: impl Fn(usize) -> bool,
+    ) {
+        let queue = self.queues.iter().find(|queue| queue.place == place);
+        queue.into_iter().for_each(|queue| queue.lose(batch, &is_lost));
     }
 
     /// Completes when all recorded events have been written.
     pub async fn settled(&self) {
-        for trail in &self.trails {
-            trail.settled().await;
+        for queue in &self.queues {
+            queue.settled().await;
         }
     }
 
     /// For each destination: its name, the events recorded and the events dropped.
     pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
-        self.trails.iter().map(Trail::counts)
+        self.queues.iter().map(AuditQueue::counts)
     }
 }
 
-fn whose(who: &Caller<'_>) -> Event {
+fn caller_fields(who: &Caller<'_>) -> Event {
     json!({
         "principal": who.principal.to_string(), "host": who.host.to_string(), "api": who.api.name(),
     })
@@ -218,7 +228,7 @@ mod tests {
 
     #[test]
     fn the_same_is_new_again_after_a_while() {
-        let seen = Seen::default();
+        let seen = RecentEvents::default();
         let at = |what: &str, seconds| seen.is_new(what, Duration::from_secs(seconds));
         assert_eq!([at("a", 1), at("a", 2), at("b", 2), at("a", 301)], [true, false, true, true]);
     }

@@ -3,9 +3,9 @@
 //! A command is submitted to the local quorum if this node is the active controller, and sent over
 //! the network otherwise. The broker's own commands take this path. Client requests are forwarded
 //! unchanged ([`super::forwarding`]). Both find the controller through
-//! [`ControllerClient::until_taken`].
+//! [`ControllerClient::retry_until_accepted`].
 
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use keld_controller::{ApiError, BrokerRef, Command, ProducerIdBlock, Reply};
 use keld_quorum::{ActiveController, QuorumHandle};
 use keld_transport::{Peer, PeerError};
@@ -15,26 +15,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Backoff between attempts while no controller accepts the request.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Sends commands to the active controller.
 #[derive(Debug)]
 pub(crate) struct ControllerClient {
-    pub(super) facts: Arc<Facts>,
+    pub(super) node_context: Arc<NodeContext>,
     quorum: QuorumHandle,
 }
 
 /// The result of one attempt.
-pub(super) enum Try<T> {
+pub(super) enum Attempt<T> {
     /// The active controller responded.
-    Taken(T),
+    Accepted(T),
     /// No active controller responded. The value is returned if the timeout expires.
-    NotTaken(T),
+    NotAccepted(T),
 }
 
 impl ControllerClient {
-    pub(crate) fn new(facts: Arc<Facts>, quorum: QuorumHandle) -> Self {
-        Self { facts, quorum }
+    pub(crate) fn new(node_context: Arc<NodeContext>, quorum: QuorumHandle) -> Self {
+        Self { node_context, quorum }
     }
 
     /// Whether another node is the active controller, or none is.
@@ -64,29 +64,29 @@ impl ControllerClient {
                 };
                 match &reply {
                     Reply::Refused(error) if error.code == ErrorCode::NOT_CONTROLLER => {
-                        Try::NotTaken(reply)
+                        Attempt::NotAccepted(reply)
                     }
-                    _ => Try::Taken(reply),
+                    _ => Attempt::Accepted(reply),
                 }
             }
         };
-        self.until_taken(timeout, ask).await
+        self.retry_until_accepted(timeout, ask).await
     }
 
     /// `request.timeout.ms`.
     pub(super) fn request_timeout(&self) -> Duration {
-        let timeout = self.facts.config().limits.request_timeout_ms;
+        let timeout = self.node_context.config().limits.request_timeout_ms;
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
     }
 
     /// Calls `ask` with the active controller and the remaining time until a controller accepts,
     /// the timeout expires or the node stops. Retries immediately when the controller changes.
-    pub(super) async fn until_taken<T, F: Future<Output = Try<T>>>(
+    pub(super) async fn retry_until_accepted<T, F: Future<Output = Attempt<T>>>(
         &self,
         timeout: Duration,
         ask: impl Fn(ActiveController, Duration) -> F,
     ) -> T {
-        let clock = &self.facts.env.clock;
+        let clock = &self.node_context.env.clock;
         let deadline = clock.monotonic() + timeout;
         let mut controllers = self.quorum.watch_controller();
         loop {
@@ -100,23 +100,26 @@ impl ControllerClient {
                 _ = controllers.changed(), if is_remote => continue,
             };
             let otherwise = match tried {
-                Try::Taken(answer) => return answer,
-                Try::NotTaken(answer) => answer,
+                Attempt::Accepted(answer) => return answer,
+                Attempt::NotAccepted(answer) => answer,
             };
-            if clock.monotonic() >= deadline || self.facts.is_stopping() {
+            if clock.monotonic() >= deadline || self.node_context.is_stopping() {
                 return otherwise;
             }
             tokio::select! {
                 biased;
                 _ = controllers.changed() => {}
-                () = clock.sleep_until((clock.monotonic() + RETRY_PAUSE).min(deadline)) => {}
+                () = clock.sleep_until((clock.monotonic() + RETRY_BACKOFF).min(deadline)) => {}
             }
         }
     }
 
     /// This broker's id and current epoch.
     pub(crate) fn broker_ref(&self) -> BrokerRef {
-        BrokerRef { id: self.facts.config().node_id, epoch: self.facts.broker_epoch() }
+        BrokerRef {
+            id: self.node_context.config().node_id,
+            epoch: self.node_context.broker_epoch(),
+        }
     }
 }
 

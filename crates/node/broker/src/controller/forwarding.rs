@@ -1,13 +1,13 @@
 //! Forwards client requests to the active controller in an Envelope that identifies the client
 //! (KIP-590). `crate::apis::quorum::envelope` is the receiving side.
 
-use super::client::{ControllerClient, Try};
-use crate::audit::Watched;
+use super::client::{Attempt, ControllerClient};
+use crate::audit::AuditedRequest;
 use crate::context::RequestContext;
 use crate::reply::Reply;
 use bytes::Bytes;
 use keld_quorum::ActiveController;
-use keld_types::{ErrorCode, Proof};
+use keld_types::{AuthMethod, ErrorCode};
 use keld_wire::messages::{DefaultPrincipalData, EnvelopeRequest, RequestHeader};
 use keld_wire::{ApiKey, Encode as _, EncodeError, Encoder};
 use std::net::IpAddr;
@@ -47,18 +47,18 @@ pub(crate) const fn is_forwarded(key: ApiKey) -> bool {
 
 impl ControllerClient {
     /// Forwards a request to the active controller, retrying until one accepts it. `otherwise`
-    /// builds the reply on a timeout. The result is audited if `watched` is set.
+    /// builds the reply on a timeout. The result is audited if `audited` is set.
     pub(crate) fn forward(
         self: &Arc<Self>,
         context: &RequestContext,
         body: Bytes,
-        watched: Option<Watched>,
+        audited: Option<AuditedRequest>,
         otherwise: impl FnOnce() -> Reply + Send + 'static,
     ) -> Reply {
         let envelope = match envelope(context, &body) {
             Ok(mut envelope) => {
-                if watched.is_some() {
-                    envelope.ask_account();
+                if audited.is_some() {
+                    envelope.request_audit_report();
                 }
                 envelope
             }
@@ -71,18 +71,18 @@ impl ControllerClient {
         Reply::Eventually(Box::pin(async move {
             let timeout = this.request_timeout();
             let ask = |controller, left| send(controller, envelope.clone(), left);
-            match this.until_taken(timeout, ask).await {
+            match this.retry_until_accepted(timeout, ask).await {
                 Forwarded::Answered { answer, account } => {
-                    if let Some(watched) = watched {
-                        watched.answered_elsewhere(&answer, account.as_ref());
+                    if let Some(audited) = audited {
+                        audited.completed_remotely(&answer, account.as_ref());
                     }
                     Reply::Raw(answer)
                 }
                 Forwarded::Refused => Reply::Close,
-                Forwarded::NotTaken => match watched {
+                Forwarded::NotAccepted => match audited {
                     None => otherwise(),
-                    Some(watched) => {
-                        otherwise().amended(Box::new(move |response| watched.answered(response)))
+                    Some(audited) => {
+                        otherwise().amended(Box::new(move |response| audited.completed(response)))
                     }
                 },
             }
@@ -95,30 +95,30 @@ async fn send(
     controller: ActiveController,
     envelope: EnvelopeRequest,
     timeout: Duration,
-) -> Try<Forwarded> {
+) -> Attempt<Forwarded> {
     let peer = match controller {
         ActiveController::Remote { peer, .. } => peer,
         // This node became the controller meanwhile.
-        ActiveController::Local(_) => return Try::Taken(Forwarded::NotTaken),
-        ActiveController::Unknown => return Try::NotTaken(Forwarded::NotTaken),
+        ActiveController::Local(_) => return Attempt::Accepted(Forwarded::NotAccepted),
+        ActiveController::Unknown => return Attempt::NotAccepted(Forwarded::NotAccepted),
     };
     match peer.call(envelope, timeout).await {
         Ok(response) => match (response.error_code, &response.response_data) {
-            (ErrorCode::NONE, Some(answer)) => Try::Taken(Forwarded::Answered {
+            (ErrorCode::NONE, Some(answer)) => Attempt::Accepted(Forwarded::Answered {
                 answer: answer.clone(),
                 account: response.account().cloned(),
             }),
-            (ErrorCode::NOT_CONTROLLER, _) => Try::NotTaken(Forwarded::NotTaken),
+            (ErrorCode::NOT_CONTROLLER, _) => Attempt::NotAccepted(Forwarded::NotAccepted),
             // Closing the connection makes the client negotiate API versions again.
-            (ErrorCode::UNSUPPORTED_VERSION, _) => Try::Taken(Forwarded::Refused),
+            (ErrorCode::UNSUPPORTED_VERSION, _) => Attempt::Accepted(Forwarded::Refused),
             (code, _) => {
                 tracing::warn!(%code, "the controller does not take a forwarded request");
-                Try::Taken(Forwarded::NotTaken)
+                Attempt::Accepted(Forwarded::NotAccepted)
             }
         },
         Err(error) => {
             tracing::debug!(%error, "the controller cannot be asked");
-            Try::NotTaken(Forwarded::NotTaken)
+            Attempt::NotAccepted(Forwarded::NotAccepted)
         }
     }
 }
@@ -129,7 +129,7 @@ enum Forwarded {
     /// The client must reconnect.
     Refused,
     /// No controller accepted the request.
-    NotTaken,
+    NotAccepted,
 }
 
 fn envelope(context: &RequestContext, body: &Bytes) -> Result<EnvelopeRequest, EncodeError> {
@@ -147,7 +147,7 @@ fn envelope(context: &RequestContext, body: &Bytes) -> Result<EnvelopeRequest, E
     let mut principal = DefaultPrincipalData {
         r#type: context.principal.kind().into(),
         name: context.principal.name().into(),
-        token_authenticated: context.proof == Proof::Token,
+        token_authenticated: context.proof == AuthMethod::Token,
         ..DefaultPrincipalData::default()
     };
     principal.set_groups(context.principal.groups())?;

@@ -3,8 +3,8 @@
 //! As in Kafka, the client gets an unknown-topic error immediately and retries.
 
 use super::client::ControllerClient;
-use crate::facts::Facts;
-use crate::repeats::Repeats;
+use crate::log_rate_limit::LogRateLimiter;
+use crate::node_context::NodeContext;
 use keld_controller::{Command, Reply};
 use keld_types::{ErrorCode, TopicName};
 use keld_wire::Str;
@@ -21,7 +21,7 @@ pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// The topic config that allows share groups to use a topic as a dead-letter queue.
-pub(crate) const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
+pub(crate) const DLQ_ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 /// Selects the controller's default.
 const DEFAULT: i16 = -1;
@@ -31,25 +31,30 @@ const IN_FLIGHT_MAX: usize = 1000;
 
 /// Creates topics through the controller and tracks the creations in flight.
 #[derive(Debug)]
-pub(crate) struct NewTopics {
-    facts: Arc<Facts>,
+pub(crate) struct TopicCreator {
+    node_context: Arc<NodeContext>,
     controller: Arc<ControllerClient>,
     in_flight: Mutex<BTreeSet<TopicName>>,
     /// Rate limit for logging failures, because clients retry immediately.
-    refused: Repeats,
+    refused: LogRateLimiter,
 }
 
 /// Options of a topic, by name.
 type Options = Vec<(&'static str, String)>;
 
-impl NewTopics {
-    pub(crate) fn new(facts: Arc<Facts>, controller: Arc<ControllerClient>) -> Self {
-        Self { facts, controller, in_flight: Mutex::default(), refused: Repeats::default() }
+impl TopicCreator {
+    pub(crate) fn new(node_context: Arc<NodeContext>, controller: Arc<ControllerClient>) -> Self {
+        Self {
+            node_context,
+            controller,
+            in_flight: Mutex::default(),
+            refused: LogRateLimiter::default(),
+        }
     }
 
     /// Whether a failure should be logged.
-    fn is_news(&self, refusal: String) -> bool {
-        self.refused.say(refusal, self.facts.env.clock.monotonic()).is_some()
+    fn should_log(&self, refusal: String) -> bool {
+        self.refused.should_log(refusal, self.node_context.env.clock.monotonic()).is_some()
     }
 
     fn begin(&self, topic: &TopicName) -> bool {
@@ -70,8 +75,8 @@ impl NewTopics {
     }
 
     /// Creates a dead-letter topic unless its creation is in flight.
-    pub(crate) fn create_for_letters(self: &Arc<Self>, topic: TopicName) {
-        let options = vec![(TAKES_LETTERS, "true".to_owned())];
+    pub(crate) fn create_dead_letter_topic(self: &Arc<Self>, topic: TopicName) {
+        let options = vec![(DLQ_ENABLE_CONFIG, "true".to_owned())];
         self.ask(topic, DEFAULT.into(), DEFAULT, options);
     }
 
@@ -94,18 +99,18 @@ impl NewTopics {
             configs: configs.collect(),
             ..CreatableTopic::default()
         };
-        self.create_as(vec![wanted]);
+        self.create_topics_from(vec![wanted]);
     }
 
     /// Creates fully specified topics in one request, skipping those in flight.
-    pub(crate) fn create_as(self: &Arc<Self>, mut topics: Vec<CreatableTopic>) {
+    pub(crate) fn create_topics_from(self: &Arc<Self>, mut topics: Vec<CreatableTopic>) {
         topics.retain(|topic| self.begin(&TopicName::new(&*topic.name)));
         if topics.is_empty() {
             return;
         }
         let names: Vec<TopicName> =
             topics.iter().map(|topic| TopicName::new(&*topic.name)).collect();
-        let timeout_ms = self.facts.config().limits.request_timeout_ms;
+        let timeout_ms = self.node_context.config().limits.request_timeout_ms;
         let request = CreateTopicsRequest { topics, timeout_ms, ..CreateTopicsRequest::default() };
         let this = Arc::clone(self);
         let task = async move {
@@ -115,18 +120,18 @@ impl NewTopics {
             match refused {
                 None => tracing::info!(topics, "created because it was asked for"),
                 Some((error, message)) => {
-                    if this.is_news(format!("{topics} {message}")) {
+                    if this.should_log(format!("{topics} {message}")) {
                         tracing::warn!(topics, %error, message, "auto topic creation failed");
                     }
                 }
             }
         };
-        self.facts.env.spawn.spawn("create topic", Box::pin(task));
+        self.node_context.env.spawn.spawn("create topic", Box::pin(task));
     }
 
     /// The partition count, replication factor and configs of an auto-created topic.
     fn kind(&self, topic: &str) -> (i32, i16, Options) {
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let (state, options) = match topic {
             OFFSETS_TOPIC => {
                 let options = vec![

@@ -32,7 +32,7 @@ impl ProducerIds {
     /// Allocates an id. If the controller provides no block, returns the retriable
     /// `COORDINATOR_LOAD_IN_PROGRESS`, as Kafka does.
     pub(crate) async fn next(&self) -> Result<ProducerId, ErrorCode> {
-        let ids = self.controller.facts.image_now().next_producer_id;
+        let ids = self.controller.node_context.image_now().next_producer_id;
         if ids >= MIRRORS_PRODUCER_IDS {
             // Ids in an older block may collide with producer ids in a mirrored log.
             self.block.drop_below(MIRRORS_PRODUCER_IDS);

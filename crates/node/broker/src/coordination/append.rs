@@ -1,6 +1,6 @@
 //! Appends a shard's records to its partition as one batch.
 
-use crate::refusal::error_code;
+use crate::error_codes::error_code;
 use keld_coordinator::CoordinatorRecord;
 use keld_record::{BatchBuilder, BuildError, Compression, RecordBatch};
 use keld_replication::{Append, Appended, Partition, PartitionError};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// A failed append.
 #[derive(Debug)]
-pub(super) struct Refused {
+pub(super) struct AppendFailure {
     pub(super) code: ErrorCode,
     pub(super) reason: String,
 }
@@ -21,7 +21,7 @@ pub(super) fn append(
     records: &[CoordinatorRecord],
     wall_ms: i64,
     compression: Compression,
-) -> Result<Appended, Refused> {
+) -> Result<Appended, AppendFailure> {
     let batch = batch(BatchBuilder::new(compression), records, wall_ms)?;
     let append = Append {
         batch: &batch,
@@ -29,10 +29,10 @@ pub(super) fn append(
         acks: RequiredAcks::AllInSync,
         leader_epoch: Some(leader_epoch),
     };
-    partition.append(&append).map_err(Refused::from)
+    partition.append(&append).map_err(AppendFailure::from)
 }
 
-impl From<PartitionError> for Refused {
+impl From<PartitionError> for AppendFailure {
     fn from(error: PartitionError) -> Self {
         let code = match &error {
             // This shard's leader epoch is stale.
@@ -49,8 +49,8 @@ pub(super) fn batch(
     mut builder: BatchBuilder,
     records: &[CoordinatorRecord],
     wall_ms: i64,
-) -> Result<RecordBatch, Refused> {
-    let refused = |error: BuildError| Refused {
+) -> Result<RecordBatch, AppendFailure> {
+    let refused = |error: BuildError| AppendFailure {
         code: ErrorCode::RECORD_LIST_TOO_LARGE,
         reason: format!("the records make no batch: {error}"),
     };

@@ -1,6 +1,6 @@
 //! The group coordinator's view of the cluster metadata.
 
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use keld_config::{GroupConfig, NodeConfig};
 use keld_coordinator::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
 use keld_links::Marks;
@@ -48,10 +48,14 @@ pub(super) struct Metadata {
 }
 
 impl Metadata {
-    pub(super) fn new(facts: &Facts, version: &TopicsVersion) -> Arc<Self> {
+    pub(super) fn new(node_context: &NodeContext, version: &TopicsVersion) -> Arc<Self> {
         // Load the version before the image. A stale version only makes groups check once more.
         let topics_version = version.0.load(Ordering::Acquire);
-        Arc::new(Self { topics_version, image: facts.image(), config: facts.config() })
+        Arc::new(Self {
+            topics_version,
+            image: node_context.image(),
+            config: node_context.config(),
+        })
     }
 
     fn group_config(&self, group: &str) -> GroupConfig {

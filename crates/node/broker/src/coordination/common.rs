@@ -1,6 +1,6 @@
 //! State shared by the shards of one coordinator.
 
-use crate::repeats::Repeats;
+use crate::log_rate_limit::LogRateLimiter;
 use keld_coordinator::Now;
 use keld_env::Env;
 use keld_record::Compression;
@@ -29,11 +29,11 @@ pub(crate) struct Common<M> {
     /// The next reply token.
     pub(super) next_token: AtomicU64,
     /// Notified when a deadline moves earlier.
-    pub(super) sooner: Notify,
+    pub(super) deadline_changed: Notify,
     /// Notified when a shard has finished loading.
     pub(crate) loaded: Notify,
     /// Rate limit for logging failed appends, because clients retry immediately.
-    pub(super) refused: Repeats,
+    pub(super) refused: LogRateLimiter,
 }
 
 impl<M> Common<M> {
@@ -42,9 +42,9 @@ impl<M> Common<M> {
             env,
             options,
             next_token: AtomicU64::default(),
-            sooner: Notify::new(),
+            deadline_changed: Notify::new(),
             loaded: Notify::new(),
-            refused: Repeats::default(),
+            refused: LogRateLimiter::default(),
         }
     }
 

@@ -9,7 +9,7 @@
 
 use super::common::Common;
 use super::shard::Shard;
-use keld_coordinator::{CoordinatorRecord, Machine};
+use keld_coordinator::{CoordinatorMachine, CoordinatorRecord};
 use keld_record::{ControlRecord, EndTxnMarker, RecordBatch, stored_batches};
 use keld_replication::{PartitionError, ReadFrom, ReadRequest, Waiting};
 use keld_types::{Offset, ProducerId};
@@ -52,12 +52,16 @@ const RETRY_MIN: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// Begins to load shards.
-pub(super) fn start<M: Machine>(common: &Arc<Common<M>>, to_load: Vec<Arc<Shard<M>>>) {
+pub(super) fn start<M: CoordinatorMachine>(common: &Arc<Common<M>>, to_load: Vec<Arc<Shard<M>>>) {
     start_after(common, to_load, Duration::ZERO);
 }
 
 /// Starts loading. `pause` is the backoff that preceded this attempt.
-fn start_after<M: Machine>(common: &Arc<Common<M>>, to_load: Vec<Arc<Shard<M>>>, pause: Duration) {
+fn start_after<M: CoordinatorMachine>(
+    common: &Arc<Common<M>>,
+    to_load: Vec<Arc<Shard<M>>>,
+    pause: Duration,
+) {
     let loaders = to_load.len().min(LOADERS_MAX);
     let queue = Arc::new(Mutex::new(to_load));
     for _ in 0..loaders {
@@ -75,14 +79,18 @@ fn start_after<M: Machine>(common: &Arc<Common<M>>, to_load: Vec<Arc<Shard<M>>>,
     }
 }
 
-fn load_one<M: Machine>(common: &Arc<Common<M>>, shard: &Arc<Shard<M>>, paused: Duration) {
+fn load_one<M: CoordinatorMachine>(
+    common: &Arc<Common<M>>,
+    shard: &Arc<Shard<M>>,
+    paused: Duration,
+) {
     let partition = shard.partition().topic_partition();
     let began = common.env.clock.monotonic();
     match load(common, shard) {
         Ok(loaded) => {
             let skipped = loaded.skipped_records();
             shard.loaded(common, loaded);
-            common.sooner.notify_one();
+            common.deadline_changed.notify_one();
             common.loaded.notify_one();
             let took_ms = (common.env.clock.monotonic() - began).as_millis();
             if skipped > 0 {
@@ -117,7 +125,7 @@ fn load_one<M: Machine>(common: &Arc<Common<M>>, shard: &Arc<Shard<M>>, paused: 
     }
 }
 
-fn load<M: Machine>(common: &Common<M>, shard: &Shard<M>) -> Result<M, LoadError> {
+fn load<M: CoordinatorMachine>(common: &Common<M>, shard: &Shard<M>) -> Result<M, LoadError> {
     let mut machine = (common.options.make)();
     let partition = shard.partition();
     let offsets = partition.offsets().ok_or(LoadError::Offline)?;
@@ -148,7 +156,11 @@ fn load<M: Machine>(common: &Common<M>, shard: &Shard<M>) -> Result<M, LoadError
     Ok(machine)
 }
 
-fn replay(machine: &mut impl Machine, batch: &RecordBatch, from: Offset) -> Result<(), LoadError> {
+fn replay(
+    machine: &mut impl CoordinatorMachine,
+    batch: &RecordBatch,
+    from: Offset,
+) -> Result<(), LoadError> {
     let header = batch.header();
     let damaged = |reason: String| LoadError::Batch { offset: from, reason };
     batch.verify_crc().map_err(|error| damaged(error.to_string()))?;

@@ -1,8 +1,8 @@
 //! A coordinator shard: its state machine, its partition and its waiting requests.
 
-use super::append::{Refused, append};
+use super::append::{AppendFailure, append};
 use super::common::Common;
-use keld_coordinator::{CoordinatorRecord, Machine, Now, Reply, ReplyToken, Step};
+use keld_coordinator::{CoordinatorMachine, CoordinatorRecord, Now, Reply, ReplyToken, Step};
 use keld_replication::{Partition, PartitionError};
 use keld_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use std::collections::HashMap;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// One partition of a coordinator's topic that this node leads.
-pub(crate) struct Shard<M: Machine> {
+pub(crate) struct Shard<M: CoordinatorMachine> {
     index: PartitionIndex,
     partition: Arc<Partition>,
     leader_epoch: LeaderEpoch,
@@ -26,15 +26,15 @@ type Waiting<R> = HashMap<ReplyToken, oneshot::Sender<R>>;
 /// Loading → Serving → GivenUp
 ///    └──────────────────↑
 /// ```
-enum State<M: Machine> {
+enum State<M: CoordinatorMachine> {
     /// The log is being read; topics that were deleted meanwhile are remembered.
     Loading(Vec<(TopicName, TopicId)>),
     Serving(Box<Serving<M>>),
     /// The leader or epoch changed, or the log is gone.
-    GivenUp,
+    Unloaded,
 }
 
-struct Serving<M: Machine> {
+struct Serving<M: CoordinatorMachine> {
     machine: M,
     waiting: Waiting<M::Reply>,
     /// The high watermark the coordinator knows.
@@ -44,13 +44,13 @@ struct Serving<M: Machine> {
 }
 
 /// An immediate or pending coordinator reply.
-pub(crate) enum Asked<R = Reply> {
+pub(crate) enum ShardReply<R = Reply> {
     Now(R),
     /// A dropped sender means that the shard was unloaded.
     Later(oneshot::Receiver<R>),
 }
 
-impl<R: From<ErrorCode>> Asked<R> {
+impl<R: From<ErrorCode>> ShardReply<R> {
     /// The reply to a request that no shard accepted.
     pub(super) fn refused(error: ErrorCode) -> Self {
         Self::Now(error.into())
@@ -67,7 +67,7 @@ impl<R: From<ErrorCode>> Asked<R> {
     }
 }
 
-impl<M: Machine> Shard<M> {
+impl<M: CoordinatorMachine> Shard<M> {
     pub(super) fn new(
         index: PartitionIndex,
         partition: Arc<Partition>,
@@ -115,7 +115,7 @@ impl<M: Machine> Shard<M> {
 
     /// Rejects requests until the next leader epoch, because the log is gone.
     pub(super) fn cannot_load(&self) {
-        *self.state() = State::GivenUp;
+        *self.state() = State::Unloaded;
     }
 
     pub(crate) fn is_loading(&self) -> bool {
@@ -123,8 +123,8 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Unloads the shard and fails all waiting and future requests.
-    pub(super) fn give_up(&self, common: &Common<M>) {
-        let before = std::mem::replace(&mut *self.state(), State::GivenUp);
+    pub(super) fn unload(&self, common: &Common<M>) {
+        let before = std::mem::replace(&mut *self.state(), State::Unloaded);
         if let State::Serving(mut serving) = before {
             let step = serving.machine.give_up(common.now());
             send(&mut serving.waiting, step.replies);
@@ -136,12 +136,14 @@ impl<M: Machine> Shard<M> {
         self: &Arc<Self>,
         common: &Arc<Common<M>>,
         request: impl FnOnce(&mut M, ReplyToken, Now) -> Step<M::Reply>,
-    ) -> Asked<M::Reply> {
+    ) -> ShardReply<M::Reply> {
         let mut state = self.state();
         let serving = match &mut *state {
             State::Serving(serving) => serving,
-            State::Loading(_) => return Asked::refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
-            State::GivenUp => return Asked::refused(ErrorCode::NOT_COORDINATOR),
+            State::Loading(_) => {
+                return ShardReply::refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+            }
+            State::Unloaded => return ShardReply::refused(ErrorCode::NOT_COORDINATOR),
         };
         let token = ReplyToken::new(common.next_token.fetch_add(1, Ordering::Relaxed));
         let (sender, mut receiver) = oneshot::channel();
@@ -152,11 +154,11 @@ impl<M: Machine> Shard<M> {
         let after = serving.machine.next_deadline();
         drop(state);
         if is_sooner(after, before) {
-            common.sooner.notify_one();
+            common.deadline_changed.notify_one();
         }
         match receiver.try_recv() {
-            Ok(reply) => Asked::Now(reply),
-            Err(_) => Asked::Later(receiver),
+            Ok(reply) => ShardReply::Now(reply),
+            Err(_) => ShardReply::Later(receiver),
         }
     }
 
@@ -165,7 +167,7 @@ impl<M: Machine> Shard<M> {
         match &*self.state() {
             State::Serving(serving) => Ok(look(&serving.machine)),
             State::Loading(_) => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
-            State::GivenUp => Err(ErrorCode::NOT_COORDINATOR),
+            State::Unloaded => Err(ErrorCode::NOT_COORDINATOR),
         }
     }
 
@@ -179,14 +181,14 @@ impl<M: Machine> Shard<M> {
         let machine = match &mut *state {
             State::Serving(serving) => &mut serving.machine,
             State::Loading(_) => return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
-            State::GivenUp => return Err(ErrorCode::NOT_COORDINATOR),
+            State::Unloaded => return Err(ErrorCode::NOT_COORDINATOR),
         };
         let before = machine.next_deadline();
         let touched = touch(machine, common.now());
         let after = machine.next_deadline();
         drop(state);
         if is_sooner(after, before) {
-            common.sooner.notify_one();
+            common.deadline_changed.notify_one();
         }
         Ok(touched)
     }
@@ -202,9 +204,9 @@ impl<M: Machine> Shard<M> {
                 self.drive(common, serving, step);
             }
             State::Loading(deleted) => deleted.extend_from_slice(topics),
-            State::GivenUp => {}
+            State::Unloaded => {}
         }
-        common.sooner.notify_one();
+        common.deadline_changed.notify_one();
     }
 
     /// Fires the expired timers and returns the next deadline.
@@ -229,7 +231,7 @@ impl<M: Machine> Shard<M> {
             let now = common.now();
             step = if !step.records.is_empty() {
                 self.append(common, serving, &step.records, now)
-            } else if let Some(seen) = self.committed_news(serving) {
+            } else if let Some(seen) = self.new_high_watermark(serving) {
                 serving.machine.committed(seen, now)
             } else {
                 break;
@@ -248,10 +250,11 @@ impl<M: Machine> Shard<M> {
         let compression = common.options.compression;
         match append(&self.partition, self.leader_epoch, records, now.wall_ms, compression) {
             Ok(appended) => serving.machine.appended(appended.info.first_offset, now),
-            Err(Refused { code, reason }) => {
+            Err(AppendFailure { code, reason }) => {
                 let partition = self.partition.topic_partition();
                 // Rate-limited, because members keep retrying.
-                if common.refused.say(format!("{partition} {code}"), now.monotonic).is_some() {
+                if common.refused.should_log(format!("{partition} {code}"), now.monotonic).is_some()
+                {
                     tracing::warn!(%partition, reason, "coordinator records cannot be appended");
                 }
                 serving.machine.append_failed(code, now)
@@ -260,7 +263,7 @@ impl<M: Machine> Shard<M> {
     }
 
     /// The high watermark, if it advanced and the state machine is waiting for it.
-    fn committed_news(&self, serving: &mut Serving<M>) -> Option<Offset> {
+    fn new_high_watermark(&self, serving: &mut Serving<M>) -> Option<Offset> {
         if !serving.machine.has_uncommitted() {
             return None;
         }
@@ -283,7 +286,11 @@ impl<M: Machine> Shard<M> {
 }
 
 /// Follows the high watermark while the shard has uncommitted records.
-async fn watch_commits<M: Machine>(common: Arc<Common<M>>, shard: Arc<Shard<M>>, mut seen: Offset) {
+async fn watch_commits<M: CoordinatorMachine>(
+    common: Arc<Common<M>>,
+    shard: Arc<Shard<M>>,
+    mut seen: Offset,
+) {
     loop {
         let moved = shard.partition.committed(seen.next(), shard.leader_epoch).await;
         let mut state = shard.state();
@@ -296,7 +303,7 @@ async fn watch_commits<M: Machine>(common: Arc<Common<M>>, shard: Arc<Shard<M>>,
                 drop(state);
                 let partition = shard.partition.topic_partition();
                 tracing::debug!(%partition, %error, "coordinator given up");
-                shard.give_up(&common);
+                shard.unload(&common);
                 return;
             }
         }
@@ -305,7 +312,7 @@ async fn watch_commits<M: Machine>(common: Arc<Common<M>>, shard: Arc<Shard<M>>,
         if !serving.machine.has_uncommitted() {
             serving.is_watching = false;
             drop(state);
-            common.sooner.notify_one();
+            common.deadline_changed.notify_one();
             return;
         }
     }

@@ -2,9 +2,9 @@
 
 use super::common::{Common, DriverOptions};
 use super::load;
-use super::shard::{Asked, Shard};
+use super::shard::{Shard, ShardReply};
 use crate::replicas::partitions::PartitionTable;
-use keld_coordinator::{Machine, Now, ReplyToken, Step};
+use keld_coordinator::{CoordinatorMachine, Now, ReplyToken, Step};
 use keld_env::Env;
 use keld_metadata::{ClusterImage, LoadedDelta};
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicName};
@@ -13,18 +13,18 @@ use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// A coordinator's shards, by partition.
-pub(crate) struct Shards<M: Machine> {
+pub(crate) struct Shards<M: CoordinatorMachine> {
     pub(crate) common: Arc<Common<M>>,
     by_index: RwLock<BTreeMap<PartitionIndex, Arc<Shard<M>>>>,
 }
 
-impl<M: Machine> fmt::Debug for Shards<M> {
+impl<M: CoordinatorMachine> fmt::Debug for Shards<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shards").field("topic", &self.common.options.topic).finish_non_exhaustive()
     }
 }
 
-impl<M: Machine> Shards<M> {
+impl<M: CoordinatorMachine> Shards<M> {
     pub(crate) fn new(env: Env, options: DriverOptions<M>) -> Arc<Self> {
         Arc::new(Self { common: Arc::new(Common::new(env, options)), by_index: RwLock::default() })
     }
@@ -38,23 +38,23 @@ impl<M: Machine> Shards<M> {
         shards.values().cloned().collect()
     }
 
-    /// The partition that stores the key `name`. Uses `partitions_to_be` if the topic does not
+    /// The partition that stores the key `name`. Uses `configured_partitions` if the topic does not
     /// exist yet.
     pub(crate) fn partition_of(
         &self,
         name: &str,
         image: &ClusterImage,
-        partitions_to_be: i32,
+        configured_partitions: i32,
     ) -> PartitionIndex {
         let partitions =
-            image.topic(&self.common.options.topic).map_or(partitions_to_be, |topic| {
+            image.topic(&self.common.options.topic).map_or(configured_partitions, |topic| {
                 i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
             });
         keld_coordinator::partition_for(name, partitions)
     }
 
     /// Reads one shard.
-    pub(crate) fn look_at<T>(
+    pub(crate) fn read_shard<T>(
         &self,
         index: PartitionIndex,
         look: impl FnOnce(&M) -> T,
@@ -63,7 +63,7 @@ impl<M: Machine> Shards<M> {
     }
 
     /// Reads all shards. Fails if any is still loading.
-    pub(crate) fn look_at_all<T>(
+    pub(crate) fn read_all_shards<T>(
         &self,
         mut look: impl FnMut(&M) -> T,
     ) -> Result<Vec<T>, ErrorCode> {
@@ -82,16 +82,16 @@ impl<M: Machine> Shards<M> {
         self.by_index.write().unwrap_or_else(PoisonError::into_inner).insert(index, shard)
     }
 
-    fn give_up(&self, index: PartitionIndex) {
+    fn unload(&self, index: PartitionIndex) {
         let shard = self.by_index.write().unwrap_or_else(PoisonError::into_inner).remove(&index);
         if let Some(shard) = shard {
-            shard.give_up(&self.common);
+            shard.unload(&self.common);
         }
     }
 
     /// Unloads all shards and fails their waiting requests.
-    pub(super) fn give_up_all(&self) {
-        self.all().into_iter().for_each(|shard| self.give_up(shard.index()));
+    pub(super) fn unload_all(&self) {
+        self.all().into_iter().for_each(|shard| self.unload(shard.index()));
     }
 
     /// Hands a request to a shard.
@@ -99,10 +99,10 @@ impl<M: Machine> Shards<M> {
         &self,
         index: PartitionIndex,
         request: impl FnOnce(&mut M, ReplyToken, Now) -> Step<M::Reply>,
-    ) -> Asked<M::Reply> {
+    ) -> ShardReply<M::Reply> {
         match self.get(index) {
             Some(shard) => shard.ask(&self.common, request),
-            None => Asked::refused(ErrorCode::NOT_COORDINATOR),
+            None => ShardReply::refused(ErrorCode::NOT_COORDINATOR),
         }
     }
 
@@ -130,7 +130,7 @@ impl<M: Machine> Shards<M> {
         let topic_id = topic.map(|topic| topic.id);
         let mut deleted = loaded.delta.deleted_topics.iter();
         if deleted.any(|(id, deleted)| deleted == name && Some(*id) != topic_id) {
-            self.give_up_all();
+            self.unload_all();
         }
         let Some(topic) = topic else { return };
         let mut to_load = Vec::new();
@@ -139,12 +139,12 @@ impl<M: Machine> Shards<M> {
             let Some(registration) = topic.partition(index) else { continue };
             let epoch = registration.leader_epoch;
             if registration.leader != self.common.options.local {
-                self.give_up(index);
+                self.unload(index);
             } else if self.get(index).is_none_or(|shard| shard.leader_epoch() != epoch) {
                 let Some(partition) = partitions.partition(name.as_str(), index) else { continue };
                 let shard = Arc::new(Shard::new(index, partition, epoch));
                 if let Some(before) = self.insert(index, Arc::clone(&shard)) {
-                    before.give_up(&self.common);
+                    before.unload(&self.common);
                 }
                 to_load.push(shard);
             }

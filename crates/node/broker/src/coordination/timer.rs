@@ -1,12 +1,15 @@
 //! The one task that wakes at the earliest deadline of all shards of a coordinator.
 
 use super::shards::Shards;
-use keld_coordinator::Machine;
+use keld_coordinator::CoordinatorMachine;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 /// Runs until the node stops, then fails all waiting requests.
-pub(crate) async fn run<M: Machine>(shards: Arc<Shards<M>>, stopping: CancellationToken) {
+pub(crate) async fn run<M: CoordinatorMachine>(
+    shards: Arc<Shards<M>>,
+    stopping: CancellationToken,
+) {
     let clock = Arc::clone(&shards.common.env.clock);
     loop {
         let deadlines = shards.all().into_iter().filter_map(|shard| shard.fire_due(&shards.common));
@@ -20,9 +23,9 @@ pub(crate) async fn run<M: Machine>(shards: Arc<Shards<M>>, stopping: Cancellati
         tokio::select! {
             biased;
             () = stopping.cancelled() => break,
-            () = shards.common.sooner.notified() => {}
+            () = shards.common.deadline_changed.notified() => {}
             () = wait => {}
         }
     }
-    shards.give_up_all();
+    shards.unload_all();
 }

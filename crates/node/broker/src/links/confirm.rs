@@ -26,7 +26,7 @@ const GRACE: Duration = Duration::from_secs(3);
 /// Runs until the link is changed or deleted.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
     let client = link.source.client().separate();
-    let clock = &shared.facts.env.clock;
+    let clock = &shared.node_context.env.clock;
     let mut assigned = link.assigned.subscribe();
     let rounds = async {
         loop {
@@ -52,11 +52,11 @@ async fn round(shared: &Shared, link: &Link, client: &Client) -> Duration {
     if leaders.is_empty() {
         return interval;
     }
-    let clock = &shared.facts.env.clock;
+    let clock = &shared.node_context.env.clock;
     let at = clock.monotonic();
     let topics: BTreeSet<TopicName> = leaders.iter().map(|(_, it)| it.topic.clone()).collect();
     let views = SourceViews::new(views(client, &link.cluster_id(), &topics).await);
-    let image = shared.facts.image();
+    let image = shared.node_context.image();
     let verdicts = leaders.iter().map(|(partition, leader)| {
         let mirror = image.topic(&partition.topic_partition().topic);
         views.confirm(leader, mirror.map_or(0, |mirror| mirror.partitions.len()))

@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, leader: BrokerId) {
     let client = link.source.client().separate();
     let (stop, mut assigned) = (link.stop.clone(), link.assigned.subscribe());
-    let clock = Arc::clone(&shared.facts.env.clock);
+    let clock = Arc::clone(&shared.node_context.env.clock);
     let mut fetcher = Fetcher { shared, link, client, leader, session: Session::default() };
     let fetching = async {
         loop {
@@ -94,7 +94,7 @@ impl Fetcher {
             }
         }
         // The response omits unchanged partitions. A new leadership here needs their offsets again.
-        let now = self.shared.facts.env.clock.monotonic();
+        let now = self.shared.node_context.env.clock.monotonic();
         for fetch in asked.values() {
             let unchanged =
                 self.link.with(&fetch.partition, |it| it.fetched(&fetch.leader, None, 0, now));
@@ -106,7 +106,7 @@ impl Fetcher {
 
     /// Returns the partitions whose logs have the source's history; the others back off.
     async fn check_histories(&self, fetches: Vec<PartitionFetch>) -> Vec<PartitionFetch> {
-        let (env, client) = (&self.shared.facts.env, &self.client);
+        let (env, client) = (&self.shared.node_context.env, &self.client);
         let checks = stream::iter(fetches.clone()).map(|fetch| async move {
             history::compare(env, client, &fetch.partition, &fetch.leader).await
         });
@@ -158,7 +158,7 @@ impl Fetcher {
 
     /// Returns whether `reason` is new for the partition.
     fn back_off(&self, fetch: &PartitionFetch, reason: &str) -> bool {
-        let now = self.shared.facts.env.clock.monotonic();
+        let now = self.shared.node_context.env.clock.monotonic();
         self.link.with(&fetch.partition, |followed| followed.failed(reason, now)).unwrap_or(false)
     }
 
@@ -192,7 +192,7 @@ impl Fetcher {
             high_watermark: Offset::new(data.high_watermark),
             log_start: Offset::new(data.log_start_offset),
         };
-        let now = self.shared.facts.env.clock.monotonic();
+        let now = self.shared.node_context.env.clock.monotonic();
         match fetch.partition.append_mirrored(&fetch.position, &fetched) {
             Ok(Some(_)) => {
                 self.link.with(&fetch.partition, |followed| {
@@ -248,7 +248,7 @@ impl Fetcher {
     ) {
         self.link.with(&fetch.partition, |followed| followed.diverged());
         let position = fetch.position;
-        let loss = match self.shared.facts.env.block("truncate a mirror", work).await {
+        let loss = match self.shared.node_context.env.block("truncate a mirror", work).await {
             Some(Ok(Some(truncated))) if truncated.log_end < position.fetch_offset => {
                 let last = position.fetch_offset + -1;
                 format!("offsets {} to {last} were truncated: {why}", truncated.log_end)

@@ -18,7 +18,7 @@ use crate::controller::OFFSETS_TOPIC;
 use futures_util::{StreamExt as _, stream};
 use keld_client::ClientError;
 use keld_coordinator::{GroupShard, OffsetOrigin};
-use keld_links::Choice;
+use keld_links::NameFilter;
 use keld_types::{BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, TopicName};
 use listing::GroupKind;
 use mirrors::Mirrors;
@@ -67,7 +67,7 @@ struct Visit {
 /// Runs until the link ends.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source) {
     let source = Source { admin: keld_client::Admin::new(source.client().separate()) };
-    let clock = Arc::clone(&shared.facts.env.clock);
+    let clock = Arc::clone(&shared.node_context.env.clock);
     // Only to log each problem once.
     let (mut logged_groups, mut logged_reason) = (BTreeSet::new(), String::new());
     loop {
@@ -127,13 +127,13 @@ pub(super) async fn sync_once(
     let listing = listing::list(source, &metadata, &mirrors).await;
     let pass = Pass { shared, link, source, mirrors };
 
-    let chosen = Choice::new(&link.config.groups, &link.config.groups_exclude);
+    let chosen = NameFilter::new(&link.config.groups, &link.config.groups_exclude);
     let mut problems = Problems::new();
     let mut visits = Vec::new();
     for (group, kind) in listing.groups.iter().filter(|(group, _)| chosen.has(group.as_str())) {
         let index = shared.groups.partition_of(group.as_str());
         match coordinators.get(&index).map(|(leader, _)| *leader) {
-            Some(leader) if leader == shared.facts.config().node_id => {
+            Some(leader) if leader == shared.node_context.config().node_id => {
                 visits.push(Visit { group: group.clone(), kind: *kind, ask_source: true });
             }
             Some(leader) if leader.get() >= 0 => {}
@@ -170,17 +170,17 @@ type Coordinators = BTreeMap<PartitionIndex, (BrokerId, LeaderEpoch)>;
 
 /// The leaders of this cluster's `__consumer_offsets`.
 fn coordinators(shared: &Shared) -> Option<Coordinators> {
-    let image = shared.facts.image();
+    let image = shared.node_context.image();
     let partitions = image.topic(&TopicName::new(OFFSETS_TOPIC))?.partitions.iter();
     Some(partitions.map(|(index, known)| (*index, (known.leader, known.leader_epoch))).collect())
 }
 
 /// Whether no coordinator has moved since `before`, and all of this node's are loaded.
 fn is_serving(shared: &Shared, before: &Coordinators) -> bool {
-    let node = shared.facts.config().node_id;
+    let node = shared.node_context.config().node_id;
     let led = before.values().filter(|(leader, _)| *leader == node).count();
     coordinators(shared).as_ref() == Some(before)
-        && shared.groups.look_at_all(|_| ()).is_ok_and(|serving| serving.len() == led)
+        && shared.groups.read_all_shards(|_| ()).is_ok_and(|serving| serving.len() == led)
 }
 
 impl Pass<'_> {
@@ -213,7 +213,7 @@ impl Pass<'_> {
             visits.collect::<Vec<_>>()
         };
         // While a shard is loading, `is_serving` keeps the pass from counting.
-        self.shared.groups.look_at_all(of_shard).into_iter().flatten().flatten().collect()
+        self.shared.groups.read_all_shards(of_shard).into_iter().flatten().flatten().collect()
     }
 }
 

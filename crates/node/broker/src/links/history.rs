@@ -45,9 +45,11 @@ pub(super) async fn of_topic(shared: &Shared, link: &Link, topic: &TopicName) ->
             source::leader_of(topic, there).map_err(History::Unknown)
         });
         let verdict = match leader {
-            Ok(leader) => compare(&shared.facts.env, link.source.client(), &partition, &leader)
-                .await
-                .unwrap_or_else(|error| History::Unknown(error.to_string())),
+            Ok(leader) => {
+                compare(&shared.node_context.env, link.source.client(), &partition, &leader)
+                    .await
+                    .unwrap_or_else(|error| History::Unknown(error.to_string()))
+            }
             Err(verdict) => verdict,
         };
         verdict.line(index.get())

@@ -31,12 +31,12 @@ pub(crate) struct FailoverStats {
 
 /// This broker's report on `link`, without the failovers.
 pub(super) fn report(shared: &Shared, link: &Link) -> Vec<Report> {
-    let image = shared.facts.image();
+    let image = shared.node_context.image();
     // No broker syncs the groups of a leaderless partition of `__consumer_offsets`.
     let has_all_coordinators = image
         .topic(&TopicName::new(OFFSETS_TOPIC))
         .is_none_or(|topic| topic.partitions.values().all(|it| it.leader != BrokerId::NONE));
-    let mut lines = link.report(shared.facts.env.clock.monotonic(), has_all_coordinators);
+    let mut lines = link.report(shared.node_context.env.clock.monotonic(), has_all_coordinators);
     let mirrors = shared.mirrors(&link.name);
     let partitions = partitions(shared, &mirrors, |_| Some(link));
     let reported: BTreeSet<&str> = partitions.iter().map(|it| it.topic.as_str()).collect();
@@ -78,7 +78,7 @@ fn partitions<'a>(
     mirrors: &BTreeMap<TopicName, Marks>,
     link_named: impl Fn(&str) -> Option<&'a Link>,
 ) -> Vec<PartitionReport> {
-    let now = shared.facts.env.clock.monotonic();
+    let now = shared.node_context.env.clock.monotonic();
     let led = shared.led(mirrors).map(|(partition, marks)| {
         let name = partition.topic_partition();
         match marks.link.as_deref().and_then(&link_named) {
@@ -90,7 +90,7 @@ fn partitions<'a>(
     });
     let mut reports: Vec<PartitionReport> = led.collect();
     if shared.manages_topics() {
-        let image = shared.facts.image();
+        let image = shared.node_context.image();
         for topic in mirrors.keys().filter_map(|name| image.topic(name)) {
             let leaderless = topic.partitions.iter().filter(|(_, it)| it.leader == BrokerId::NONE);
             reports.extend(leaderless.map(|(index, _)| {

@@ -5,7 +5,7 @@ use super::followed::FetchTarget;
 use super::link::Link;
 use super::shared::Shared;
 use super::topics::TopicSync;
-use super::{confirm, fetcher, groups, rights, source};
+use super::{acls, confirm, fetcher, groups, source};
 use keld_client::{ClientError, ClusterMetadata};
 use keld_env::Monotonic;
 use keld_links::Marks;
@@ -35,7 +35,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
     if link.config.is_paused {
         return;
     }
-    let env = &shared.facts.env;
+    let env = &shared.node_context.env;
     let offsets = groups::run(Arc::clone(&shared), Arc::clone(&link), link.source.clone());
     env.spawn.spawn("link group sync", Box::pin(offsets));
     let confirming = confirm::run(Arc::clone(&shared), Arc::clone(&link));
@@ -63,7 +63,7 @@ async fn refresh(
     link: &Arc<Link>,
     manager: &mut Manager,
 ) -> Result<(), ClientError> {
-    let clock = &shared.facts.env.clock;
+    let clock = &shared.node_context.env.clock;
     let began = clock.monotonic();
     let is_manager = shared.manages_topics();
     if !is_manager {
@@ -97,7 +97,7 @@ async fn refresh(
     let new = targets.iter().filter(|(it, target)| target.is_ok() && !link.is_fetching(it));
     let new: Vec<_> = new.map(|(partition, _)| Arc::clone(partition)).collect();
     if !new.is_empty() {
-        shared.facts.env.block("prepare mirrors", move || fetcher::prepare(&new)).await;
+        shared.node_context.env.block("prepare mirrors", move || fetcher::prepare(&new)).await;
     }
     assign(shared, link, targets);
     if is_manager {
@@ -107,7 +107,7 @@ async fn refresh(
         let has_new_mirror = mirrors.keys().any(|name| !manager.acls_cover.contains(name));
         let is_due = has_new_mirror || (manager.acls_due <= now && !mirrors.is_empty());
         if is_due && !link.config.acls.is_empty() {
-            link.acls_synced(rights::carry(shared, link, &link.source).await);
+            link.acls_synced(acls::carry(shared, link, &link.source).await);
             manager.acls_due = now + ACL_SYNC_INTERVAL;
             manager.acls_cover = mirrors.into_keys().collect();
         }
@@ -123,7 +123,7 @@ pub(super) fn wrong_cluster(
     metadata: &ClusterMetadata,
 ) -> Option<String> {
     let cluster_id = metadata.cluster_id.as_deref().unwrap_or_default();
-    if cluster_id == shared.facts.cluster_id.to_string() {
+    if cluster_id == shared.node_context.cluster_id.to_string() {
         return Some("the source is this cluster itself".to_owned());
     }
     let expected = link.config.cluster_id.as_ref()?;
@@ -161,7 +161,7 @@ fn assign(
     link: &Arc<Link>,
     targets: Vec<(Arc<Partition>, Result<FetchTarget, String>)>,
 ) {
-    let env = &shared.facts.env;
+    let env = &shared.node_context.env;
     for leader in link.assign(targets, env.clock.monotonic()) {
         let task = fetcher::run(Arc::clone(shared), Arc::clone(link), leader);
         env.spawn.spawn("link fetcher", Box::pin(task));

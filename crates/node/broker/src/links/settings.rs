@@ -2,7 +2,7 @@
 
 use keld_client::ConfigEntry;
 use keld_config::{LinkConfig, Scope};
-use keld_links::is_of_links;
+use keld_links::is_link_option;
 use keld_metadata::ConfigMap;
 
 /// The `config_source` of a value that is set on the topic itself.
@@ -46,6 +46,6 @@ pub(super) fn changes(link: &LinkConfig, own: &ConfigMap, entries: &[ConfigEntry
 
 fn is_synced(link: &LinkConfig, name: &str) -> bool {
     keld_config::definition(Scope::Topic, name).is_some()
-        && !is_of_links(name)
+        && !is_link_option(name)
         && !link.configs_exclude.iter().any(|excluded| excluded == name)
 }

@@ -1,9 +1,9 @@
 //! The broker components that the tasks of all links use.
 
-use crate::brokers::Brokers;
-use crate::controller::{ControllerClient, NewTopics};
+use crate::broker_client::BrokerClient;
+use crate::controller::{ControllerClient, TopicCreator};
 use crate::coordination::Groups;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use crate::share_state::Persister;
 use keld_links::{MIRROR_LINK, Marks};
@@ -16,14 +16,14 @@ use std::sync::Arc;
 /// Handles to the broker components that links use.
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) facts: Arc<Facts>,
+    pub(super) node_context: Arc<NodeContext>,
     pub(super) partitions: Arc<PartitionTable>,
     pub(super) controller: Arc<ControllerClient>,
     pub(super) groups: Arc<Groups>,
     pub(super) share_states: Arc<Persister>,
-    pub(super) topics: Arc<NewTopics>,
+    pub(super) topics: Arc<TopicCreator>,
     /// Used to look up the end offsets of partitions that have no replica here.
-    pub(super) brokers: Brokers,
+    pub(super) brokers: BrokerClient,
 }
 
 /// The `keld.mirror.*` settings of a local topic.
@@ -41,7 +41,7 @@ impl Shared {
 
     /// The mirror topics of all links, including links that no longer exist.
     pub(super) fn all_mirrors(&self) -> BTreeMap<TopicName, Marks> {
-        let image = self.facts.image();
+        let image = self.node_context.image();
         let topics = image.configs.iter().filter(|(resource, options)| {
             resource.resource_type == ConfigResourceType::Topic && options.contains_key(MIRROR_LINK)
         });
@@ -68,8 +68,8 @@ impl Shared {
 
     /// Whether this broker syncs the topics and ACLs of all links: the active broker with the lowest id.
     pub(super) fn manages_topics(&self) -> bool {
-        let image = self.facts.image();
+        let image = self.node_context.image();
         let first = image.brokers.values().find(|broker| broker.is_active());
-        first.is_some_and(|broker| broker.id == self.facts.config().node_id)
+        first.is_some_and(|broker| broker.id == self.node_context.config().node_id)
     }
 }

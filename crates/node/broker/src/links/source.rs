@@ -1,6 +1,6 @@
 //! The requests that a link sends to its source, as an ordinary client.
 
-use crate::replicas::fetchers::session::{Wish, by_topic};
+use crate::replicas::fetchers::session::{SessionUpdate, by_topic};
 use keld_client::{Admin, Client, ClientConfig, ClientError, PartitionMetadata, TopicMetadata};
 use keld_config::LinkConfig;
 use keld_env::{Address, Env};
@@ -71,7 +71,7 @@ impl Source {
 pub(super) async fn fetch(
     client: &Client,
     leader: BrokerId,
-    session: &Wish<TopicPartition, FetchPosition>,
+    session: &SessionUpdate<TopicPartition, FetchPosition>,
 ) -> Result<FetchResponse, ClientError> {
     let named = session.named.iter().map(|(at, FetchPosition { leader_epoch, own: position })| {
         let partition = FetchPartition {

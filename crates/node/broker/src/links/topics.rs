@@ -9,8 +9,8 @@ use keld_client::{
 use keld_controller::{Command, Reply};
 use keld_env::Monotonic;
 use keld_links::{
-    Choice, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Marks, Mirrored, ProblemKind, SourceTopic,
-    Step, TopicProblem, Wanted, plan, stays_home,
+    LocalTopic, MIRROR_EPOCH, MIRROR_LINK, MIRROR_SOURCE_ID, Marks, MirrorSelection, NameFilter,
+    ProblemKind, SourceTopic, Step, TopicProblem, is_cluster_internal, plan,
 };
 use keld_types::{ErrorCode, LeaderEpoch, TopicName};
 use keld_wire::Str;
@@ -98,10 +98,11 @@ impl Pass<'_> {
     async fn sync_topics(&mut self, metadata: &ClusterMetadata) -> Result<(), ClientError> {
         let there: Vec<SourceTopic> = metadata.topics.values().filter_map(source_topic).collect();
         let config = &self.link.config;
-        let topics = Choice::new(&config.topics, &config.topics_exclude);
-        let cluster = self.shared.facts.cluster_id.to_string();
+        let topics = NameFilter::new(&config.topics, &config.topics_exclude);
+        let cluster = self.shared.node_context.cluster_id.to_string();
         let link = &self.link.name;
-        let wanted = Wanted { link, cluster: &cluster, topics: &topics, prefix: &config.prefix };
+        let wanted =
+            MirrorSelection { link, cluster: &cluster, topics: &topics, prefix: &config.prefix };
         let plan = plan(&wanted, &there, &local_topics(self.shared, self.link, &there));
         self.problems.extend(plan.troubles.iter().map(|(name, it)| (name.clone(), it.into())));
         let mut new = Vec::new();
@@ -165,7 +166,7 @@ impl Pass<'_> {
             return Ok(());
         }
         let names: Vec<TopicName> = topics.iter().map(|it| TopicName::new(&*it.name)).collect();
-        let timeout_ms = self.shared.facts.config().limits.request_timeout_ms;
+        let timeout_ms = self.shared.node_context.config().limits.request_timeout_ms;
         let request = CreateTopicsRequest { topics, timeout_ms, ..CreateTopicsRequest::default() };
         let results = match self.shared.controller.decide(Command::CreateTopics(request)).await {
             Reply::CreateTopics(response) => {
@@ -193,7 +194,7 @@ impl Pass<'_> {
                 assignments: None,
                 ..CreatePartitionsTopic::default()
             }],
-            timeout_ms: self.shared.facts.config().limits.request_timeout_ms,
+            timeout_ms: self.shared.node_context.config().limits.request_timeout_ms,
             ..CreatePartitionsRequest::default()
         };
         let results = match self.shared.controller.decide(Command::CreatePartitions(request)).await
@@ -283,7 +284,7 @@ impl Pass<'_> {
 
     async fn sync_settings(&mut self, mirrors: &[TopicName]) -> Result<(), ClientError> {
         let described = self.source_settings(mirrors).await?;
-        let image = self.shared.facts.image();
+        let image = self.shared.node_context.image();
         let changed = described.into_iter().filter_map(|(name, entries)| {
             let own = image.config(&keld_metadata::ConfigResource::topic(name.as_str()))?;
             // The topic may have been promoted while the request was in flight.
@@ -312,7 +313,7 @@ fn all_refused(names: Vec<TopicName>, reply: &Reply) -> Vec<TopicResult> {
 }
 
 fn source_topic(topic: &keld_client::TopicMetadata) -> Option<SourceTopic> {
-    let is_internal = topic.is_internal || stays_home(&topic.name);
+    let is_internal = topic.is_internal || is_cluster_internal(&topic.name);
     let epochs = topic.partitions.iter().map(|partition| partition.leader_epoch);
     (!is_internal && !topic.partitions.is_empty()).then(|| SourceTopic {
         name: topic.name.clone(),
@@ -327,8 +328,8 @@ fn local_topics(
     shared: &Shared,
     link: &Link,
     there: &[SourceTopic],
-) -> BTreeMap<TopicName, Mirrored> {
-    let image = shared.facts.image();
+) -> BTreeMap<TopicName, LocalTopic> {
+    let image = shared.node_context.image();
     let prefix = &link.config.prefix;
     let names = there.iter().map(|topic| TopicName::new(format!("{prefix}{}", topic.name)));
     let mirrors = shared.mirrors(&link.name).into_keys();
@@ -340,7 +341,7 @@ fn local_topics(
             let partitions = topic.partitions.len();
             let epochs = topic.partitions.values().map(|partition| partition.leader_epoch);
             let leader_epoch = epochs.max().unwrap_or(epoch_min);
-            Some((name, Mirrored { link, source_id, partitions, epoch_min, leader_epoch }))
+            Some((name, LocalTopic { link, source_id, partitions, epoch_min, leader_epoch }))
         })
         .collect()
 }

@@ -6,7 +6,7 @@
 //! this node leads the quorum, it commits a no-op record instead, which proves that no other node
 //! led meanwhile.
 
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use keld_controller::{Command, Reply};
 use keld_env::Monotonic;
 use keld_quorum::{ActiveController, QuorumHandle};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Pause checks per session timeout.
-const TICKS_A_SESSION: u32 = 20;
+const TICKS_PER_SESSION: u32 = 20;
 
 /// Minimum interval between checks, for very short sessions.
 const TICK_MIN: Duration = Duration::from_millis(10);
@@ -23,16 +23,16 @@ const TICK_MIN: Duration = Duration::from_millis(10);
 /// The task that maintains the lease.
 #[derive(Debug)]
 pub(crate) struct LeaseKeeper {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     quorum: QuorumHandle,
     lease: Arc<Lease>,
 }
 
 impl LeaseKeeper {
     /// Creates the lease of a starting broker.
-    pub(crate) fn new(facts: Arc<Facts>, quorum: QuorumHandle) -> Self {
-        let lease = Arc::new(Lease::new(session(&facts), facts.opened_at));
-        Self { facts, quorum, lease }
+    pub(crate) fn new(node_context: Arc<NodeContext>, quorum: QuorumHandle) -> Self {
+        let lease = Arc::new(Lease::new(session(&node_context), node_context.opened_at));
+        Self { node_context, quorum, lease }
     }
 
     pub(crate) fn lease(&self) -> Arc<Lease> {
@@ -41,15 +41,15 @@ impl LeaseKeeper {
 
     /// Runs until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
-        let clock = Arc::clone(&self.facts.env.clock);
-        let tick = (session(&self.facts) / TICKS_A_SESSION).max(TICK_MIN);
+        let clock = Arc::clone(&self.node_context.env.clock);
+        let tick = (session(&self.node_context) / TICKS_PER_SESSION).max(TICK_MIN);
         // Loading the logs may have taken a long time.
         self.lease.begin(clock.monotonic());
         loop {
             let next = clock.monotonic() + tick;
             tokio::select! {
                 biased;
-                () = self.facts.stopped() => return,
+                () = self.node_context.stopped() => return,
                 () = clock.sleep_until(next) => {}
             }
             let now = clock.monotonic();
@@ -58,7 +58,7 @@ impl LeaseKeeper {
                 matches!(self.quorum.active_controller(), ActiveController::Local(_));
             if self.lease.is_lost() && leads_quorum {
                 let confirming = Arc::clone(&self).confirm(now);
-                self.facts.env.spawn.spawn("lease", Box::pin(confirming));
+                self.node_context.env.spawn.spawn("lease", Box::pin(confirming));
             }
         }
     }
@@ -66,25 +66,25 @@ impl LeaseKeeper {
     /// Commits a no-op record, which proves that this node still leads the quorum.
     async fn confirm(self: Arc<Self>, asked_at: Monotonic) {
         if let Reply::Done = self.quorum.submit(Command::NoOp).await {
-            self.is_complete(asked_at);
+            self.mark_caught_up(asked_at);
         }
     }
 
     /// Records that the controller answered a heartbeat sent at `sent_at`.
-    pub(crate) fn was_heard(&self, sent_at: Monotonic) {
-        note_pause(self.lease.heard(sent_at, self.facts.env.clock.monotonic()));
+    pub(crate) fn heartbeat_acknowledged(&self, sent_at: Monotonic) {
+        note_pause(self.lease.heard(sent_at, self.node_context.env.clock.monotonic()));
     }
 
     /// Records that the image and all partitions reflect everything committed at `as_of`.
-    pub(crate) fn is_complete(&self, as_of: Monotonic) {
+    pub(crate) fn mark_caught_up(&self, as_of: Monotonic) {
         if self.lease.complete(as_of) {
             tracing::info!("the metadata is complete again: this broker serves what it leads");
         }
     }
 }
 
-fn session(facts: &Facts) -> Duration {
-    let session_ms = facts.config().replication.broker_session_timeout_ms;
+fn session(node_context: &NodeContext) -> Duration {
+    let session_ms = node_context.config().replication.broker_session_timeout_ms;
     Duration::from_millis(u64::try_from(session_ms).unwrap_or(0).max(1))
 }
 

@@ -15,14 +15,14 @@
 //! when another broker's controlled shutdown waits for this broker's metadata offset.
 //!
 //! The broker epoch belongs to this process, not to an earlier or later incarnation in the metadata
-//! ([`Facts::broker_epoch`](crate::facts::Facts::broker_epoch)).
+//! ([`NodeContext::broker_epoch`](crate::node_context::NodeContext::broker_epoch)).
 
 use crate::controller::ControllerClient;
-use crate::facts::{Facts, FactsWriter};
 use crate::failure::Failure;
 use crate::listeners::Listeners;
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::registration::Registration;
+use crate::node_context::{NodeContext, NodeContextWriter};
 use crate::replicas::directory_moves::DirectoryMoves;
 use crate::replicas::logs::LogDirectories;
 use keld_controller::{ApiError, BrokerRef, Command, Reply};
@@ -37,15 +37,15 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 /// Backoff between registration attempts.
-const REGISTRATION_PAUSE: Duration = Duration::from_millis(200);
+const REGISTRATION_BACKOFF: Duration = Duration::from_millis(200);
 
 /// Heartbeat interval while waiting to be unfenced or to shut down, and the minimum interval while
 /// other brokers wait for this one.
-const IMPATIENT_INTERVAL: Duration = Duration::from_millis(20);
+const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The lifecycle state of this broker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Standing {
+pub(crate) enum BrokerState {
     /// Not registered yet.
     Starting,
     /// Registered; it leads nothing.
@@ -58,10 +58,10 @@ pub(crate) enum Standing {
     Gone,
 }
 
-impl Standing {
+impl BrokerState {
     /// Whether this broker's metadata is fit for clients, which forget any broker or topic that a
     /// response omits.
-    pub(crate) const fn knows_the_cluster(self) -> bool {
+    pub(crate) const fn has_caught_up(self) -> bool {
         matches!(self, Self::CaughtUp | Self::Running)
     }
 }
@@ -69,7 +69,7 @@ impl Standing {
 /// The components that the lifecycle depends on.
 #[derive(Debug)]
 pub(crate) struct LifecycleParts {
-    pub(crate) writer: FactsWriter,
+    pub(crate) writer: NodeContextWriter,
     pub(crate) controller: Arc<ControllerClient>,
     pub(crate) quorum: QuorumHandle,
     pub(crate) listeners: Arc<Listeners>,
@@ -82,10 +82,10 @@ pub(crate) struct LifecycleParts {
 /// Drives this broker through its lifecycle states.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     parts: LifecycleParts,
     registration: Registration,
-    standing: watch::Sender<Standing>,
+    standing: watch::Sender<BrokerState>,
     /// Directories that failed.
     offline: Mutex<BTreeSet<DirectoryId>>,
     /// Triggers an immediate heartbeat.
@@ -96,17 +96,17 @@ pub(crate) struct Lifecycle {
 
 impl Lifecycle {
     pub(crate) fn new(parts: LifecycleParts) -> Self {
-        let facts = parts.writer.facts();
+        let node_context = parts.writer.node_context();
         let registration = Registration {
-            facts: Arc::clone(&facts),
+            node_context: Arc::clone(&node_context),
             listeners: Arc::clone(&parts.listeners),
             logs: Arc::clone(&parts.logs),
         };
         Self {
-            facts,
+            node_context,
             parts,
             registration,
-            standing: watch::Sender::new(Standing::Starting),
+            standing: watch::Sender::new(BrokerState::Starting),
             offline: Mutex::default(),
             wake: Notify::new(),
             leaving: CancellationToken::new(),
@@ -116,7 +116,7 @@ impl Lifecycle {
     /// The controller registered this process.
     fn registered(&self, epoch: BrokerEpoch) {
         self.parts.writer.registered(epoch);
-        self.standing.send_replace(Standing::Fenced);
+        self.standing.send_replace(BrokerState::Fenced);
     }
 
     /// Reports failed log directories in an immediate heartbeat.
@@ -131,13 +131,13 @@ impl Lifecycle {
     }
 
     /// Subscribes to state changes.
-    pub(crate) fn watch(&self) -> watch::Receiver<Standing> {
+    pub(crate) fn watch(&self) -> watch::Receiver<BrokerState> {
         self.standing.subscribe()
     }
 
-    fn set(&self, standing: Standing) {
+    fn set(&self, standing: BrokerState) {
         self.standing.send_if_modified(|known| {
-            let is_news = *known != standing && *known != Standing::Gone;
+            let is_news = *known != standing && *known != BrokerState::Gone;
             if is_news {
                 tracing::info!(?standing, "broker lifecycle");
                 *known = standing;
@@ -148,7 +148,7 @@ impl Lifecycle {
 }
 
 /// The result of a heartbeat.
-enum Beat {
+enum HeartbeatResult {
     Answered(BrokerHeartbeatResponse),
     /// The controller knows no registration of this epoch.
     Stale,
@@ -157,7 +157,7 @@ enum Beat {
 }
 
 /// Events that trigger an early heartbeat.
-struct News {
+struct HeartbeatTriggers {
     published: watch::Receiver<Offset>,
     controllers: watch::Receiver<ActiveController>,
 }
@@ -165,19 +165,19 @@ struct News {
 impl Lifecycle {
     /// Registers this node's roles, unless that is done, and keeps the broker's session until the stop.
     pub(crate) async fn run(self: Arc<Self>) {
-        let roles = self.facts.config().roles;
+        let roles = self.node_context.config().roles;
         if roles.controller {
             let this = Arc::clone(&self);
-            self.facts
+            self.node_context
                 .env
                 .spawn
                 .spawn("controller registration", Box::pin(this.register_controller()));
         }
         if !roles.broker {
-            self.set(Standing::Gone);
+            self.set(BrokerState::Gone);
             return;
         }
-        let is_new = self.facts.registered_epoch().is_none();
+        let is_new = self.node_context.registered_epoch().is_none();
         if is_new && !self.register_broker().await {
             return;
         }
@@ -186,14 +186,14 @@ impl Lifecycle {
 
     /// Registers this controller once a controller is active and the metadata version supports it.
     async fn register_controller(self: Arc<Self>) {
-        let clock = Arc::clone(&self.facts.env.clock);
-        let mut published = self.facts.watch_published();
+        let clock = Arc::clone(&self.node_context.env.clock);
+        let mut published = self.node_context.watch_published();
         loop {
-            let image = self.facts.image();
-            let me = image.controllers.get(&self.facts.config().node_id);
+            let image = self.node_context.image();
+            let me = image.controllers.get(&self.node_context.config().node_id);
             let is_known =
-                me.is_some_and(|known| known.incarnation_id == self.facts.incarnation_id);
-            if is_known || self.facts.is_stopping() {
+                me.is_some_and(|known| known.incarnation_id == self.node_context.incarnation_id);
+            if is_known || self.node_context.is_stopping() {
                 return;
             }
             if image.features.metadata_version().has_controller_registration() {
@@ -205,7 +205,7 @@ impl Lifecycle {
             }
             tokio::select! {
                 biased;
-                () = self.facts.stopped() => return,
+                () = self.node_context.stopped() => return,
                 _ = published.changed() => {}
                 () = clock.sleep_until(clock.monotonic() + Duration::from_secs(1)) => {}
             }
@@ -214,7 +214,7 @@ impl Lifecycle {
 
     /// Registers and unfences the only voter of a quorum directly, since it has all the metadata.
     pub(crate) async fn register_alone(&self, image: &ClusterImage) -> Result<(), QuorumError> {
-        let (config, quorum) = (self.facts.config(), &self.parts.quorum);
+        let (config, quorum) = (self.node_context.config(), &self.parts.quorum);
         let version = image.features.metadata_version();
         if version.has_controller_registration() && config.roles.controller {
             let command = Command::RegisterController(self.registration.controller());
@@ -232,14 +232,14 @@ impl Lifecycle {
         let broker = BrokerRef { id: config.node_id, epoch };
         let command = Command::UnfenceBroker(broker, Some(self.parts.logs.cordoned_ids()));
         refused(&quorum.submit(command).await, "broker")?;
-        self.set(Standing::Running);
+        self.set(BrokerState::Running);
         Ok(())
     }
 
     /// Retries the registration. Fails the node after `initial.broker.registration.timeout.ms`.
     async fn register_broker(self: &Arc<Self>) -> bool {
-        let clock = Arc::clone(&self.facts.env.clock);
-        let config = self.facts.config();
+        let clock = Arc::clone(&self.node_context.env.clock);
+        let config = self.node_context.config();
         let timeout_ms = config.replication.initial_broker_registration_timeout_ms;
         let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
         let deadline = clock.monotonic() + timeout;
@@ -249,7 +249,7 @@ impl Lifecycle {
             let asked = self.parts.controller.decide_within(Command::RegisterBroker(request), left);
             let reply = tokio::select! {
                 biased;
-                () = self.facts.stopped() => return false,
+                () = self.node_context.stopped() => return false,
                 reply = asked => reply,
             };
             let error = match reply {
@@ -262,7 +262,7 @@ impl Lifecycle {
                 other => format!("{other:?}"),
             };
             // An attempt with no time left would hide the real error behind a timeout.
-            if clock.monotonic() + REGISTRATION_PAUSE >= deadline {
+            if clock.monotonic() + REGISTRATION_BACKOFF >= deadline {
                 self.parts
                     .failure
                     .fail(format!("the broker was not registered within {timeout:?}: {error}"));
@@ -271,8 +271,8 @@ impl Lifecycle {
             tracing::warn!(error, "the broker is not registered yet");
             tokio::select! {
                 biased;
-                () = self.facts.stopped() => return false,
-                () = clock.sleep_until(clock.monotonic() + REGISTRATION_PAUSE) => {}
+                () = self.node_context.stopped() => return false,
+                () = clock.sleep_until(clock.monotonic() + REGISTRATION_BACKOFF) => {}
             }
         }
     }
@@ -282,17 +282,17 @@ impl Lifecycle {
     /// unregistered the running broker, it registers again, whereas Kafka needs a restart. Returns
     /// `false` if the node must stop.
     async fn register_again(self: &Arc<Self>) -> bool {
-        let id = self.facts.config().node_id;
-        let image = self.facts.image();
+        let id = self.node_context.config().node_id;
+        let image = self.node_context.image();
         match image.broker(id) {
-            Some(known) if known.incarnation_id != self.facts.incarnation_id => {
+            Some(known) if known.incarnation_id != self.node_context.incarnation_id => {
                 self.parts
                     .failure
                     .fail(format!("another process is registered as broker {id} now"));
                 false
             }
             // The metadata that explains the stale epoch has not arrived yet.
-            Some(known) if Some(known.epoch) == self.facts.registered_epoch() => true,
+            Some(known) if Some(known.epoch) == self.node_context.registered_epoch() => true,
             Some(known) => {
                 self.registered(known.epoch);
                 true
@@ -305,13 +305,13 @@ impl Lifecycle {
     }
 
     async fn keep_session(self: &Arc<Self>, mut is_new: bool) {
-        let mut news = News {
-            published: self.facts.watch_published(),
+        let mut triggers = HeartbeatTriggers {
+            published: self.node_context.watch_published(),
             controllers: self.parts.quorum.watch_controller(),
         };
         loop {
-            let config = self.facts.config();
-            let controller = news.controllers.borrow_and_update().clone();
+            let config = self.node_context.config();
+            let controller = triggers.controllers.borrow_and_update().clone();
             let interval_ms = config.replication.broker_heartbeat_interval_ms;
             let interval = Duration::from_millis(u64::try_from(interval_ms).unwrap_or(1).max(1));
             let beat = self.beat(false, interval);
@@ -320,27 +320,29 @@ impl Lifecycle {
                 () = self.leaving.cancelled() => return,
                 answer = beat => answer,
             };
-            if matches!(answer, Beat::Stale) && !self.register_again().await {
+            if matches!(answer, HeartbeatResult::Stale) && !self.register_again().await {
                 return;
             }
             let pause = match answer {
-                Beat::Answered(answer) if answer.is_fenced => {
+                HeartbeatResult::Answered(answer) if answer.is_fenced => {
                     self.set(match answer.is_caught_up {
-                        true => Standing::CaughtUp,
-                        false => Standing::Fenced,
+                        true => BrokerState::CaughtUp,
+                        false => BrokerState::Fenced,
                     });
-                    IMPATIENT_INTERVAL
+                    FAST_HEARTBEAT_INTERVAL
                 }
-                Beat::Answered(_) => {
-                    self.set(Standing::Running);
+                HeartbeatResult::Answered(_) => {
+                    self.set(BrokerState::Running);
                     if std::mem::take(&mut is_new) {
-                        self.parts.moves.take_up();
+                        self.parts.moves.resume_after_start();
                     }
                     interval
                 }
-                Beat::Stale | Beat::Failed => interval.min(REGISTRATION_PAUSE),
+                HeartbeatResult::Stale | HeartbeatResult::Failed => {
+                    interval.min(REGISTRATION_BACKOFF)
+                }
             };
-            if !self.next_beat(&mut news, controller, pause).await {
+            if !self.next_beat(&mut triggers, controller, pause).await {
                 return;
             }
         }
@@ -350,13 +352,13 @@ impl Lifecycle {
     /// Returns `false` once shutdown has begun.
     async fn next_beat(
         &self,
-        news: &mut News,
+        triggers: &mut HeartbeatTriggers,
         controller: ActiveController,
         pause: Duration,
     ) -> bool {
-        let clock = &self.facts.env.clock;
+        let clock = &self.node_context.env.clock;
         let now = clock.monotonic();
-        let (mut until, soon) = (now + pause, now + IMPATIENT_INTERVAL);
+        let (mut until, soon) = (now + pause, now + FAST_HEARTBEAT_INTERVAL);
         let broken = async {
             match controller {
                 ActiveController::Remote { peer, .. } => peer.disconnected().await,
@@ -372,16 +374,16 @@ impl Lifecycle {
                 biased;
                 () = self.leaving.cancelled() => return false,
                 () = self.wake.notified() => return true,
-                _ = news.controllers.changed() => return true,
+                _ = triggers.controllers.changed() => return true,
                 () = clock.sleep_until(until) => return true,
                 // The controller is now probing whether this process is alive.
                 () = &mut broken, if !is_broken => {
                     is_broken = true;
                     until = until.min(soon);
                 }
-                _ = news.published.changed() => {
+                _ = triggers.published.changed() => {
                     let standing = *self.standing.borrow();
-                    let is_awaited = matches!(standing, Standing::Fenced | Standing::CaughtUp)
+                    let is_awaited = matches!(standing, BrokerState::Fenced | BrokerState::CaughtUp)
                         || self.is_another_leaving();
                     if is_awaited {
                         until = until.min(soon);
@@ -394,8 +396,8 @@ impl Lifecycle {
     /// Whether another broker is in controlled shutdown. It can finish only when all brokers have
     /// the metadata that moved its leaderships.
     fn is_another_leaving(&self) -> bool {
-        let image = self.facts.image_now();
-        let me = self.facts.config().node_id;
+        let image = self.node_context.image_now();
+        let me = self.node_context.config().node_id;
         image
             .brokers
             .values()
@@ -403,10 +405,12 @@ impl Lifecycle {
     }
 
     /// Sends one heartbeat.
-    async fn beat(&self, want_shut_down: bool, timeout: Duration) -> Beat {
-        let Some(epoch) = self.facts.registered_epoch() else { return Beat::Failed };
-        let broker = BrokerRef { id: self.facts.config().node_id, epoch };
-        let image = self.facts.image();
+    async fn beat(&self, want_shut_down: bool, timeout: Duration) -> HeartbeatResult {
+        let Some(epoch) = self.node_context.registered_epoch() else {
+            return HeartbeatResult::Failed;
+        };
+        let broker = BrokerRef { id: self.node_context.config().node_id, epoch };
+        let image = self.node_context.image();
         let has_cordoned = image.features.metadata_version().has_cordoned_directories();
         let cordoned = || self.parts.logs.cordoned_ids().into_iter().map(|id| id.uuid()).collect();
         let request = BrokerHeartbeatRequest {
@@ -419,19 +423,19 @@ impl Lifecycle {
             cordoned_log_dirs: has_cordoned.then(cordoned),
             ..BrokerHeartbeatRequest::default()
         };
-        let sent_at = self.facts.env.clock.monotonic();
+        let sent_at = self.node_context.env.clock.monotonic();
         match self.parts.controller.decide_within(Command::Heartbeat(request), timeout).await {
             Reply::Heartbeat(answer) => {
-                self.parts.lease.was_heard(sent_at);
-                Beat::Answered(answer)
+                self.parts.lease.heartbeat_acknowledged(sent_at);
+                HeartbeatResult::Answered(answer)
             }
             Reply::Refused(error) if error.code == ErrorCode::STALE_BROKER_EPOCH => {
                 tracing::warn!(%error, "the controller does not know this broker any more");
-                Beat::Stale
+                HeartbeatResult::Stale
             }
             reply => {
                 tracing::debug!(?reply, "heartbeat not answered");
-                Beat::Failed
+                HeartbeatResult::Failed
             }
         }
     }
@@ -439,34 +443,34 @@ impl Lifecycle {
     /// Performs a controlled shutdown, moving leaderships away for at most `timeout`.
     pub(crate) async fn leave(&self, timeout: Duration) {
         self.leaving.cancel();
-        let is_gone = *self.standing.borrow() == Standing::Gone;
-        if is_gone || self.facts.registered_epoch().is_none() {
+        let is_gone = *self.standing.borrow() == BrokerState::Gone;
+        if is_gone || self.node_context.registered_epoch().is_none() {
             return;
         }
-        if !self.facts.config().replication.controlled_shutdown_enable {
-            self.set(Standing::Gone);
+        if !self.node_context.config().replication.controlled_shutdown_enable {
+            self.set(BrokerState::Gone);
             return;
         }
-        let clock = &self.facts.env.clock;
+        let clock = &self.node_context.env.clock;
         let deadline = clock.monotonic() + timeout;
         loop {
             let left = deadline.saturating_sub(clock.monotonic());
             let may_go = match self.beat(true, left.min(Duration::from_secs(1))).await {
-                Beat::Answered(answer) => answer.should_shut_down,
+                HeartbeatResult::Answered(answer) => answer.should_shut_down,
                 // It has nothing to hand over.
-                Beat::Stale => true,
-                Beat::Failed => false,
+                HeartbeatResult::Stale => true,
+                HeartbeatResult::Failed => false,
             };
             if may_go {
-                self.set(Standing::Gone);
+                self.set(BrokerState::Gone);
                 return;
             }
             if clock.monotonic() >= deadline {
                 tracing::warn!("the controller did not let this broker go in time");
-                self.set(Standing::Gone);
+                self.set(BrokerState::Gone);
                 return;
             }
-            let pause = clock.monotonic() + IMPATIENT_INTERVAL;
+            let pause = clock.monotonic() + FAST_HEARTBEAT_INTERVAL;
             clock.sleep_until(pause.min(deadline)).await;
         }
     }

@@ -14,7 +14,7 @@
 //! earlier in the same registration. An advertised address may mean something else here, such as
 //! `localhost` in another container.
 
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use keld_controller::{BrokerRef, Command};
 use keld_env::{Address, Env};
 use keld_metadata::LoadedDelta;
@@ -30,31 +30,31 @@ use tokio::sync::Notify;
 const REFUSALS: u32 = 2;
 /// Delay between the first two probes. A live broker reconnects within it. Standard clients ask for
 /// the new leader about 100 ms after losing the old one.
-const PAUSE_FIRST: Duration = Duration::from_millis(50);
+const PROBE_BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum delay between probes.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const PROBE_BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// Maximum probes after one disconnect, which covers about one default session. A dying process may
 /// close a connection some time before its listener.
-const LOOKS_MAX: u32 = 20;
+const PROBES_MAX: u32 = 20;
 /// Connect timeout of a probe.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backoffs between attempts to reach a newly registered broker.
-const REACH_PAUSES: [Duration; 3] =
+const REACH_BACKOFFS: [Duration; 3] =
     [Duration::from_millis(200), Duration::from_secs(2), Duration::from_secs(10)];
 
 /// Tracks which broker processes are alive.
 #[derive(Debug)]
 pub(crate) struct Liveness {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     quorum: QuorumHandle,
     state: Mutex<State>,
-    has_news: Notify,
+    has_changes: Notify,
 }
 
 /// Each map has at most one entry per registered broker.
 #[derive(Debug, Default)]
 struct State {
-    heard: BTreeMap<BrokerId, Heard>,
+    heard: BTreeMap<BrokerId, LastHeartbeat>,
     /// The epoch and address at which each broker was reached.
     reached: BTreeMap<BrokerId, (BrokerEpoch, Address)>,
     /// Brokers that this node tries to reach.
@@ -62,12 +62,12 @@ struct State {
     /// Brokers that registered or changed.
     changed: BTreeSet<BrokerId>,
     /// Brokers whose connection broke.
-    broken: BTreeMap<BrokerId, Heard>,
+    broken: BTreeMap<BrokerId, LastHeartbeat>,
 }
 
 /// A broker's latest heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Heard {
+struct LastHeartbeat {
     epoch: BrokerEpoch,
     connection_id: u64,
     /// The number of heartbeats so far.
@@ -76,7 +76,7 @@ struct Heard {
 
 /// The result of a connection probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Knock {
+enum ProbeResult {
     Accepted,
     Refused,
     /// A timeout or another network error, which proves nothing.
@@ -84,8 +84,8 @@ enum Knock {
 }
 
 impl Liveness {
-    pub(crate) fn new(facts: Arc<Facts>, quorum: QuorumHandle) -> Self {
-        Self { facts, quorum, state: Mutex::default(), has_news: Notify::new() }
+    pub(crate) fn new(node_context: Arc<NodeContext>, quorum: QuorumHandle) -> Self {
+        Self { node_context, quorum, state: Mutex::default(), has_changes: Notify::new() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -93,14 +93,14 @@ impl Liveness {
     }
 
     /// Records an accepted heartbeat.
-    pub(crate) fn heard(&self, broker: BrokerRef, connection_id: u64) {
+    pub(crate) fn record_heartbeat(&self, broker: BrokerRef, connection_id: u64) {
         let mut state = self.state();
         let count = state.heard.get(&broker.id).map_or(0, |known| known.count) + 1;
-        state.heard.insert(broker.id, Heard { epoch: broker.epoch, connection_id, count });
+        state.heard.insert(broker.id, LastHeartbeat { epoch: broker.epoch, connection_id, count });
     }
 
     /// Forgets a broker that finished its controlled shutdown, so that its disconnect is ignored.
-    pub(crate) fn let_go(&self, broker: BrokerRef) {
+    pub(crate) fn forget_broker(&self, broker: BrokerRef) {
         self.state().heard.remove(&broker.id);
     }
 
@@ -112,10 +112,10 @@ impl Liveness {
         let Some((id, known)) = found.map(|(id, known)| (*id, *known)) else { return };
         state.broken.insert(id, known);
         drop(state);
-        self.has_news.notify_one();
+        self.has_changes.notify_one();
     }
 
-    fn last_heard(&self, id: BrokerId) -> Option<Heard> {
+    fn last_heard(&self, id: BrokerId) -> Option<LastHeartbeat> {
         self.state().heard.get(&id).copied()
     }
 
@@ -128,7 +128,7 @@ impl Liveness {
 
     /// Tracks broker registrations, if this node is a controller.
     pub(crate) fn follow(&self, loaded: &LoadedDelta) {
-        if !self.facts.config().roles.controller || loaded.delta.changed_brokers.is_empty() {
+        if !self.node_context.config().roles.controller || loaded.delta.changed_brokers.is_empty() {
             return;
         }
         let mut state = self.state();
@@ -141,7 +141,7 @@ impl Liveness {
             }
         }
         drop(state);
-        self.has_news.notify_one();
+        self.has_changes.notify_one();
     }
 
     /// Probes brokers until the node stops.
@@ -160,42 +160,42 @@ impl Liveness {
                 (std::mem::take(&mut state.changed), std::mem::take(&mut state.broken))
             };
             for id in changed {
-                self.begin_to_reach(id);
+                self.start_reaching(id);
             }
             if is_new {
-                self.look_for_all();
+                self.probe_all();
                 broken.clear();
             }
             if led.is_some() {
                 for (id, heard) in broken {
-                    self.begin_to_look(BrokerRef { id, epoch: heard.epoch }, Some(heard));
+                    self.start_probing(BrokerRef { id, epoch: heard.epoch }, Some(heard));
                 }
             }
             tokio::select! {
-                () = self.facts.stopped() => return,
+                () = self.node_context.stopped() => return,
                 _ = controllers.changed() => {}
-                () = self.has_news.notified() => {}
+                () = self.has_changes.notified() => {}
             }
         }
     }
 
-    fn begin_to_look(self: &Arc<Self>, broker: BrokerRef, heard: Option<Heard>) {
-        let looking = Arc::clone(self).look_for(broker, heard);
-        self.facts.env.spawn.spawn("look for a broker", Box::pin(looking));
+    fn start_probing(self: &Arc<Self>, broker: BrokerRef, heard: Option<LastHeartbeat>) {
+        let looking = Arc::clone(self).probe_until_resolved(broker, heard);
+        self.node_context.env.spawn.spawn("look for a broker", Box::pin(looking));
     }
 
     /// Probes all unfenced brokers after this node becomes the active controller. The previous
     /// controller's broker may have died with it.
-    fn look_for_all(self: &Arc<Self>) {
-        let (image, me) = (self.facts.image(), self.facts.config().node_id);
+    fn probe_all(self: &Arc<Self>) {
+        let (image, me) = (self.node_context.image(), self.node_context.config().node_id);
         for broker in image.brokers.values().filter(|broker| !broker.fenced && broker.id != me) {
             let heard = self.last_heard(broker.id);
-            self.begin_to_look(BrokerRef { id: broker.id, epoch: broker.epoch }, heard);
+            self.start_probing(BrokerRef { id: broker.id, epoch: broker.epoch }, heard);
         }
     }
 
-    fn begin_to_reach(self: &Arc<Self>, id: BrokerId) {
-        if id == self.facts.config().node_id || !self.state().reaching.insert(id) {
+    fn start_reaching(self: &Arc<Self>, id: BrokerId) {
+        if id == self.node_context.config().node_id || !self.state().reaching.insert(id) {
             return;
         }
         let this = Arc::clone(self);
@@ -203,23 +203,23 @@ impl Liveness {
             this.reach(id).await;
             this.state().reaching.remove(&id);
         };
-        self.facts.env.spawn.spawn("reach a broker", Box::pin(reaching));
+        self.node_context.env.spawn.spawn("reach a broker", Box::pin(reaching));
     }
 
     /// Checks that a broker's advertised address is reachable from this node.
     async fn reach(&self, id: BrokerId) {
-        let clock = &self.facts.env.clock;
-        for pause in REACH_PAUSES {
-            let Some((broker, address)) = self.place_of(id) else { return };
+        let clock = &self.node_context.env.clock;
+        for pause in REACH_BACKOFFS {
+            let Some((broker, address)) = self.endpoint_of(id) else { return };
             if self.reached(broker).is_some_and(|known| known == address) {
                 return;
             }
-            if knock(&self.facts.env, &address).await == Knock::Accepted {
+            if probe(&self.node_context.env, &address).await == ProbeResult::Accepted {
                 self.state().reached.insert(id, (broker.epoch, address));
                 return;
             }
             tokio::select! {
-                () = self.facts.stopped() => return,
+                () = self.node_context.stopped() => return,
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
         }
@@ -227,10 +227,10 @@ impl Liveness {
     }
 
     /// An unfenced broker's inter-broker endpoint, or else its first one.
-    fn place_of(&self, id: BrokerId) -> Option<(BrokerRef, Address)> {
-        let image = self.facts.image_now();
+    fn endpoint_of(&self, id: BrokerId) -> Option<(BrokerRef, Address)> {
+        let image = self.node_context.image_now();
         let broker = image.broker(id).filter(|broker| !broker.fenced)?;
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let named = broker.endpoint(config.inter_broker_listener_name.as_str());
         let at = named.or_else(|| broker.endpoints.first())?;
         let address = Address { host: at.host.clone(), port: at.port };
@@ -238,43 +238,47 @@ impl Liveness {
     }
 
     /// Probes a broker until a heartbeat newer than `heard` arrives or the broker is proven dead.
-    async fn look_for(self: Arc<Self>, broker: BrokerRef, heard: Option<Heard>) {
-        let clock = Arc::clone(&self.facts.env.clock);
+    async fn probe_until_resolved(
+        self: Arc<Self>,
+        broker: BrokerRef,
+        heard: Option<LastHeartbeat>,
+    ) {
+        let clock = Arc::clone(&self.node_context.env.clock);
         self.quorum.submit(Command::BrokerDisconnected(broker)).await;
-        let (mut refusals, mut pause) = (0, PAUSE_FIRST);
-        for _ in 0..LOOKS_MAX {
-            let knocked = match self.reached(broker) {
-                Some(address) => knock(&self.facts.env, &address).await,
-                None => Knock::Unknown,
+        let (mut refusals, mut pause) = (0, PROBE_BACKOFF_MIN);
+        for _ in 0..PROBES_MAX {
+            let probed = match self.reached(broker) {
+                Some(address) => probe(&self.node_context.env, &address).await,
+                None => ProbeResult::Unknown,
             };
             let is_active = matches!(self.quorum.active_controller(), ActiveController::Local(_));
             if !is_active || self.last_heard(broker.id) != heard {
                 return;
             }
-            refusals = if knocked == Knock::Refused { refusals + 1 } else { 0 };
+            refusals = if probed == ProbeResult::Refused { refusals + 1 } else { 0 };
             if refusals == REFUSALS {
                 tracing::info!(id = %broker.id, epoch = %broker.epoch, "nobody is where a broker was");
                 self.quorum.submit(Command::BrokerGone(broker)).await;
                 return;
             }
             tokio::select! {
-                () = self.facts.stopped() => return,
+                () = self.node_context.stopped() => return,
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
-            pause = (pause * 2).min(PAUSE_MAX);
+            pause = (pause * 2).min(PROBE_BACKOFF_MAX);
         }
     }
 }
 
-async fn knock(env: &Env, address: &Address) -> Knock {
-    let timeout = env.clock.sleep_until(env.clock.monotonic() + ANSWER_MAX);
+async fn probe(env: &Env, address: &Address) -> ProbeResult {
+    let timeout = env.clock.sleep_until(env.clock.monotonic() + PROBE_TIMEOUT);
     tokio::select! {
         biased;
         connected = env.network.connect(address.clone()) => match connected {
-            Ok(_) => Knock::Accepted,
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Knock::Refused,
-            Err(_) => Knock::Unknown,
+            Ok(_) => ProbeResult::Accepted,
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => ProbeResult::Refused,
+            Err(_) => ProbeResult::Unknown,
         },
-        () = timeout => Knock::Unknown,
+        () = timeout => ProbeResult::Unknown,
     }
 }

@@ -1,7 +1,7 @@
 //! Builds this node's controller and broker registrations.
 
-use crate::facts::Facts;
 use crate::listeners::Listeners;
+use crate::node_context::NodeContext;
 use crate::replicas::logs::LogDirectories;
 use keld_config::Listener;
 use keld_controller::supported_features;
@@ -16,18 +16,18 @@ use std::sync::Arc;
 /// The sources of the registration data.
 #[derive(Debug)]
 pub(crate) struct Registration {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) logs: Arc<LogDirectories>,
 }
 
 impl Registration {
     pub(crate) fn controller(&self) -> RegisterControllerRecord {
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let (_, listeners) = self.listeners.advertised();
         RegisterControllerRecord {
             controller_id: config.node_id.get(),
-            incarnation_id: self.facts.incarnation_id,
+            incarnation_id: self.node_context.incarnation_id,
             zk_migration_ready: false,
             end_points: listeners
                 .iter()
@@ -52,12 +52,12 @@ impl Registration {
     }
 
     pub(crate) fn broker(&self) -> BrokerRegistrationRequest {
-        let config = self.facts.config();
+        let config = self.node_context.config();
         let (listeners, _) = self.listeners.advertised();
         BrokerRegistrationRequest {
             broker_id: config.node_id.get(),
-            cluster_id: Str::from(self.facts.cluster_id.as_str()),
-            incarnation_id: self.facts.incarnation_id,
+            cluster_id: Str::from(self.node_context.cluster_id.as_str()),
+            incarnation_id: self.node_context.incarnation_id,
             listeners: listeners
                 .iter()
                 .map(|listener| request::Listener {

@@ -4,11 +4,11 @@
 //! Everything is read at scrape time. Counters (records and bytes per topic, ISR changes, unclean
 //! elections) are derived from the previous scrape, so they add no cost to requests.
 
-use crate::answered::{BUCKETS, Latency, PerApi};
+use crate::request_metrics::{ApiLatency, BUCKETS, Latency};
 use crate::traffic::{Counts, Errors};
 use keld_env::Monotonic;
 use keld_metadata::ClusterImage;
-use keld_quorum::Tally;
+use keld_quorum::QuorumMetrics;
 use keld_types::{BrokerId, TopicName, TopicPartition};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ const QUANTILES: [&str; 5] = ["0.50", "0.75", "0.95", "0.99", "0.999"];
 
 /// A replica on this node.
 #[derive(Clone, Debug)]
-pub(crate) struct ReplicaFigures {
+pub(crate) struct ReplicaStats {
     pub(crate) name: TopicPartition,
     /// The ISR size and the replica count, if this node is the leader.
     pub(crate) led: Option<(usize, usize)>,
@@ -33,18 +33,18 @@ pub(crate) struct ReplicaFigures {
 
 /// This node's Raft state.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RaftFigures {
+pub(crate) struct RaftStats {
     pub(crate) state: &'static str,
     pub(crate) leader: i32,
     pub(crate) epoch: i32,
     pub(crate) high_watermark: i64,
     pub(crate) end: i64,
-    pub(crate) tally: Tally,
+    pub(crate) tally: QuorumMetrics,
 }
 
 /// The input of one scrape.
 #[derive(Clone, Debug)]
-pub(crate) struct KafkaFigures {
+pub(crate) struct KafkaSnapshot {
     pub(crate) now: Monotonic,
     /// Request counters of the topics that had traffic.
     pub(crate) topics: Vec<(TopicName, Counts)>,
@@ -55,8 +55,8 @@ pub(crate) struct KafkaFigures {
     pub(crate) node: BrokerId,
     /// `None` if this node is no controller, otherwise whether it is the active one.
     pub(crate) controller: Option<bool>,
-    pub(crate) raft: Option<RaftFigures>,
-    pub(crate) replicas: Vec<ReplicaFigures>,
+    pub(crate) raft: Option<RaftStats>,
+    pub(crate) replicas: Vec<ReplicaStats>,
     /// Groups by state.
     pub(crate) groups: BTreeMap<&'static str, usize>,
     pub(crate) connections: usize,
@@ -66,7 +66,7 @@ pub(crate) struct KafkaFigures {
 
 /// The values at the previous scrape, and the totals since the first.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct PreviousScrape {
     image: Option<Arc<ClusterImage>>,
     logs: BTreeMap<TopicPartition, (i64, u64)>,
     written: BTreeMap<TopicName, Written>,
@@ -75,7 +75,7 @@ pub(super) struct Seen {
     unclean: u64,
     /// The time and the metadata log's end offset at the previous scrape.
     quorum: Option<(Monotonic, i64)>,
-    tally: Tally,
+    tally: QuorumMetrics,
     latencies: BTreeMap<(&'static str, &'static str), [u64; BUCKETS]>,
 }
 
@@ -85,11 +85,11 @@ struct Written {
     bytes: u64,
 }
 
-impl Seen {
+impl PreviousScrape {
     /// Adds the changes since the previous scrape.
-    fn look(&mut self, figures: &KafkaFigures) {
+    fn look(&mut self, snapshot: &KafkaSnapshot) {
         let mut logs = BTreeMap::new();
-        for replica in &figures.replicas {
+        for replica in &snapshot.replicas {
             logs.insert(replica.name.clone(), (replica.end, replica.bytes));
             if replica.led.is_none() {
                 continue;
@@ -107,14 +107,14 @@ impl Seen {
             written.bytes += came;
         }
         self.logs = logs;
-        self.written.retain(|topic, _| figures.image.topic_ids.contains_key(topic));
-        if let Some(before) = self.image.replace(Arc::clone(&figures.image)) {
-            self.compare(&before, figures);
+        self.written.retain(|topic, _| snapshot.image.topic_ids.contains_key(topic));
+        if let Some(before) = self.image.replace(Arc::clone(&snapshot.image)) {
+            self.compare(&before, snapshot);
         }
     }
 
-    fn compare(&mut self, before: &ClusterImage, figures: &KafkaFigures) {
-        for (id, topic) in &*figures.image.topics {
+    fn compare(&mut self, before: &ClusterImage, snapshot: &KafkaSnapshot) {
+        for (id, topic) in &*snapshot.image.topics {
             let Some(earlier) = before.topics.get(id).filter(|it| !Arc::ptr_eq(it, topic)) else {
                 continue;
             };
@@ -122,7 +122,7 @@ impl Seen {
                 let Some(was) = earlier.partition(*index).filter(|it| !Arc::ptr_eq(it, now)) else {
                     continue;
                 };
-                if now.leader == figures.node {
+                if now.leader == snapshot.node {
                     self.shrinks += u64::from(now.isr.len() < was.isr.len());
                     self.expands += u64::from(now.isr.len() > was.isr.len());
                 }
@@ -170,9 +170,9 @@ type Series = Vec<(String, f64)>;
 
 /// A writer for the Prometheus text format.
 #[derive(Debug, Default)]
-struct Text(String);
+struct TextWriter(String);
 
-impl Text {
+impl TextWriter {
     /// Writes the series under each name, prefixed with `kafka_`.
     fn family(&mut self, names: &[&str], kind: &str, help: &str, series: &Series) {
         for name in names.iter().filter(|_| !series.is_empty()) {
@@ -185,7 +185,7 @@ impl Text {
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: usize) {
-        self.family(&[name], "gauge", help, &alone(value as f64));
+        self.family(&[name], "gauge", help, &unlabelled(value as f64));
     }
 
     /// Writes a counter under both its Strimzi and its Confluent name.
@@ -195,7 +195,7 @@ impl Text {
     }
 }
 
-fn alone(value: f64) -> Series {
+fn unlabelled(value: f64) -> Series {
     vec![(String::new(), value)]
 }
 
@@ -204,27 +204,31 @@ fn of_partition(name: &TopicPartition) -> String {
 }
 
 /// Renders all Kafka-compatible metrics.
-pub(super) fn render(seen: &mut Seen, figures: &KafkaFigures, apis: &[&PerApi]) -> String {
-    seen.look(figures);
-    let mut text = Text::default();
-    node(&mut text, seen, figures);
-    if let Some(is_active) = figures.controller {
-        controller(&mut text, seen, figures, is_active);
+pub(super) fn render(
+    seen: &mut PreviousScrape,
+    snapshot: &KafkaSnapshot,
+    apis: &[&ApiLatency],
+) -> String {
+    seen.look(snapshot);
+    let mut text = TextWriter::default();
+    node(&mut text, seen, snapshot);
+    if let Some(is_active) = snapshot.controller {
+        controller(&mut text, seen, snapshot, is_active);
     }
-    if let Some(raft) = figures.raft {
+    if let Some(raft) = snapshot.raft {
         let before = std::mem::replace(&mut seen.tally, raft.tally);
-        quorum(&mut text, raft, seen.quorum_rate(figures.now, raft.end), before);
+        quorum(&mut text, raft, seen.quorum_rate(snapshot.now, raft.end), before);
     }
-    traffic(&mut text, figures);
+    traffic(&mut text, snapshot);
     requests(&mut text, seen, apis);
-    if figures.has_partitions {
-        partitions(&mut text, &figures.replicas);
+    if snapshot.has_partitions {
+        partitions(&mut text, &snapshot.replicas);
     }
     text.0
 }
 
-fn node(text: &mut Text, seen: &Seen, figures: &KafkaFigures) {
-    let replicas = &figures.replicas;
+fn node(text: &mut TextWriter, seen: &PreviousScrape, snapshot: &KafkaSnapshot) {
+    let replicas = &snapshot.replicas;
     let led = || replicas.iter().filter_map(|it| Some((it, it.led?)));
     let lacking = |wanted: fn(usize, usize, usize) -> bool| {
         led().filter(|(it, (isr, all))| wanted(*isr, *all, it.min_isr)).count()
@@ -245,10 +249,10 @@ fn node(text: &mut Text, seen: &Seen, figures: &KafkaFigures) {
     let changes = [("isrshrinks", seen.shrinks), ("isrexpands", seen.expands)];
     for (name, value) in changes {
         let help = "Changes of ISRs that this node leads, between scrapes";
-        text.counter(&format!("server_replicamanager_{name}"), help, &alone(value as f64));
+        text.counter(&format!("server_replicamanager_{name}"), help, &unlabelled(value as f64));
     }
     text.gauge("server_kafkaserver_brokerstate", "3: it runs", 3);
-    let connections = alone(figures.connections as f64);
+    let connections = unlabelled(snapshot.connections as f64);
     let names = [
         "server_socket_server_metrics_connection_count",
         "server_socketservermetrics_connection_count",
@@ -268,16 +272,16 @@ fn node(text: &mut Text, seen: &Seen, figures: &KafkaFigures) {
         let name = format!("coordinator_group_groupmetadatamanager_numgroups{name}");
         text.gauge(&name, "Groups that this node coordinates", count);
     };
-    groups("", figures.groups.values().sum());
+    groups("", snapshot.groups.values().sum());
     for state in ["PreparingRebalance", "CompletingRebalance", "Stable", "Empty", "Dead"] {
-        let count = figures.groups.get(state).copied().unwrap_or_default();
+        let count = snapshot.groups.get(state).copied().unwrap_or_default();
         groups(&state.to_lowercase(), count);
     }
 }
 
-fn traffic(text: &mut Text, figures: &KafkaFigures) {
+fn traffic(text: &mut TextWriter, snapshot: &KafkaSnapshot) {
     let mut topics = |name: &str, help: &str, of: fn(&Counts) -> u64| {
-        let each = figures.topics.iter();
+        let each = snapshot.topics.iter();
         let each = each.map(|(topic, it)| (format!("{{topic=\"{topic}\"}}"), of(it) as f64));
         text.counter(&format!("server_brokertopicmetrics_{name}"), help, &each.collect());
     };
@@ -286,18 +290,23 @@ fn traffic(text: &mut Text, figures: &KafkaFigures) {
     topics("failedproducerequests", "Those that told of a failure", |it| it.failed_produces);
     topics("totalfetchrequests", "Answers to fetches, by partitions", |it| it.fetches);
     topics("failedfetchrequests", "Those that told of a failure", |it| it.failed_fetches);
-    let errors = figures.errors.iter().map(|((api, code), count)| {
+    let errors = snapshot.errors.iter().map(|((api, code), count)| {
         let error = code.name().unwrap_or("UNKNOWN");
         (format!("{{request=\"{api}\",error=\"{error}\"}}"), *count as f64)
     });
     text.counter("network_requestmetrics_errors", "Errors in answers", &errors.collect());
-    let lag = vec![("{clientId=\"Replica\"}".to_owned(), figures.lag_max as f64)];
+    let lag = vec![("{clientId=\"Replica\"}".to_owned(), snapshot.lag_max as f64)];
     let help = "Most committed records that a follower here lacked when its leader last answered";
     text.family(&["server_replicafetchermanager_maxlag"], "gauge", help, &lag);
 }
 
-fn controller(text: &mut Text, seen: &Seen, figures: &KafkaFigures, is_active: bool) {
-    let image = &figures.image;
+fn controller(
+    text: &mut TextWriter,
+    seen: &PreviousScrape,
+    snapshot: &KafkaSnapshot,
+    is_active: bool,
+) {
+    let image = &snapshot.image;
     let all = || image.topics.values().flat_map(|topic| topic.partitions.values());
     let mut own = |name: &str, help: &str, value: usize| {
         text.gauge(&format!("controller_kafkacontroller_{name}"), help, value);
@@ -317,31 +326,39 @@ fn controller(text: &mut Text, seen: &Seen, figures: &KafkaFigures, is_active: b
     own("activebrokercount", "Brokers that take part", image.brokers.len() - fenced);
     own("fencedbrokercount", "Brokers that do not", fenced);
     let help = "Leaders that may lack records, between scrapes";
-    let unclean = alone(seen.unclean as f64);
+    let unclean = unlabelled(seen.unclean as f64);
     text.counter("controller_controllerstats_uncleanleaderelections", help, &unclean);
 }
 
-fn quorum(text: &mut Text, raft: RaftFigures, rate: Option<f64>, before: Tally) {
-    let Tally { vote, fetched_bytes, commits, commits_ms } = raft.tally;
+fn quorum(text: &mut TextWriter, raft: RaftStats, rate: Option<f64>, before: QuorumMetrics) {
+    let QuorumMetrics { vote, fetched_bytes, commits, commits_ms } = raft.tally;
     let name = "server_raftchannelmetrics_incoming_byte_total";
     let help = "Bytes of records and snapshots that came from leaders";
-    text.family(&[name], "counter", help, &alone(fetched_bytes as f64));
+    text.family(&[name], "counter", help, &unlabelled(fetched_bytes as f64));
     let commit_ms = commits_ms.saturating_sub(before.commits_ms) as f64
         / commits.saturating_sub(before.commits).max(1) as f64;
     // The leader appends what all others fetch.
     let rate_of = |is_leader: bool| match rate {
-        Some(rate) => alone(if is_leader == (raft.state == "leader") { rate } else { 0.0 }),
+        Some(rate) => unlabelled(if is_leader == (raft.state == "leader") { rate } else { 0.0 }),
         None => Series::new(),
     };
     let state = vec![(format!("{{current_state=\"{}\"}}", raft.state), 1.0)];
     for (name, help, series) in [
         ("current_state", "What this node is in the quorum", state),
-        ("current_leader", "Who leads it", alone(raft.leader.into())),
-        ("current_vote", "Whom this node voted for", alone(vote.map_or(-1, |id| id.get()).into())),
-        ("commit_latency_avg", "Milliseconds to a commit, since the last scrape", alone(commit_ms)),
-        ("current_epoch", "The epoch", alone(raft.epoch.into())),
-        ("high_watermark", "The end of what is committed", alone(raft.high_watermark as f64)),
-        ("log_end_offset", "The end of this node's log", alone(raft.end as f64)),
+        ("current_leader", "Who leads it", unlabelled(raft.leader.into())),
+        (
+            "current_vote",
+            "Whom this node voted for",
+            unlabelled(vote.map_or(-1, |id| id.get()).into()),
+        ),
+        (
+            "commit_latency_avg",
+            "Milliseconds to a commit, since the last scrape",
+            unlabelled(commit_ms),
+        ),
+        ("current_epoch", "The epoch", unlabelled(raft.epoch.into())),
+        ("high_watermark", "The end of what is committed", unlabelled(raft.high_watermark as f64)),
+        ("log_end_offset", "The end of this node's log", unlabelled(raft.end as f64)),
         ("append_records_rate", "Records a second that it appended as leader", rate_of(true)),
         ("fetch_records_rate", "Records a second that it fetched from the leader", rate_of(false)),
     ] {
@@ -350,8 +367,8 @@ fn quorum(text: &mut Text, raft: RaftFigures, rate: Option<f64>, before: Tally) 
     }
 }
 
-fn partitions(text: &mut Text, replicas: &[ReplicaFigures]) {
-    let mut logs = |name: &str, help: &str, of: fn(&ReplicaFigures) -> f64| {
+fn partitions(text: &mut TextWriter, replicas: &[ReplicaStats]) {
+    let mut logs = |name: &str, help: &str, of: fn(&ReplicaStats) -> f64| {
         let series = replicas.iter().map(|it| (of_partition(&it.name), of(it))).collect();
         text.family(&[&format!("log_log_{name}")], "gauge", help, &series);
     };
@@ -377,9 +394,9 @@ fn partitions(text: &mut Text, replicas: &[ReplicaFigures]) {
     });
 }
 
-fn requests(text: &mut Text, seen: &mut Seen, apis: &[&PerApi]) {
+fn requests(text: &mut TextWriter, seen: &mut PreviousScrape, apis: &[&ApiLatency]) {
     let count =
-        |api: &&PerApi| (format!("{{request=\"{}\"}}", api.name()), api.total.count() as f64);
+        |api: &&ApiLatency| (format!("{{request=\"{}\"}}", api.name()), api.total.count() as f64);
     let counts = apis.iter().map(count).collect();
     text.counter("network_requestmetrics_requests", "Requests answered", &counts);
     for (part, help) in [
@@ -414,9 +431,9 @@ mod tests {
     use keld_wire::ApiKey;
     use std::time::Duration;
 
-    fn figures(end: i64, bytes: u64) -> KafkaFigures {
+    fn snapshot(end: i64, bytes: u64) -> KafkaSnapshot {
         let name = TopicPartition::new("orders".parse().unwrap(), PartitionIndex::new(3));
-        let replica = ReplicaFigures {
+        let replica = ReplicaStats {
             name,
             led: Some((1, 2)),
             min_isr: 1,
@@ -426,7 +443,7 @@ mod tests {
             bytes,
             segments: 1,
         };
-        KafkaFigures {
+        KafkaSnapshot {
             now: Monotonic::ZERO,
             topics: Vec::new(),
             errors: Errors::new(),
@@ -451,14 +468,15 @@ mod tests {
 
     #[test]
     fn times_are_those_since_the_last_scrape() {
-        let (mut seen, api) = (Seen::default(), PerApi::new(ApiKey::Fetch, Latency::default()));
+        let (mut seen, api) =
+            (PreviousScrape::default(), ApiLatency::new(ApiKey::Fetch, Latency::default()));
         api.total.observe(Duration::from_secs(1));
-        render(&mut seen, &figures(0, 0), &[&api]);
+        render(&mut seen, &snapshot(0, 0), &[&api]);
         for _ in 0..4 {
             api.total.observe(Duration::from_micros(90));
             api.local.observe(Duration::from_micros(30));
         }
-        let text = render(&mut seen, &figures(0, 0), &[&api]);
+        let text = render(&mut seen, &snapshot(0, 0), &[&api]);
         has(
             &text,
             &[
@@ -472,23 +490,17 @@ mod tests {
     #[test]
     fn the_rate_of_the_quorum_is_that_since_the_last_scrape() {
         let at = |seconds, end| {
-            let tally = Tally {
+            let tally = QuorumMetrics {
                 vote: Some(keld_types::BrokerId::new(2)),
                 fetched_bytes: 100 * seconds,
                 commits: seconds,
                 commits_ms: seconds * seconds,
             };
-            let raft = RaftFigures {
-                state: "follower",
-                leader: 2,
-                epoch: 1,
-                high_watermark: 0,
-                end,
-                tally,
-            };
-            KafkaFigures { now: Duration::from_secs(seconds), raft: Some(raft), ..figures(0, 0) }
+            let raft =
+                RaftStats { state: "follower", leader: 2, epoch: 1, high_watermark: 0, end, tally };
+            KafkaSnapshot { now: Duration::from_secs(seconds), raft: Some(raft), ..snapshot(0, 0) }
         };
-        let mut seen = Seen::default();
+        let mut seen = PreviousScrape::default();
         assert!(!render(&mut seen, &at(10, 100), &[]).contains("records_rate"));
         has(
             &render(&mut seen, &at(14, 110), &[]),
@@ -504,7 +516,7 @@ mod tests {
 
     #[test]
     fn partitions_are_told_of_where_that_is_wanted() {
-        let text = render(&mut Seen::default(), &figures(7, 900), &[]);
+        let text = render(&mut PreviousScrape::default(), &snapshot(7, 900), &[]);
         has(
             &text,
             &[
@@ -515,7 +527,7 @@ mod tests {
                 "kafka_cluster_partition_underreplicated{topic=\"orders\",partition=\"3\"} 1",
             ],
         );
-        let few = KafkaFigures { has_partitions: false, ..figures(7, 900) };
-        assert!(!render(&mut Seen::default(), &few, &[]).contains("partition=\""));
+        let few = KafkaSnapshot { has_partitions: false, ..snapshot(7, 900) };
+        assert!(!render(&mut PreviousScrape::default(), &few, &[]).contains("partition=\""));
     }
 }

@@ -1,6 +1,6 @@
 //! Quota usage metrics for clients, topics and IP addresses.
 
-use crate::quotas::{QuotaFigure, Whose};
+use crate::quotas::{QuotaOwner, QuotaStats};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -37,22 +37,22 @@ impl QuotaGauges {
         );
     }
 
-    pub(super) fn set(&self, figures: &[QuotaFigure]) {
+    pub(super) fn set(&self, stats: &[QuotaStats]) {
         // Drop the series of entities that have become idle.
         self.used_ratio.clear();
         self.limit.clear();
-        for figure in figures {
-            let quota = QuotaLabel { quota: figure.quota, ..QuotaLabel::default() };
-            let label = match &figure.whose {
-                Whose::Client(user, client_id) => {
+        for usage in stats {
+            let quota = QuotaLabel { quota: usage.quota, ..QuotaLabel::default() };
+            let label = match &usage.owner {
+                QuotaOwner::Client(user, client_id) => {
                     let (user, client_id) = (user.to_string(), client_id.to_string());
                     QuotaLabel { user, client_id, ..quota }
                 }
-                Whose::Topic(topic) => QuotaLabel { topic: topic.to_string(), ..quota },
-                Whose::Address(ip) => QuotaLabel { ip: ip.to_string(), ..quota },
+                QuotaOwner::Topic(topic) => QuotaLabel { topic: topic.to_string(), ..quota },
+                QuotaOwner::Address(ip) => QuotaLabel { ip: ip.to_string(), ..quota },
             };
-            self.used_ratio.get_or_create(&label).set(figure.used_ratio);
-            self.limit.get_or_create(&label).set(figure.limit);
+            self.used_ratio.get_or_create(&label).set(usage.used_ratio);
+            self.limit.get_or_create(&label).set(usage.limit);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 /// A kind of quota.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum QuotaKind {
     /// Produce request bytes per second.
     Produce,
     /// Fetched record bytes per second.
@@ -17,7 +17,7 @@ pub(crate) enum Kind {
     Mutations,
 }
 
-impl Kind {
+impl QuotaKind {
     pub(crate) const ALL: [Self; 4] = [Self::Produce, Self::Consume, Self::Time, Self::Mutations];
 
     /// The quota's key in the metadata.
@@ -33,7 +33,7 @@ impl Kind {
 
 /// A user name and client id.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Who<'a> {
+pub(crate) struct ClientIdentity<'a> {
     pub(crate) user: &'a str,
     pub(crate) client: &'a str,
 }
@@ -41,7 +41,7 @@ pub(crate) struct Who<'a> {
 /// The client quotas from the metadata, indexed for fast lookup.
 #[derive(Debug, Default)]
 pub(super) struct Limits {
-    kinds: [OfKind; Kind::ALL.len()],
+    kinds: [OfKind; QuotaKind::ALL.len()],
     by_ip: BTreeMap<IpAddr, f64>,
     any_ip: Option<f64>,
 }
@@ -105,7 +105,7 @@ impl Limits {
             }
             return;
         }
-        let Some(kind) = Kind::ALL.into_iter().find(|kind| kind.key() == key) else { return };
+        let Some(kind) = QuotaKind::ALL.into_iter().find(|kind| kind.key() == key) else { return };
         let kind = &mut self.kinds[kind as usize];
         let user = match of("user") {
             None => &mut kind.without,
@@ -122,9 +122,9 @@ impl Limits {
     }
 
     /// The limit of a client.
-    pub(super) fn of<'a>(&self, kind: Kind, who: Who<'a>) -> Option<Limit<'a>> {
+    pub(super) fn of<'a>(&self, kind: QuotaKind, who: ClientIdentity<'a>) -> Option<Limit<'a>> {
         let kind = &self.kinds[kind as usize];
-        let Who { user, client } = who;
+        let ClientIdentity { user, client } = who;
         for known in [kind.named.get(user), Some(&kind.any)].into_iter().flatten() {
             if let Some(value) = known.of_client(client) {
                 return Some(Limit { value, user, client });
@@ -173,9 +173,9 @@ mod tests {
             }
             let (user, client) = levels[first].2;
             let expected = Limit { value: first as f64, user, client };
-            let who = Who { user: "u", client: "c" };
-            assert_eq!(limits.of(Kind::Produce, who), Some(expected), "from {first} on");
-            assert_eq!(limits.of(Kind::Consume, who), None);
+            let who = ClientIdentity { user: "u", client: "c" };
+            assert_eq!(limits.of(QuotaKind::Produce, who), Some(expected), "from {first} on");
+            assert_eq!(limits.of(QuotaKind::Consume, who), None);
         }
     }
 }

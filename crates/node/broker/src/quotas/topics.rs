@@ -1,7 +1,7 @@
 //! Topic quotas: the total produce and consume rates of all clients (`keld.producer.byte.rate`,
 //! `keld.consumer.byte.rate`).
 
-use super::limits::Kind;
+use super::limits::QuotaKind;
 use keld_config::{NodeConfig, TopicConfig};
 use keld_metadata::{ConfigResourceType, LoadedDelta};
 use keld_types::TopicName;
@@ -29,10 +29,12 @@ impl TopicLimit {
 
 impl TopicLimits {
     /// The option that sets a limit.
-    pub(super) const fn option(kind: Kind) -> &'static str {
+    pub(super) const fn option(kind: QuotaKind) -> &'static str {
         match kind {
-            Kind::Consume => "keld.consumer.byte.rate",
-            Kind::Produce | Kind::Time | Kind::Mutations => "keld.producer.byte.rate",
+            QuotaKind::Consume => "keld.consumer.byte.rate",
+            QuotaKind::Produce | QuotaKind::Time | QuotaKind::Mutations => {
+                "keld.producer.byte.rate"
+            }
         }
     }
 
@@ -40,12 +42,12 @@ impl TopicLimits {
         self.0.is_empty()
     }
 
-    pub(super) fn of(&self, kind: Kind, topic: &str) -> Option<f64> {
+    pub(super) fn of(&self, kind: QuotaKind, topic: &str) -> Option<f64> {
         let limit = self.0.get(topic)?;
         match kind {
-            Kind::Produce => limit.produce,
-            Kind::Consume => limit.consume,
-            Kind::Time | Kind::Mutations => None,
+            QuotaKind::Produce => limit.produce,
+            QuotaKind::Consume => limit.consume,
+            QuotaKind::Time | QuotaKind::Mutations => None,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Measures quota usage.
 //!
 //! [`Rate`] follows Kafka: the sum of a window of samples, divided by the age of the oldest sample
-//! but by at least all samples except one. [`Tokens`] is a token bucket that refills at the limit,
+//! but by at least all samples except one. [`TokenBucket`] is a token bucket that refills at the limit,
 //! holds one window's worth and may go into debt.
 
 use keld_config::QuotaWindow;
@@ -13,7 +13,7 @@ const DEBT_WINDOWS_MAX: i64 = 100;
 
 /// A throttle time and the limit that caused it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub(crate) struct Pause {
+pub(crate) struct QuotaDelay {
     pub(crate) wait: Duration,
     /// Kafka's name of the quota, or the name of the topic option.
     pub(crate) quota: &'static str,
@@ -95,13 +95,13 @@ impl Rate {
 
 /// A token bucket.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Tokens {
+pub(super) struct TokenBucket {
     left: f64,
     /// The last refill. `None` means unused, and therefore full.
     filled_ms: Option<i64>,
 }
 
-impl Tokens {
+impl TokenBucket {
     fn fill(&mut self, limit: f64, window: QuotaWindow, now_ms: i64) {
         let most = limit * f64::from(window.samples) * f64::from(window.sample_seconds);
         let came = match self.filled_ms {
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn more_may_be_taken_once_than_there_are() {
-        let mut tokens = Tokens::default();
+        let mut tokens = TokenBucket::default();
         assert_eq!(tokens.debt(2.0, WINDOW, 5), Duration::ZERO);
         tokens.take(26.0, 2.0, WINDOW, 5);
         assert_eq!(tokens.debt(2.0, WINDOW, 5), Duration::from_secs(2));

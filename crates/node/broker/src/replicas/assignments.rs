@@ -5,7 +5,7 @@
 //! exactly its own replicas offline.
 
 use crate::controller::ControllerClient;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::logs::LogDirectories;
 use crate::replicas::partitions::PartitionTable;
 use keld_controller::{Command, Reply};
@@ -24,7 +24,7 @@ const ASSIGNMENTS_MAX: usize = 2250;
 /// Keeps the controller's directory assignments in sync with the disks.
 #[derive(Debug)]
 pub(crate) struct Assignments {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) controller: Arc<ControllerClient>,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,
@@ -42,7 +42,7 @@ impl Assignments {
     fn compare(self: &Arc<Self>, replicas: Vec<TopicIdPartition>) {
         let this = Arc::clone(self);
         let task = async move { this.assign_wrong(replicas).await };
-        self.facts.env.spawn.spawn("assign directories", Box::pin(task));
+        self.node_context.env.spawn.spawn("assign directories", Box::pin(task));
     }
 
     /// Checks the directories of all partitions. Called once the broker is registered.
@@ -67,13 +67,13 @@ impl Assignments {
 
     /// A replica's actual directory, if it differs from the metadata and can be reported.
     fn misplaced(&self, replica: TopicIdPartition) -> Option<DirectoryId> {
-        let image = self.facts.image_now();
-        let local = self.facts.config().node_id;
+        let image = self.node_context.image_now();
+        let local = self.node_context.config().node_id;
         if !image.features.metadata_version().has_directories() {
             return None;
         }
         // Nothing can be reported before registration, after which all replicas are checked.
-        if self.facts.broker_epoch() < BrokerEpoch::new(0) {
+        if self.node_context.broker_epoch() < BrokerEpoch::new(0) {
             return None;
         }
         let registered = image.partition(replica)?.directory(local)?;
@@ -108,8 +108,8 @@ impl Assignments {
             ..DirectoryData::default()
         });
         let request = AssignReplicasToDirsRequest {
-            broker_id: self.facts.config().node_id.get(),
-            broker_epoch: self.facts.broker_epoch().get(),
+            broker_id: self.node_context.config().node_id.get(),
+            broker_epoch: self.node_context.broker_epoch().get(),
             directories: directories.collect(),
             ..AssignReplicasToDirsRequest::default()
         };

@@ -14,7 +14,7 @@ mod metrics;
 
 pub(crate) use metrics::CleanerMetrics;
 
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::{PartitionTable, TopicEntry};
 use keld_config::CleanerConfig;
 use keld_env::Monotonic;
@@ -36,7 +36,7 @@ const STEP_BYTES_MIN: u64 = 64 << 10;
 /// A node's log cleaner.
 #[derive(Debug)]
 pub(crate) struct Cleaner {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     partitions: Arc<PartitionTable>,
     metrics: Arc<CleanerMetrics>,
     state: Mutex<State>,
@@ -75,12 +75,12 @@ impl Drop for Task {
 
 impl Cleaner {
     pub(crate) fn new(
-        facts: Arc<Facts>,
+        node_context: Arc<NodeContext>,
         partitions: Arc<PartitionTable>,
         metrics: Arc<CleanerMetrics>,
     ) -> Self {
         Self {
-            facts,
+            node_context,
             partitions,
             metrics,
             state: Mutex::default(),
@@ -103,29 +103,31 @@ impl Cleaner {
     pub(crate) async fn run(self: Arc<Self>) {
         let _task = Task::begin(&self);
         loop {
-            let config = self.facts.config().cleaner;
+            let config = self.node_context.config().cleaner;
             let threads = usize::try_from(config.threads).unwrap_or(0);
             while config.runs() && self.state().in_progress.len() < threads {
                 let this = Arc::clone(&self);
-                let picked = self.facts.env.block("pick a log", move || this.dirtiest_log()).await;
+                let picked =
+                    self.node_context.env.block("pick a log", move || this.dirtiest_log()).await;
                 let Some(Some(partition)) = picked else { break };
                 self.start_compaction(partition, config);
             }
             let backoff =
                 Duration::from_millis(u64::try_from(config.backoff_ms).unwrap_or(0).max(1));
-            let next = self.facts.env.clock.monotonic() + backoff;
+            let next = self.node_context.env.clock.monotonic() + backoff;
             tokio::select! {
                 biased;
-                () = self.facts.stopped() => return,
+                () = self.node_context.stopped() => return,
                 () = self.ended.notified() => {}
-                () = self.facts.env.clock.sleep_until(next) => {}
+                () = self.node_context.env.clock.sleep_until(next) => {}
             }
         }
     }
 
     /// The dirtiest log that is due, marked as being compacted. Blocks.
     fn dirtiest_log(&self) -> Option<Arc<Partition>> {
-        let (now_ms, now) = (self.facts.env.clock.wall_ms(), self.facts.env.clock.monotonic());
+        let (now_ms, now) =
+            (self.node_context.env.clock.wall_ms(), self.node_context.env.clock.monotonic());
         {
             let mut state = self.state();
             state.paused.retain(|_, until| *until > now);
@@ -140,7 +142,7 @@ impl Cleaner {
             if !self.may_clean(partition) {
                 continue;
             }
-            let Some((found, min_ratio)) = self.look_at(partition, now_ms) else { continue };
+            let Some((found, min_ratio)) = self.inspect_log(partition, now_ms) else { continue };
             if found.waits_for_flush {
                 partition.start_flush();
             }
@@ -168,7 +170,7 @@ impl Cleaner {
 
     /// Applies retention, then returns the dirty portion and the minimum cleanable ratio. Returns
     /// `None` for a log that is not compacted or fails.
-    fn look_at(&self, partition: &Partition, now_ms: i64) -> Option<(Compactable, f64)> {
+    fn inspect_log(&self, partition: &Partition, now_ms: i64) -> Option<(Compactable, f64)> {
         let looked = partition.with_log(|log| {
             if !log.config().compact {
                 return Ok(None);
@@ -189,7 +191,7 @@ impl Cleaner {
             Err(error) => {
                 tracing::error!(partition = %name, %error, "log cannot be looked at for compaction");
                 if !error.is_fatal() {
-                    self.leave_alone(partition);
+                    self.mark_uncleanable(partition);
                 }
                 return None;
             }
@@ -206,7 +208,7 @@ impl Cleaner {
         found.map(|found| (found, min_ratio))
     }
 
-    fn leave_alone(&self, partition: &Partition) {
+    fn mark_uncleanable(&self, partition: &Partition) {
         let mut state = self.state();
         state.uncleanable.insert(partition.id());
         self.metrics.set_uncleanable(state.uncleanable.len());
@@ -218,9 +220,9 @@ impl Cleaner {
         let task = Task::begin(self);
         let work = async move {
             let name = partition.topic_partition().clone();
-            let began = this.facts.env.clock.monotonic();
+            let began = this.node_context.env.clock.monotonic();
             let result = this.compact(&partition, &config).await;
-            let took = this.facts.env.clock.monotonic().saturating_sub(began);
+            let took = this.node_context.env.clock.monotonic().saturating_sub(began);
             let failed = match result {
                 Ok(Some((stats, range))) => {
                     this.report(&name, &stats, range, took);
@@ -235,14 +237,14 @@ impl Cleaner {
             let mut state = this.state();
             if failed {
                 let pause = Duration::from_millis(u64::try_from(config.backoff_ms).unwrap_or(0));
-                state.paused.insert(name.clone(), this.facts.env.clock.monotonic() + pause);
+                state.paused.insert(name.clone(), this.node_context.env.clock.monotonic() + pause);
             }
             state.in_progress.remove(&name);
             drop(state);
             this.ended.notify_one();
             drop(task);
         };
-        self.facts.env.spawn.spawn("compact", Box::pin(work));
+        self.node_context.env.spawn.spawn("compact", Box::pin(work));
     }
 
     fn note_compact_error(&self, partition: &Partition, error: &CompactError) {
@@ -253,7 +255,7 @@ impl Cleaner {
             }
             CompactError::Uncleanable { .. } => {
                 tracing::error!(partition = %name, %error, "left alone by the cleaner from now on");
-                self.leave_alone(partition);
+                self.mark_uncleanable(partition);
             }
             CompactError::Log(LogError::NoSpace { .. }) => {
                 tracing::warn!(partition = %name, %error, "compaction given up for now");
@@ -273,7 +275,7 @@ impl Cleaner {
         let options = self.compact_options(config);
         let begun = Arc::clone(partition);
         let begin = move || begun.with_log(|log| log.start_compaction(&options));
-        let begun = self.facts.env.block("begin compaction", begin).await.flatten();
+        let begun = self.node_context.env.block("begin compaction", begin).await.flatten();
         let Some(mut compaction) = begun.transpose()?.flatten() else { return Ok(None) };
         loop {
             let (this, held) = (Arc::clone(self), Arc::clone(partition));
@@ -281,7 +283,7 @@ impl Cleaner {
                 let stepped = this.compact_step(&held, &mut compaction);
                 (compaction, stepped)
             };
-            let Some((back, stepped)) = self.facts.env.block("compact", step).await else {
+            let Some((back, stepped)) = self.node_context.env.block("compact", step).await else {
                 return Err(CompactError::Uncleanable {
                     partition: partition.topic_partition().clone(),
                     reason: "the compaction panicked".to_owned(),
@@ -289,14 +291,22 @@ impl Cleaner {
             };
             compaction = back;
             match stepped {
-                Ok(Some(bytes)) if !self.facts.is_stopping() => self.hold_back(bytes).await,
+                Ok(Some(bytes)) if !self.node_context.is_stopping() => {
+                    self.throttle_io(bytes).await
+                }
                 Ok(None) => return Ok(Some((compaction.stats(), compaction.dirty_range()))),
                 Ok(Some(_)) => {
-                    self.facts.env.block("abandon compaction", || compaction.abandon()).await;
+                    self.node_context
+                        .env
+                        .block("abandon compaction", || compaction.abandon())
+                        .await;
                     return Ok(None);
                 }
                 Err(error) => {
-                    self.facts.env.block("abandon compaction", || compaction.abandon()).await;
+                    self.node_context
+                        .env
+                        .block("abandon compaction", || compaction.abandon())
+                        .await;
                     return Err(error);
                 }
             }
@@ -315,7 +325,7 @@ impl Cleaner {
                 Step::Worked { bytes } => return Ok(Some(bytes)),
                 Step::Done => return Ok(None),
                 Step::Commit => {
-                    let now_ms = self.facts.env.clock.wall_ms();
+                    let now_ms = self.node_context.env.clock.wall_ms();
                     let commit = |log: &mut keld_log::PartitionLog| {
                         log.commit_compaction(compaction, now_ms)
                     };
@@ -343,15 +353,15 @@ impl Cleaner {
             // One half to read, one to write, as in Kafka.
             buffer_bytes: usize::try_from(bytes(config.io_buffer_size.into()) / 2).unwrap_or(0),
             step_bytes,
-            secret: self.facts.env.random.bytes16(),
-            now_ms: self.facts.env.clock.wall_ms(),
+            secret: self.node_context.env.random.bytes16(),
+            now_ms: self.node_context.env.clock.wall_ms(),
         }
     }
 
     /// Throttles I/O to the rate that all compactions share.
-    async fn hold_back(&self, bytes: u64) {
-        let rate = self.facts.config().cleaner.io_max_bytes_per_second;
-        let now = self.facts.env.clock.monotonic();
+    async fn throttle_io(&self, bytes: u64) {
+        let rate = self.node_context.config().cleaner.io_max_bytes_per_second;
+        let now = self.node_context.env.clock.monotonic();
         let seconds = bytes as f64 / rate;
         if !(rate > 0.0 && seconds > 1e-6) {
             return;
@@ -365,8 +375,8 @@ impl Cleaner {
         };
         tokio::select! {
             biased;
-            () = self.facts.stopped() => {}
-            () = self.facts.env.clock.sleep_until(until) => {}
+            () = self.node_context.stopped() => {}
+            () = self.node_context.env.clock.sleep_until(until) => {}
         }
     }
 

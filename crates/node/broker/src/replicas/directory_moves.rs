@@ -13,7 +13,7 @@
 mod copy;
 
 use self::copy::{Copied, Copying, MoveError};
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::assignments::Assignments;
 use crate::replicas::logs::{LogDir, LogDirectories};
 use crate::replicas::partitions::PartitionTable;
@@ -46,7 +46,7 @@ pub(crate) struct DirectoryMoves {
 /// The components that moves depend on.
 #[derive(Debug)]
 pub(crate) struct MoveParts {
-    pub(crate) facts: Arc<Facts>,
+    pub(crate) node_context: Arc<NodeContext>,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) throttles: Arc<Throttles>,
@@ -78,7 +78,7 @@ struct Target {
 
 impl DirectoryMoves {
     pub(crate) fn new(parts: MoveParts) -> Self {
-        let config = parts.facts.config();
+        let config = parts.node_context.config();
         let given = config.replication.num_replica_alter_log_dirs_threads;
         let at_once = given.and_then(|count| usize::try_from(count).ok());
         let at_once = at_once.unwrap_or(config.log_dirs.len()).max(1);
@@ -141,7 +141,7 @@ impl DirectoryMoves {
         let target = Target { path: target.path.clone(), id: target.id, directory };
         let begun = Arc::new(Move {
             target,
-            cancelled: self.parts.facts.stop_token(),
+            cancelled: self.parts.node_context.stop_token(),
             progress: Mutex::new((0, Offset::ZERO)),
         });
         self.moves().insert(name.clone(), Arc::clone(&begun));
@@ -158,16 +158,17 @@ impl DirectoryMoves {
             // If the move failed after reporting the new directory, correct the assignment.
             this.parts.assignments.assign_wrong(vec![replica]).await;
         };
-        self.parts.facts.env.spawn.spawn("move replica", Box::pin(task));
+        self.parts.node_context.env.spawn.spawn("move replica", Box::pin(task));
         Ok(())
     }
 
     /// Runs once the broker has opened its partitions: checks directory assignments, resumes
     /// interrupted moves and handles unclaimed partition directories.
-    pub(crate) fn take_up(self: &Arc<Self>) {
+    pub(crate) fn resume_after_start(self: &Arc<Self>) {
         self.parts.assignments.compare_all();
         self.resume();
-        let (image, local) = (self.parts.facts.image(), self.parts.facts.config().node_id);
+        let (image, local) =
+            (self.parts.node_context.image(), self.parts.node_context.config().node_id);
         self.parts.logs.settle_unclaimed(|topic_id, partition| {
             let found = image.partition(TopicIdPartition { topic_id, partition });
             found.is_some_and(|it| !it.replicas.contains(&local))
@@ -207,7 +208,7 @@ impl DirectoryMoves {
         let copying = Copying {
             partition: Arc::clone(partition),
             target: Arc::clone(&begun.target.directory),
-            env: self.parts.facts.env.clone(),
+            env: self.parts.node_context.env.clone(),
         };
         let opening = copying.clone();
         let copy = self.work("open copy", move || opening.open()).await??;
@@ -263,7 +264,7 @@ impl DirectoryMoves {
                     self.parts
                         .throttles
                         .directories
-                        .record(bytes, self.parts.facts.env.clock.monotonic());
+                        .record(bytes, self.parts.node_context.env.clock.monotonic());
                     continue;
                 }
                 Ok(Copied { is_at_end: true, .. }) => {}
@@ -297,7 +298,7 @@ impl DirectoryMoves {
 
     /// The controller knows the new directory before the replica is served from it.
     async fn assign_target(&self, partition: &Partition, begun: &Move) -> Result<(), MoveError> {
-        if !self.parts.facts.image_now().features.metadata_version().has_directories() {
+        if !self.parts.node_context.image_now().features.metadata_version().has_directories() {
             return Ok(());
         }
         let assignment = (partition.id(), begun.target.id);
@@ -311,12 +312,12 @@ impl DirectoryMoves {
     async fn may_copy(&self, begun: &Move) -> usize {
         let throttle = &self.parts.throttles.directories;
         loop {
-            let allowance = throttle.allowance(self.parts.facts.env.clock.monotonic());
+            let allowance = throttle.allowance(self.parts.node_context.env.clock.monotonic());
             let Some(pause) = allowance.pause() else { return allowance.bytes_max() };
             tokio::select! {
                 biased;
                 () = begun.cancelled.cancelled() => return 0,
-                () = throttle.wait(self.parts.facts.env.clock.as_ref(), pause) => {}
+                () = throttle.wait(self.parts.node_context.env.clock.as_ref(), pause) => {}
             }
         }
     }
@@ -326,7 +327,7 @@ impl DirectoryMoves {
         name: &'static str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, MoveError> {
-        self.parts.facts.env.block(name, work).await.ok_or(MoveError::Failed(name))
+        self.parts.node_context.env.block(name, work).await.ok_or(MoveError::Failed(name))
     }
 }
 

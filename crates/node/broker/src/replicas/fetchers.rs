@@ -13,12 +13,12 @@ mod shared;
 mod unreachable;
 
 use crate::controller::ControllerClient;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::throttles::Throttles;
-use brokers::Brokers;
+use brokers::NodeReplicationContext;
 use fetcher::Fetcher;
 use keld_metadata::ClusterImage;
-use keld_replication::{Applied, Lease, OtherBrokers, Partition};
+use keld_replication::{Applied, Lease, Partition, ReplicationContext};
 use keld_types::BrokerId;
 use shared::{Key, Shared, key_of};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(crate) struct Fetchers {
     shared: Arc<Shared>,
     state: Mutex<State>,
-    brokers: Arc<Brokers>,
+    brokers: Arc<NodeReplicationContext>,
 }
 
 #[derive(Debug, Default)]
@@ -41,15 +41,19 @@ struct State {
 
 impl Fetchers {
     pub(crate) fn new(
-        facts: &Arc<Facts>,
+        node_context: &Arc<NodeContext>,
         controller: Arc<ControllerClient>,
         throttles: Arc<Throttles>,
         lease: Arc<Lease>,
     ) -> Self {
         Self {
-            shared: Arc::new(Shared::new(Arc::clone(facts), throttles)),
+            shared: Arc::new(Shared::new(Arc::clone(node_context), throttles)),
             state: Mutex::default(),
-            brokers: Arc::new(Brokers::new(Arc::clone(facts), controller, lease)),
+            brokers: Arc::new(NodeReplicationContext::new(
+                Arc::clone(node_context),
+                controller,
+                lease,
+            )),
         }
     }
 
@@ -58,8 +62,8 @@ impl Fetchers {
     }
 
     /// The replication context that partitions use.
-    pub(crate) fn brokers(&self) -> Arc<dyn OtherBrokers> {
-        Arc::clone(&self.brokers) as Arc<dyn OtherBrokers>
+    pub(crate) fn brokers(&self) -> Arc<dyn ReplicationContext> {
+        Arc::clone(&self.brokers) as Arc<dyn ReplicationContext>
     }
 
     /// Starts or stops fetching a partition after its role changed.
@@ -75,7 +79,7 @@ impl Fetchers {
             }
         };
         let key = key_of(partition);
-        let config = self.shared.facts.config();
+        let config = self.shared.node_context.config();
         let mut state = self.state();
         if leader == BrokerId::NONE || leader == config.node_id {
             state.remove(&key);
@@ -91,7 +95,7 @@ impl Fetchers {
         let fetcher = state.fetchers.entry(place).or_insert_with(|| {
             let fetcher = Arc::new(Fetcher::new(leader));
             let task = fetcher::run(Arc::clone(&self.shared), Arc::clone(&fetcher));
-            self.shared.facts.env.spawn.spawn_on(shard, "fetcher", Box::pin(task));
+            self.shared.node_context.env.spawn.spawn_on(shard, "fetcher", Box::pin(task));
             fetcher
         });
         fetcher.add(Arc::clone(partition));
@@ -114,7 +118,7 @@ impl Fetchers {
 
     /// Leaders of local partitions that currently refuse connections.
     pub(crate) fn unreachable_leaders(&self, image: &ClusterImage) -> BTreeSet<BrokerId> {
-        self.shared.unreachable.among(image, self.shared.facts.env.clock.monotonic())
+        self.shared.unreachable.among(image, self.shared.node_context.env.clock.monotonic())
     }
 }
 

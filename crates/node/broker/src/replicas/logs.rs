@@ -5,7 +5,7 @@
 //! metadata log's.
 
 mod opening;
-pub(crate) mod place;
+pub(crate) mod placement;
 
 pub use opening::LogsError;
 
@@ -67,7 +67,7 @@ struct State {
     /// Directories whose failure was noted.
     failed: BTreeSet<usize>,
     /// Partition directories awaiting deletion: due time, log directory index and directory.
-    doomed: BTreeSet<(i64, usize, PartitionDirectory)>,
+    pending_deletion: BTreeSet<(i64, usize, PartitionDirectory)>,
 }
 
 impl LogDirectories {
@@ -158,7 +158,7 @@ impl LogDirectories {
                         state.found.entry(found.partition).or_default().push((index, topic_id));
                     }
                     DirectoryKind::Delete => {
-                        state.doomed.insert((now_ms, index, found));
+                        state.pending_deletion.insert((now_ms, index, found));
                     }
                     DirectoryKind::Future => state.unfinished.push((index, found)),
                     DirectoryKind::Stray => {}
@@ -224,7 +224,7 @@ impl LogDirectories {
     pub(crate) fn discard(&self, dir: &Path, copy: PartitionDirectory) {
         let now_ms = self.env.clock.wall_ms();
         if let Some(index) = self.dirs.iter().position(|known| known.path == dir) {
-            self.state().doomed.insert((now_ms, index, copy));
+            self.state().pending_deletion.insert((now_ms, index, copy));
         }
     }
 
@@ -248,10 +248,14 @@ impl LogDirectories {
             let logs: Vec<_> = logs.into_iter().map(|log| (log, self.unique())).collect();
             let count = logs.len();
             match directory.retire_all(logs, DirectoryKind::Delete) {
-                Ok(doomed) => {
+                Ok(pending_deletion) => {
                     let due_ms = self.env.clock.wall_ms().saturating_add(delay_ms);
                     let mut state = self.state();
-                    state.doomed.extend(doomed.into_iter().map(|doomed| (due_ms, index, doomed)));
+                    state.pending_deletion.extend(
+                        pending_deletion
+                            .into_iter()
+                            .map(|pending_deletion| (due_ms, index, pending_deletion)),
+                    );
                     if let Some(held) = state.counts.get_mut(index) {
                         *held = held.saturating_sub(count);
                     }
@@ -298,27 +302,28 @@ impl LogDirectories {
     }
 
     /// Whether any directory is due for deletion.
-    pub(crate) fn has_doomed(&self) -> bool {
+    pub(crate) fn has_due_deletions(&self) -> bool {
         let now_ms = self.env.clock.wall_ms();
-        self.state().doomed.first().is_some_and(|(due_ms, _, _)| *due_ms <= now_ms)
+        self.state().pending_deletion.first().is_some_and(|(due_ms, _, _)| *due_ms <= now_ms)
     }
 
     /// Removes the directories that are due for deletion. Blocks.
-    pub(crate) fn remove_doomed(&self) {
+    pub(crate) fn remove_due_directories(&self) {
         let now_ms = self.env.clock.wall_ms();
         loop {
             let next = {
                 let mut state = self.state();
-                let is_due = state.doomed.first().is_some_and(|(due_ms, _, _)| *due_ms <= now_ms);
-                is_due.then(|| state.doomed.pop_first()).flatten()
+                let is_due =
+                    state.pending_deletion.first().is_some_and(|(due_ms, _, _)| *due_ms <= now_ms);
+                is_due.then(|| state.pending_deletion.pop_first()).flatten()
             };
-            let Some((_, index, doomed)) = next else { return };
+            let Some((_, index, pending_deletion)) = next else { return };
             let Some(directory) = self.dirs.get(index).and_then(|dir| dir.directory.as_ref())
             else {
                 continue;
             };
-            if let Err(error) = directory.remove(&doomed) {
-                tracing::error!(path = %doomed.path.display(), %error, "cannot remove directory");
+            if let Err(error) = directory.remove(&pending_deletion) {
+                tracing::error!(path = %pending_deletion.path.display(), %error, "cannot remove directory");
             }
         }
     }
@@ -337,7 +342,7 @@ impl LogDirectories {
     }
 
     /// The fatal error, if the metadata directory or all log directories have failed.
-    pub(crate) fn cannot_go_on(&self) -> Option<String> {
+    pub(crate) fn fatal_error(&self) -> Option<String> {
         let metadata = self.dirs.get(self.metadata_dir).filter(|dir| !dir.is_online());
         if let Some(dir) = metadata {
             return Some(format!(

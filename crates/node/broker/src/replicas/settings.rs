@@ -7,7 +7,7 @@ use keld_links::Marks;
 use keld_log::{AppendRules, LogConfig};
 use keld_metadata::{ClusterImage, ConfigResource};
 use keld_record::{Compression, CompressionTarget, CompressionWithLevel};
-use keld_replication::{CountsWhen, Mirror, Settings, ThrottledPartitions};
+use keld_replication::{AckPolicy, Mirror, Settings, ThrottledPartitions};
 use keld_types::{BrokerId, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
             preallocate: config.preallocate,
             free_bytes_min: u64::try_from(node.log.disk_free_min_bytes).unwrap_or(0),
             zeros_ahead: node.log.disk_zeros_ahead,
-            keeps_file: false,
+            pin_active_file: false,
             producer_id_expiration_ms: i64::from(node.transactions.producer_id_expiration_ms),
             append: AppendRules {
                 compression: compression(config.compression),
@@ -63,9 +63,9 @@ fn from_config(node: &NodeConfig, config: &TopicConfig) -> Settings {
             },
         },
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
-        counts_when: match config.durability {
-            Durability::Fsync => CountsWhen::Durable,
-            Durability::Replicated | Durability::Memory => CountsWhen::Appended,
+        ack_policy: match config.durability {
+            Durability::Fsync => AckPolicy::Durable,
+            Durability::Replicated | Durability::Memory => AckPolicy::Appended,
         },
         throttled_leading: throttled_here(&config.leader_throttled_replicas, node.node_id),
         throttled_following: throttled_here(&config.follower_throttled_replicas, node.node_id),

@@ -34,7 +34,7 @@ struct State {
 
 /// A throttle's metrics.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct ThrottleFigures {
+pub(crate) struct ThrottleStats {
     pub(crate) kind: &'static str,
     /// Total bytes recorded.
     pub(crate) bytes: u64,
@@ -65,13 +65,13 @@ impl Throttles {
         self.follower.changed.notify_waiters();
     }
 
-    pub(crate) fn figures(&self, now: Monotonic) -> Vec<ThrottleFigures> {
+    pub(crate) fn stats(&self, now: Monotonic) -> Vec<ThrottleStats> {
         let throttles = [
             ("leader", &self.leader),
             ("follower", &self.follower),
             ("log_dirs", &self.directories),
         ];
-        throttles.into_iter().map(|(kind, throttle)| throttle.figures(kind, now)).collect()
+        throttles.into_iter().map(|(kind, throttle)| throttle.stats(kind, now)).collect()
     }
 }
 
@@ -124,9 +124,9 @@ impl Throttle {
         }
     }
 
-    fn figures(&self, kind: &'static str, now: Monotonic) -> ThrottleFigures {
+    fn stats(&self, kind: &'static str, now: Monotonic) -> ThrottleStats {
         let mut state = self.state();
         let rate = state.window.rate(now);
-        ThrottleFigures { kind, bytes: state.bytes, rate, limit: state.limit }
+        ThrottleStats { kind, bytes: state.bytes, rate, limit: state.limit }
     }
 }

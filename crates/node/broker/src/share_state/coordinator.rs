@@ -2,11 +2,12 @@
 
 use super::wire::StateApi;
 use crate::controller::SHARE_STATE_TOPIC;
-use crate::coordination::{Asked, DriverOptions, Shards, compression_of, run_timer};
-use crate::facts::Facts;
+use crate::coordination::{DriverOptions, ShardReply, Shards, compression_of, run_timer};
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use keld_coordinator::{
-    SharePartition, ShareStateConfig, ShareStateReply, ShareStateShard, StateAnswer, StateCall,
+    SharePartition, ShareStateConfig, ShareStateOperation, ShareStateReply, ShareStateResult,
+    ShareStateShard,
 };
 use keld_metadata::LoadedDelta;
 use keld_types::{ErrorCode, GroupId, PartitionIndex, TopicIdPartition, TopicName};
@@ -20,19 +21,19 @@ const PARTITION_WEIGHT: usize = 8;
 const WEIGHT_MAX: usize = 10_000;
 
 /// An operation on one partition, with its index in the request.
-type Placed = (usize, TopicIdPartition, StateCall);
+type Placed = (usize, TopicIdPartition, ShareStateOperation);
 
 /// This node's share coordinator.
 #[derive(Debug)]
 pub(crate) struct ShareStates {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     partitions: Arc<PartitionTable>,
     shards: Arc<Shards<ShareStateShard>>,
 }
 
 impl ShareStates {
-    pub(crate) fn new(facts: Arc<Facts>, partitions: Arc<PartitionTable>) -> Self {
-        let config = facts.config();
+    pub(crate) fn new(node_context: Arc<NodeContext>, partitions: Arc<PartitionTable>) -> Self {
+        let config = node_context.config();
         let options = &config.share;
         let shard = ShareStateConfig {
             updates_per_snapshot: options.updates_per_snapshot,
@@ -46,8 +47,8 @@ impl ShareStates {
             load_bytes: usize::try_from(options.load_buffer_size).unwrap_or(1).max(1),
             make: Box::new(move || ShareStateShard::new(shard.clone())),
         };
-        let shards = Shards::new(facts.env.clone(), driver);
-        Self { facts, partitions, shards }
+        let shards = Shards::new(node_context.env.clone(), driver);
+        Self { node_context, partitions, shards }
     }
 
     /// Applies leadership changes and topic deletions from a metadata update.
@@ -57,19 +58,19 @@ impl ShareStates {
 
     /// Runs timers and pruning until the node stops, then fails all waiting requests.
     pub(crate) async fn run(self: Arc<Self>) {
-        let timer = run_timer(Arc::clone(&self.shards), self.facts.stop_token());
+        let timer = run_timer(Arc::clone(&self.shards), self.node_context.stop_token());
         tokio::join!(timer, self.prune());
     }
 
     /// The partition of `__share_group_state` that keeps a share partition, by its key.
     pub(crate) fn partition_of(&self, key: &str) -> PartitionIndex {
-        let partitions_to_be = self.facts.config().share.topic.num_partitions;
-        self.shards.partition_of(key, &self.facts.image(), partitions_to_be)
+        let configured_partitions = self.node_context.config().share.topic.num_partitions;
+        self.shards.partition_of(key, &self.node_context.image(), configured_partitions)
     }
 
     /// Handles a request for share partitions that this node coordinates.
     pub(crate) async fn answer<R: StateApi>(&self, request: R) -> R::Response {
-        let (group, asked) = request.take_apart();
+        let (group, asked) = request.into_partitions();
         let ids: Vec<TopicIdPartition> = asked.iter().map(|(id, _)| *id).collect();
         let calls = asked.into_iter().map(|(id, asked)| (id, R::call(asked))).collect();
         let answers = self.ask(&GroupId::new(&*group), calls).await;
@@ -80,22 +81,22 @@ impl ShareStates {
     pub(super) async fn ask(
         &self,
         group: &GroupId,
-        calls: Vec<(TopicIdPartition, StateCall)>,
-    ) -> Vec<StateAnswer> {
-        let nobody = StateAnswer::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
+        calls: Vec<(TopicIdPartition, ShareStateOperation)>,
+    ) -> Vec<ShareStateResult> {
+        let nobody = ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
         let mut answers = vec![nobody; calls.len()];
         let mut by_shard: BTreeMap<PartitionIndex, Vec<Placed>> = BTreeMap::new();
         for (place, (partition, call)) in calls.into_iter().enumerate() {
             let key = SharePartition { group: group.clone(), partition }.to_string();
             by_shard.entry(self.partition_of(&key)).or_default().push((place, partition, call));
         }
-        let image = self.facts.image();
+        let image = self.node_context.image();
         let exists = |it: TopicIdPartition| {
             image
                 .topic_by_id(it.topic_id)
                 .is_some_and(|topic| topic.partition(it.partition).is_some())
         };
-        let mut asked: Vec<(Asked<ShareStateReply>, Vec<usize>)> = Vec::new();
+        let mut asked: Vec<(ShardReply<ShareStateReply>, Vec<usize>)> = Vec::new();
         for (index, placed) in by_shard {
             for batch in batches(placed) {
                 let places = batch.iter().map(|(place, _, _)| *place).collect();
@@ -114,7 +115,7 @@ impl ShareStates {
                     }
                 }
                 ShareStateReply::Error(code) => {
-                    let refused = StateAnswer::refused(code, why(code));
+                    let refused = ShareStateResult::refused(code, why(code));
                     places.into_iter().for_each(|place| answers[place] = refused.clone());
                 }
                 ShareStateReply::Redundant(_) => {}
@@ -125,12 +126,12 @@ impl ShareStates {
 
     /// Periodically deletes redundant records.
     async fn prune(&self) {
-        let clock = &self.facts.env.clock;
-        let interval = milliseconds(self.facts.config().share.prune_interval_ms);
+        let clock = &self.node_context.env.clock;
+        let interval = milliseconds(self.node_context.config().share.prune_interval_ms);
         loop {
             tokio::select! {
                 biased;
-                () = self.facts.stopped() => return,
+                () = self.node_context.stopped() => return,
                 () = clock.sleep_until(clock.monotonic() + interval) => {}
             }
             for shard in self.shards.all() {
@@ -154,7 +155,7 @@ fn batches(placed: Vec<Placed>) -> Vec<Vec<Placed>> {
     for it in placed {
         let weight = PARTITION_WEIGHT
             + match &it.2 {
-                StateCall::Write { batches, .. } => batches.len(),
+                ShareStateOperation::Write { batches, .. } => batches.len(),
                 _other => 0,
             };
         match batches.last_mut() {

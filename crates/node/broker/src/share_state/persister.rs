@@ -6,11 +6,11 @@
 
 use super::coordinator::{ShareStates, why};
 use super::wire::StateApi;
-use crate::brokers::Brokers;
-use crate::controller::{NewTopics, SHARE_STATE_TOPIC};
-use crate::facts::Facts;
+use crate::broker_client::BrokerClient;
+use crate::controller::{SHARE_STATE_TOPIC, TopicCreator};
+use crate::node_context::NodeContext;
 use futures_util::future::join_all;
-use keld_coordinator::{SharePartition, StateAnswer};
+use keld_coordinator::{SharePartition, ShareStateResult};
 use keld_types::{BrokerId, ErrorCode, GroupId, TopicIdPartition, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::{
@@ -35,16 +35,20 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 /// Reads and writes share partition state through its coordinator.
 #[derive(Debug)]
 pub(crate) struct Persister {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     states: Arc<ShareStates>,
-    brokers: Brokers,
-    topics: Arc<NewTopics>,
+    brokers: BrokerClient,
+    topics: Arc<TopicCreator>,
 }
 
 impl Persister {
-    pub(crate) fn new(facts: Arc<Facts>, states: Arc<ShareStates>, topics: Arc<NewTopics>) -> Self {
-        let brokers = Brokers::new(Arc::clone(&facts), "share-state", CONNECTIONS);
-        Self { facts, states, brokers, topics }
+    pub(crate) fn new(
+        node_context: Arc<NodeContext>,
+        states: Arc<ShareStates>,
+        topics: Arc<TopicCreator>,
+    ) -> Self {
+        let brokers = BrokerClient::new(Arc::clone(&node_context), "share-state", CONNECTIONS);
+        Self { node_context, states, brokers, topics }
     }
 
     /// Initializes or resets the state of share partitions.
@@ -88,10 +92,10 @@ impl Persister {
     }
 
     async fn ask<R: StateApi>(&self, request: R) -> R::Response {
-        let (group, asked) = request.take_apart();
-        let clock = &self.facts.env.clock;
+        let (group, asked) = request.into_partitions();
+        let clock = &self.node_context.env.clock;
         let deadline = clock.monotonic() + self.brokers.timeout();
-        let mut answers: Vec<Option<StateAnswer>> = vec![None; asked.len()];
+        let mut answers: Vec<Option<ShareStateResult>> = vec![None; asked.len()];
         let mut open: Vec<usize> = (0..asked.len()).collect();
         let mut pause = RETRY_MIN;
         while !open.is_empty() {
@@ -101,7 +105,7 @@ impl Persister {
             }
             open.retain(|place| {
                 let code = answers[*place].as_ref().map_or(ErrorCode::NONE, |it| it.error_code);
-                self.may_pass(code, asked[*place].0)
+                self.is_retriable(code, asked[*place].0)
             });
             if clock.monotonic() + pause > deadline {
                 break;
@@ -109,19 +113,19 @@ impl Persister {
             if !open.is_empty() {
                 tokio::select! {
                     biased;
-                    () = self.facts.stopped() => break,
+                    () = self.node_context.stopped() => break,
                     () = clock.sleep_until(clock.monotonic() + pause) => {}
                 }
             }
             pause = (pause * 2).min(RETRY_MAX);
         }
-        let nobody = || StateAnswer::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
+        let nobody = || ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
         let answers = answers.into_iter().map(|answer| answer.unwrap_or_else(nobody));
         R::respond(asked.into_iter().map(|(id, _)| id).zip(answers).collect())
     }
 
     /// Whether the error is retriable.
-    fn may_pass(&self, code: ErrorCode, partition: TopicIdPartition) -> bool {
+    fn is_retriable(&self, code: ErrorCode, partition: TopicIdPartition) -> bool {
         match code {
             ErrorCode::COORDINATOR_NOT_AVAILABLE
             | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
@@ -129,7 +133,7 @@ impl Persister {
             | ErrorCode::NETWORK_EXCEPTION => true,
             // A remote coordinator may not know the topic yet.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-                let image = self.facts.image_now();
+                let image = self.node_context.image_now();
                 let topic = image.topic_by_id(partition.topic_id);
                 topic.is_some_and(|topic| topic.partition(partition.partition).is_some())
             }
@@ -141,12 +145,12 @@ impl Persister {
     async fn ask_once<R: StateApi>(
         &self,
         group: &Str,
-        asked: &[(TopicIdPartition, R::Asked)],
+        asked: &[(TopicIdPartition, R::PartitionRequest)],
         open: &[usize],
-    ) -> Vec<(usize, StateAnswer)> {
+    ) -> Vec<(usize, ShareStateResult)> {
         let mut by_leader: BTreeMap<Option<BrokerId>, Vec<usize>> = BTreeMap::new();
         let group_id = GroupId::new(&**group);
-        let image = self.facts.image();
+        let image = self.node_context.image();
         let name = TopicName::new(SHARE_STATE_TOPIC);
         let topic = image.topic(&name);
         if topic.is_none() {
@@ -159,19 +163,19 @@ impl Persister {
             let leader = kept.map(|it| it.leader).filter(|id| image.broker(*id).is_some());
             by_leader.entry(leader).or_default().push(*place);
         }
-        let local = self.facts.config().node_id;
+        let local = self.node_context.config().node_id;
         let answers = by_leader.into_iter().map(|(leader, places)| {
             let group_id = &group_id;
             async move {
                 let of = |place: &usize| asked[*place].clone();
-                let answers: Vec<StateAnswer> = match leader {
+                let answers: Vec<ShareStateResult> = match leader {
                     None => refused(ErrorCode::COORDINATOR_NOT_AVAILABLE, places.len()),
                     Some(leader) if leader == local => {
                         let calls = places.iter().map(of).map(|(id, asked)| (id, R::call(asked)));
                         self.states.ask(group_id, calls.collect()).await
                     }
                     Some(leader) => {
-                        let request = R::put_together(group, places.iter().map(of).collect());
+                        let request = R::from_partitions(group, places.iter().map(of).collect());
                         match self.brokers.call(leader, request).await {
                             Ok(response) => in_order(R::answers(response), places.iter().map(of)),
                             Err(code) => refused(code, places.len()),
@@ -185,16 +189,16 @@ impl Persister {
     }
 }
 
-fn refused(code: ErrorCode, count: usize) -> Vec<StateAnswer> {
-    vec![StateAnswer::refused(code, why(code)); count]
+fn refused(code: ErrorCode, count: usize) -> Vec<ShareStateResult> {
+    vec![ShareStateResult::refused(code, why(code)); count]
 }
 
 /// Reorders another broker's results to match the request.
 fn in_order<A>(
-    answers: Vec<(TopicIdPartition, StateAnswer)>,
+    answers: Vec<(TopicIdPartition, ShareStateResult)>,
     asked: impl Iterator<Item = (TopicIdPartition, A)>,
-) -> Vec<StateAnswer> {
-    let answers: BTreeMap<TopicIdPartition, StateAnswer> = answers.into_iter().collect();
-    let nobody = || StateAnswer::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
+) -> Vec<ShareStateResult> {
+    let answers: BTreeMap<TopicIdPartition, ShareStateResult> = answers.into_iter().collect();
+    let nobody = || ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
     asked.map(|(id, _)| answers.get(&id).cloned().unwrap_or_else(nobody)).collect()
 }

@@ -1,7 +1,7 @@
 //! One interface for the five share coordinator APIs: a group, its partitions and an operation on
 //! each.
 
-use keld_coordinator::{StateAnswer, StateBatch, StateCall};
+use keld_coordinator::{ShareStateOperation, ShareStateResult, StateBatch};
 use keld_types::{Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid};
 use keld_wire::messages::{
     delete_share_group_state_request as delete, delete_share_group_state_response as deleted,
@@ -16,22 +16,25 @@ use keld_wire::{Rpc, Str};
 /// A request for the state of share partitions.
 pub(crate) trait StateApi: Rpc + Send {
     /// The request data of one partition.
-    type Asked: Clone + Send + Sync + 'static;
+    type PartitionRequest: Clone + Send + Sync + 'static;
 
     /// The group, and its partitions in the order of the request.
-    fn take_apart(self) -> (Str, Vec<(TopicIdPartition, Self::Asked)>);
+    fn into_partitions(self) -> (Str, Vec<(TopicIdPartition, Self::PartitionRequest)>);
 
     /// Builds a request for these partitions.
-    fn put_together(group: &Str, partitions: Vec<(TopicIdPartition, Self::Asked)>) -> Self;
+    fn from_partitions(
+        group: &Str,
+        partitions: Vec<(TopicIdPartition, Self::PartitionRequest)>,
+    ) -> Self;
 
     /// Converts a partition's request data to a coordinator operation.
-    fn call(asked: Self::Asked) -> StateCall;
+    fn call(asked: Self::PartitionRequest) -> ShareStateOperation;
 
     /// Builds a response from per-partition results.
-    fn respond(answers: Vec<(TopicIdPartition, StateAnswer)>) -> Self::Response;
+    fn respond(answers: Vec<(TopicIdPartition, ShareStateResult)>) -> Self::Response;
 
     /// Extracts the per-partition results of a response.
-    fn answers(response: Self::Response) -> Vec<(TopicIdPartition, StateAnswer)>;
+    fn answers(response: Self::Response) -> Vec<(TopicIdPartition, ShareStateResult)>;
 }
 
 /// Groups consecutive partitions of the same topic.
@@ -62,9 +65,9 @@ macro_rules! state_api {
         |$result:ident| { $($known:ident: $from_result:expr),* };
     ) => {
         impl StateApi for keld_wire::messages::$request {
-            type Asked = $asked::PartitionData;
+            type PartitionRequest = $asked::PartitionData;
 
-            fn take_apart(self) -> (Str, Vec<(TopicIdPartition, Self::Asked)>) {
+            fn into_partitions(self) -> (Str, Vec<(TopicIdPartition, Self::PartitionRequest)>) {
                 let partitions = self.topics.into_iter().flat_map(|topic| {
                     let id = topic.topic_id;
                     topic.partitions.into_iter().map(move |it| (partition(id, it.partition), it))
@@ -72,7 +75,7 @@ macro_rules! state_api {
                 (self.group_id, partitions.collect())
             }
 
-            fn put_together(group: &Str, asked: Vec<(TopicIdPartition, Self::Asked)>) -> Self {
+            fn from_partitions(group: &Str, asked: Vec<(TopicIdPartition, Self::PartitionRequest)>) -> Self {
                 let topics = by_topic(asked).into_iter().map(|(topic_id, partitions)| {
                     $asked::$asked_topic {
                         topic_id,
@@ -83,11 +86,11 @@ macro_rules! state_api {
                 Self { group_id: group.clone(), topics: topics.collect(), ..Self::default() }
             }
 
-            fn call($call: Self::Asked) -> StateCall {
+            fn call($call: Self::PartitionRequest) -> ShareStateOperation {
                 $into_call
             }
 
-            fn respond(answers: Vec<(TopicIdPartition, StateAnswer)>) -> Self::Response {
+            fn respond(answers: Vec<(TopicIdPartition, ShareStateResult)>) -> Self::Response {
                 let results = answers.into_iter().map(|(id, $answer)| {
                     let partition = id.partition.get();
                     let (error_code, error_message) =
@@ -115,15 +118,15 @@ macro_rules! state_api {
                 $answered::$response { results: results.collect(), ..$answered::$response::default() }
             }
 
-            fn answers(response: Self::Response) -> Vec<(TopicIdPartition, StateAnswer)> {
+            fn answers(response: Self::Response) -> Vec<(TopicIdPartition, ShareStateResult)> {
                 let answers = response.results.into_iter().flat_map(|topic| {
                     let id = topic.topic_id;
                     topic.partitions.into_iter().map(move |$result| {
-                        let answer = StateAnswer {
+                        let answer = ShareStateResult {
                             error_code: $result.error_code,
                             error_message: $result.error_message,
                             $($known: $from_result,)*
-                            ..StateAnswer::done()
+                            ..ShareStateResult::done()
                         };
                         (partition(id, $result.partition), answer)
                     })
@@ -137,7 +140,7 @@ macro_rules! state_api {
 state_api! {
     InitializeShareGroupStateRequest, initialize::InitializeStateData;
     InitializeShareGroupStateResponse, initialized::InitializeStateResult;
-    |asked| StateCall::Initialize {
+    |asked| ShareStateOperation::Initialize {
         state_epoch: asked.state_epoch,
         start_offset: Offset::new(asked.start_offset),
     };
@@ -148,7 +151,7 @@ state_api! {
 state_api! {
     ReadShareGroupStateRequest, read::ReadStateData;
     ReadShareGroupStateResponse, found::ReadStateResult;
-    |asked| StateCall::Read { leader_epoch: asked.leader_epoch };
+    |asked| ShareStateOperation::Read { leader_epoch: asked.leader_epoch };
     |answer| {
         state_epoch: answer.state_epoch,
         start_offset: answer.start_offset.get(),
@@ -164,7 +167,7 @@ state_api! {
 state_api! {
     ReadShareGroupStateSummaryRequest, summary::ReadStateSummaryData;
     ReadShareGroupStateSummaryResponse, summarized::ReadStateSummaryResult;
-    |_asked| StateCall::ReadSummary;
+    |_asked| ShareStateOperation::ReadSummary;
     |answer| {
         state_epoch: answer.state_epoch,
         leader_epoch: answer.leader_epoch,
@@ -182,7 +185,7 @@ state_api! {
 state_api! {
     WriteShareGroupStateRequest, write::WriteStateData;
     WriteShareGroupStateResponse, written::WriteStateResult;
-    |asked| StateCall::Write {
+    |asked| ShareStateOperation::Write {
         state_epoch: asked.state_epoch,
         leader_epoch: asked.leader_epoch,
         start_offset: Offset::new(asked.start_offset),
@@ -196,7 +199,7 @@ state_api! {
 state_api! {
     DeleteShareGroupStateRequest, delete::DeleteStateData;
     DeleteShareGroupStateResponse, deleted::DeleteStateResult;
-    |_asked| StateCall::Delete;
+    |_asked| ShareStateOperation::Delete;
     |_answer| {};
     |result| {};
 }

@@ -1,25 +1,25 @@
 //! This node's share partitions by group, and the member operations on them.
 
-use super::alarm::Alarm;
-use super::keeper::{Key, StateKeeper};
+use super::lock_timer::LockTimer;
+use super::persister_client::{Key, StatePersister};
 use super::sessions::{SessionRequest, Sessions};
 use super::settings::ShareSettings;
-use super::shared::{Answer, Ask, Common, Shared, Taken};
-use crate::brokers::Brokers;
-use crate::controller::NewTopics;
-use crate::facts::Facts;
-use crate::refusal::absent_code;
+use super::share_partition::{AckResult, Common, LoadedSharePartition, TakeRequest, TakeResult};
+use crate::broker_client::BrokerClient;
+use crate::controller::TopicCreator;
+use crate::error_codes::missing_partition_code;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use keld_env::{ColdReads, Monotonic};
 use keld_metadata::LoadedDelta;
 use keld_replication::{ReadFrom, Waiter};
-use keld_shares::{Acknowledged, Acquired, Departure, Wanted};
+use keld_shares::{Acknowledged, AcquireRequest, Acquired, SessionEnd};
 use keld_types::{ErrorCode, GroupId, MemberId, PartitionIndex, TopicId, TopicIdPartition};
 use keld_wire::Records;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-type Held = BTreeMap<(GroupId, TopicIdPartition), Arc<Shared>>;
+type Held = BTreeMap<(GroupId, TopicIdPartition), Arc<LoadedSharePartition>>;
 
 /// Manages the share partitions and share sessions of a node.
 #[derive(Debug)]
@@ -57,14 +57,21 @@ pub(crate) struct Fetched {
 
 impl Shares {
     pub(crate) fn new(
-        facts: Arc<Facts>,
+        node_context: Arc<NodeContext>,
         partitions: Arc<PartitionTable>,
-        keeper: Arc<dyn StateKeeper>,
-        topics: Arc<NewTopics>,
+        persister: Arc<dyn StatePersister>,
+        topics: Arc<TopicCreator>,
     ) -> Self {
-        let cold_reads = ColdReads::new(Arc::clone(&facts.env.spawn));
-        let brokers = Brokers::new(Arc::clone(&facts), "dead-letters", 1);
-        let common = Common { facts, keeper, brokers, topics, cold_reads, alarm: Alarm::default() };
+        let cold_reads = ColdReads::new(Arc::clone(&node_context.env.spawn));
+        let brokers = BrokerClient::new(Arc::clone(&node_context), "dead-letters", 1);
+        let common = Common {
+            node_context,
+            persister,
+            brokers,
+            topics,
+            cold_reads,
+            alarm: LockTimer::default(),
+        };
         Self {
             common: Arc::new(common),
             partitions,
@@ -83,36 +90,36 @@ impl Shares {
         request: &SessionRequest,
         partitions: Vec<TopicIdPartition>,
     ) -> Result<(), ErrorCode> {
-        let sessions_max = self.common.facts.config().share.max_share_sessions;
+        let sessions_max = self.common.node_context.config().share.max_share_sessions;
         self.sessions.begin(request, partitions, usize::try_from(sessions_max).unwrap_or(0))
     }
 
     /// Updates a share session and returns its partitions.
-    pub(crate) fn go_on(
+    pub(crate) fn update_session(
         &self,
         request: &SessionRequest,
         added: Vec<TopicIdPartition>,
         forgotten: &[TopicIdPartition],
     ) -> Result<Vec<TopicIdPartition>, ErrorCode> {
-        self.sessions.go_on(request, added, forgotten)
+        self.sessions.update_session(request, added, forgotten)
     }
 
     /// Closes a member's session and releases its acquired records.
     pub(crate) fn end_session(&self, group: &GroupId, member: &MemberId) {
         if self.sessions.end(group, member) {
-            self.release(group, member, Departure::Clean);
+            self.release(group, member, SessionEnd::Clean);
         }
     }
 
     /// Closes the sessions of a closed connection.
     pub(crate) fn closed(&self, connection_id: u64) {
         for (group, member) in self.sessions.end_of_connection(connection_id) {
-            self.release(&group, &member, Departure::Lost);
+            self.release(&group, &member, SessionEnd::Lost);
         }
     }
 
-    fn release(&self, group: &GroupId, member: &MemberId, how: Departure) {
-        let settings = ShareSettings::of(&self.common.facts, group);
+    fn release(&self, group: &GroupId, member: &MemberId, how: SessionEnd) {
+        let settings = ShareSettings::of(&self.common.node_context, group);
         let is_last = !self.sessions.has_group(group);
         for shared in self.of_group(group) {
             shared.release(member, how, &settings);
@@ -123,7 +130,7 @@ impl Shares {
         }
     }
 
-    fn of_group(&self, group: &GroupId) -> Vec<Arc<Shared>> {
+    fn of_group(&self, group: &GroupId) -> Vec<Arc<LoadedSharePartition>> {
         let first = TopicIdPartition { topic_id: TopicId::ZERO, partition: PartitionIndex::new(0) };
         let held = self.held();
         let own = held.range((group.clone(), first)..).take_while(|((of, _), _)| of == group);
@@ -131,14 +138,18 @@ impl Shares {
     }
 
     /// Returns the share partition, and starts loading it if necessary.
-    fn get(&self, group: &GroupId, id: TopicIdPartition) -> Result<Arc<Shared>, ErrorCode> {
+    fn get(
+        &self,
+        group: &GroupId,
+        id: TopicIdPartition,
+    ) -> Result<Arc<LoadedSharePartition>, ErrorCode> {
         let Some(partition) = self.partitions.partition_by_id(id) else {
-            let image = self.common.facts.image_now();
+            let image = self.common.node_context.image_now();
             let topic = image.topic_by_id(id.topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
-            return Err(absent_code(&image, topic.name.as_str(), id.partition));
+            return Err(missing_partition_code(&image, topic.name.as_str(), id.partition));
         };
         let (leader, leader_epoch) = partition.leader_and_epoch();
-        if leader != self.common.facts.config().node_id {
+        if leader != self.common.node_context.config().node_id {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let mut held = self.held();
@@ -147,13 +158,13 @@ impl Shares {
             && known.key.leader_epoch == leader_epoch
             && !known.is_gone()
         {
-            known.employ();
+            known.cancel_retire();
             return Ok(Arc::clone(known));
         }
         let key = Key { group: group.clone(), partition: id, leader_epoch };
-        let shared = Shared::new(key, partition, Arc::clone(&self.common));
+        let shared = LoadedSharePartition::new(key, partition, Arc::clone(&self.common));
         if let Some(before) = held.insert(slot, Arc::clone(&shared)) {
-            before.give_up(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            before.unload(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         Ok(shared)
     }
@@ -165,14 +176,14 @@ impl Shares {
         partition: TopicIdPartition,
         said: &[Acknowledged<'_>],
         settings: &ShareSettings,
-    ) -> Answer {
+    ) -> AckResult {
         let known = self.held().get(&(group.clone(), partition)).cloned();
         match known {
             Some(shared) => shared.acknowledge(member, said, settings),
             None => match self.get(group, partition) {
                 // The partition is led here, but no records are acquired.
-                Ok(_) => Answer::Now(ErrorCode::INVALID_RECORD_STATE),
-                Err(code) => Answer::Now(code),
+                Ok(_) => AckResult::Now(ErrorCode::INVALID_RECORD_STATE),
+                Err(code) => AckResult::Now(code),
             },
         }
     }
@@ -180,10 +191,11 @@ impl Shares {
     /// Acquires records for a member, waiting if there are none. Returns only partitions with
     /// records or an error.
     pub(crate) async fn fetch(&self, fetch: Fetch) -> Vec<Fetched> {
-        let (facts, clock) = (&self.common.facts, &self.common.facts.env.clock);
+        let (node_context, clock) =
+            (&self.common.node_context, &self.common.node_context.env.clock);
         let mut timer = clock.sleep_until(fetch.deadline);
         loop {
-            let is_late = clock.monotonic() >= fetch.deadline || facts.is_stopping();
+            let is_late = clock.monotonic() >= fetch.deadline || node_context.is_stopping();
             let mut waiter = Waiter::new(1);
             let missing = if is_late { 0 } else { self.missing(&fetch) };
             let mut must_look_again = false;
@@ -211,7 +223,7 @@ impl Shares {
                 biased;
                 () = &*waiter => {}
                 () = &mut timer => {}
-                () = facts.stopped() => {}
+                () = node_context.stopped() => {}
             }
         }
     }
@@ -228,29 +240,29 @@ impl Shares {
                 Ok(shared) => {
                     let ask = fetch.ask(records_left, bytes_left, round.fetched.is_empty());
                     let taken = shared.take(&ask, waiter);
-                    if let Taken::Nothing(Some(seen)) = &taken {
+                    if let TakeResult::Nothing(Some(seen)) = &taken {
                         let from = ReadFrom::Consumer(fetch.settings.isolation);
                         let watches = shared.partition().watch(waiter, place, from, *seen);
                         round.must_look_again |= !watches;
                     }
                     taken
                 }
-                Err(code) => Taken::Refused(code),
+                Err(code) => TakeResult::Refused(code),
             };
             let result = match taken {
-                Taken::Records(acquired, records) => {
+                TakeResult::Records(acquired, records) => {
                     let count = acquired.iter().map(|lot| lot.last - lot.first + 1).sum::<i64>();
                     records_left -= count;
                     bytes_left = bytes_left.saturating_sub(records.length());
                     Ok((acquired, records))
                 }
-                Taken::Refused(code) => Err(code),
-                Taken::Nothing(_) => continue,
-                Taken::Again => {
+                TakeResult::Refused(code) => Err(code),
+                TakeResult::Nothing(_) => continue,
+                TakeResult::Again => {
                     round.must_look_again = true;
                     continue;
                 }
-                Taken::Cold(spot) => {
+                TakeResult::Cold(spot) => {
                     round.cold = Some(spot);
                     continue;
                 }
@@ -266,21 +278,22 @@ impl Shares {
             return 0;
         }
         let waiter = Waiter::new(1);
-        self.weigh(fetch, &waiter).map_or(0, |bytes| fetch.bytes_min.saturating_sub(bytes))
+        self.available_bytes(fetch, &waiter)
+            .map_or(0, |bytes| fetch.bytes_min.saturating_sub(bytes))
     }
 
     /// Registers the waiter with every partition. Returns `false` if there is already enough data.
     fn watch_all(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> bool {
-        self.weigh(fetch, waiter).is_some_and(|bytes| bytes < fetch.bytes_min)
+        self.available_bytes(fetch, waiter).is_some_and(|bytes| bytes < fetch.bytes_min)
     }
 
     /// The bytes available to the member. `None` if waiting would add nothing.
-    fn weigh(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> Option<usize> {
+    fn available_bytes(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> Option<usize> {
         let mut bytes = 0;
         for (place, partition) in (0..).zip(&fetch.partitions) {
             let shared = self.get(&fetch.group, *partition).ok()?;
             let ask = fetch.ask(fetch.records_max, fetch.bytes_max, true);
-            let (length, is_full) = shared.weigh(&ask, place, waiter);
+            let (length, is_full) = shared.available_bytes(&ask, place, waiter);
             if is_full {
                 return None;
             }
@@ -295,14 +308,14 @@ impl Shares {
         if delta.changed_partitions.is_empty() && delta.deleted_topics.is_empty() {
             return;
         }
-        let local = self.common.facts.config().node_id;
+        let local = self.common.node_context.config().node_id;
         self.held().retain(|(_, id), shared| {
             let registration = loaded.after.partition(*id);
             let is_led = registration.is_some_and(|known| {
                 known.leader == local && known.leader_epoch == shared.key.leader_epoch
             });
             if !is_led {
-                shared.give_up(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                shared.unload(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             }
             is_led
         });
@@ -310,15 +323,15 @@ impl Shares {
 
     /// Releases records whose locks expire, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
-        let Common { facts, alarm, .. } = &*self.common;
+        let Common { node_context, alarm, .. } = &*self.common;
         loop {
             tokio::select! {
                 biased;
-                () = facts.stopped() => return,
-                () = alarm.ring(facts.env.clock.as_ref()) => {}
+                () = node_context.stopped() => return,
+                () = alarm.ring(node_context.env.clock.as_ref()) => {}
             }
             alarm.clear();
-            let held: Vec<Arc<Shared>> = {
+            let held: Vec<Arc<LoadedSharePartition>> = {
                 let mut held = self.held();
                 held.retain(|_, shared| !shared.is_gone());
                 held.values().cloned().collect()
@@ -334,15 +347,15 @@ impl Shares {
 #[derive(Debug, Default)]
 struct Round {
     fetched: Vec<Fetched>,
-    cold: Option<keld_log::ColdSpot>,
+    cold: Option<keld_log::CacheMiss>,
     /// A partition changed during the pass.
     must_look_again: bool,
 }
 
 impl Fetch {
-    fn ask(&self, records_left: i64, bytes_left: usize, is_first: bool) -> Ask<'_> {
-        Ask {
-            wanted: Wanted {
+    fn ask(&self, records_left: i64, bytes_left: usize, is_first: bool) -> TakeRequest<'_> {
+        TakeRequest {
+            wanted: AcquireRequest {
                 member: &self.member,
                 records_max: records_left,
                 is_strict: self.is_strict,

@@ -3,18 +3,18 @@
 //! A member receives only the batches with records acquired for it. So the bytes are inspected here
 //! instead of being sent directly from the file to the socket.
 
-use crate::refusal::error_code;
+use crate::error_codes::error_code;
 use bytes::Bytes;
-use keld_log::{AbortedTransaction, ColdSpot, FetchData, LogError};
+use keld_log::{AbortedTransaction, CacheMiss, FetchData, LogError};
 use keld_record::{BatchHeader, stored_batches};
 use keld_replication::{Partition, PartitionError, ReadRequest, Seen, Waiting};
-use keld_shares::{Batch, Holds};
+use keld_shares::{Batch, BatchPayload};
 use keld_types::{ErrorCode, Offset, ProducerId};
 use std::io;
 
 /// A batch and its bytes.
 #[derive(Debug)]
-pub(super) struct Stored {
+pub(super) struct StoredBatch {
     pub(super) batch: Batch,
     pub(super) bytes: Bytes,
     pub(super) records: usize,
@@ -22,8 +22,8 @@ pub(super) struct Stored {
 
 /// The batches read from an offset on.
 #[derive(Debug)]
-pub(super) struct Found {
-    pub(super) batches: Vec<Stored>,
+pub(super) struct ReadBatches {
+    pub(super) batches: Vec<StoredBatch>,
     /// The readable range at the time of the read, for registering a waiter.
     pub(super) seen: Seen,
     pub(super) log_start: Offset,
@@ -31,9 +31,9 @@ pub(super) struct Found {
 
 /// Why nothing was read.
 #[derive(Debug)]
-pub(super) enum NotRead {
+pub(super) enum ReadError {
     /// The range is not in the page cache.
-    Cold(ColdSpot),
+    Cold(CacheMiss),
     /// The offset is outside the log.
     OutOfRange {
         start: Offset,
@@ -43,47 +43,47 @@ pub(super) enum NotRead {
 }
 
 /// Reads without waiting for the disk.
-pub(super) fn read(partition: &Partition, request: &ReadRequest) -> Result<Found, NotRead> {
+pub(super) fn read(partition: &Partition, request: &ReadRequest) -> Result<ReadBatches, ReadError> {
     let read = partition.read(request, Waiting::Refused).map_err(|error| match error {
-        PartitionError::Log(LogError::Cold { spot, .. }) => NotRead::Cold(spot),
+        PartitionError::Log(LogError::Cold { spot, .. }) => ReadError::Cold(spot),
         PartitionError::Log(LogError::OffsetOutOfRange { start, end, .. }) => {
-            NotRead::OutOfRange { start, end }
+            ReadError::OutOfRange { start, end }
         }
         error => {
             let partition = partition.topic_partition();
             tracing::debug!(%partition, %error, "share fetch refused");
-            NotRead::Refused(error_code(&error))
+            ReadError::Refused(error_code(&error))
         }
     })?;
     let (seen, log_start) = (read.seen, read.offsets.log_start);
     let Some(data) = read.data.filter(|data| data.length > 0) else {
-        return Ok(Found { batches: Vec::new(), seen, log_start });
+        return Ok(ReadBatches { batches: Vec::new(), seen, log_start });
     };
     let aborted = data.aborted_transactions.clone().unwrap_or_default();
-    let mut aborting = Aborting::new(aborted);
+    let mut aborting = AbortedFilter::new(aborted);
     let mut batches = Vec::new();
     for batch in stored_batches(bytes_of(&data)?) {
         let batch = batch.map_err(|error| {
             let partition = partition.topic_partition();
             tracing::error!(%partition, offset = %request.offset, %error, "a batch cannot be read");
-            NotRead::Refused(ErrorCode::CORRUPT_MESSAGE)
+            ReadError::Refused(ErrorCode::CORRUPT_MESSAGE)
         })?;
         let header = *batch.header();
         let holds = if aborting.has(&header) || header.is_control() {
-            Holds::Nothing
+            BatchPayload::Nothing
         } else {
-            Holds::Records
+            BatchPayload::Records
         };
-        batches.push(Stored {
+        batches.push(StoredBatch {
             batch: Batch { first: header.base_offset, last: header.last_offset(), holds },
             bytes: batch.into_bytes(),
             records: usize::try_from(header.record_count).unwrap_or(0),
         });
     }
-    Ok(Found { batches, seen, log_start })
+    Ok(ReadBatches { batches, seen, log_start })
 }
 
-fn bytes_of(data: &FetchData) -> Result<Bytes, NotRead> {
+fn bytes_of(data: &FetchData) -> Result<Bytes, ReadError> {
     if let Some(bytes) = &data.bytes {
         return Ok(bytes.clone());
     }
@@ -95,10 +95,14 @@ fn bytes_of(data: &FetchData) -> Result<Bytes, NotRead> {
             Ok(read) => filled += read,
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let (position, length) = (range.position, range.length);
-                return Err(NotRead::Cold(ColdSpot { file: range.file.clone(), position, length }));
+                return Err(ReadError::Cold(CacheMiss {
+                    file: range.file.clone(),
+                    position,
+                    length,
+                }));
             }
             // The log has already recorded the I/O error.
-            Err(_) => return Err(NotRead::Refused(ErrorCode::KAFKA_STORAGE_ERROR)),
+            Err(_) => return Err(ReadError::Refused(ErrorCode::KAFKA_STORAGE_ERROR)),
         }
     }
     bytes.truncate(filled);
@@ -106,13 +110,13 @@ fn bytes_of(data: &FetchData) -> Result<Bytes, NotRead> {
 }
 
 /// Tracks the producers with an aborted transaction at the read position.
-struct Aborting {
+struct AbortedFilter {
     /// Sorted by first offset, descending.
     to_come: Vec<AbortedTransaction>,
     producers: Vec<ProducerId>,
 }
 
-impl Aborting {
+impl AbortedFilter {
     fn new(mut transactions: Vec<AbortedTransaction>) -> Self {
         transactions.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Self { to_come: transactions, producers: Vec::new() }

@@ -77,7 +77,7 @@ impl Sessions {
 
     /// Adds and removes partitions and returns the session's partitions, rotated by one on each
     /// call.
-    pub(super) fn go_on(
+    pub(super) fn update_session(
         &self,
         request: &SessionRequest,
         added: Vec<TopicIdPartition>,
@@ -147,13 +147,14 @@ mod tests {
     #[test]
     fn requests_of_a_session_are_numbered_and_change_what_it_reads() {
         let sessions = Sessions::default();
-        let next = |epoch| sessions.go_on(&request("a", epoch, 1), vec![], &[]);
+        let next = |epoch| sessions.update_session(&request("a", epoch, 1), vec![], &[]);
         assert_eq!(next(1), Err(ErrorCode::SHARE_SESSION_NOT_FOUND));
         let all = vec![partition(0), partition(1)];
         assert_eq!(sessions.begin(&request("a", 0, 1), all, 1), Ok(()));
         assert_eq!(next(1), Ok(vec![partition(1), partition(0)]));
         assert_eq!(next(1), Err(ErrorCode::INVALID_SHARE_SESSION_EPOCH));
-        let changed = sessions.go_on(&request("a", 2, 1), vec![partition(2)], &[partition(0)]);
+        let changed =
+            sessions.update_session(&request("a", 2, 1), vec![partition(2)], &[partition(0)]);
         assert_eq!(changed, Ok(vec![partition(2), partition(1)]));
         assert_eq!(next(-1), Ok(vec![]));
     }

@@ -1,7 +1,7 @@
 //! Tests of the audit events for client requests.
 
 use super::support::{Client, World};
-use crate::audit::AuditPlace;
+use crate::audit::AuditDestination;
 use crate::node::Node;
 use futures_util::FutureExt as _;
 use keld_security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 /// The audit events recorded since the last call.
 pub(super) fn told(node: &Node) -> Vec<Value> {
     let log = node.audit().expect("a log");
-    let batch = log.next(AuditPlace::File).now_or_never();
+    let batch = log.next(AuditDestination::File).now_or_never();
     let lines = batch.into_iter().flat_map(|batch| batch.lines);
     lines.map(|line| serde_json::from_slice(&line).expect("JSON")).collect()
 }

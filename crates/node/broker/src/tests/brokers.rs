@@ -4,11 +4,11 @@
 mod audit;
 mod disks;
 mod failover;
+mod idle_partitions;
 mod lease;
 mod racks;
-mod refusals;
+mod registration;
 mod replication;
-mod resting;
 mod throttles;
 mod transactions;
 
@@ -229,7 +229,7 @@ fn a_broker_that_dies_is_fenced_and_comes_back_in_a_new_epoch() {
     cluster.wait("it is back", |cluster| cluster.active() == [1, 2, 3]);
     assert!(cluster.epoch(1) > before);
     cluster.wait("it knows its own epoch", |cluster| {
-        cluster.brokers[&1].1.facts.broker_epoch() == cluster.epoch(1)
+        cluster.brokers[&1].1.node_context.broker_epoch() == cluster.epoch(1)
     });
 }
 

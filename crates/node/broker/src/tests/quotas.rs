@@ -1,7 +1,7 @@
 //! Tests of clients that exceed their quotas.
 
 use super::data_path::named;
-use super::support::{Client, World, batch, figures};
+use super::support::{Client, World, batch, diagnostics};
 use keld_env::Env;
 use keld_types::ErrorCode;
 use keld_wire::messages as wire;
@@ -36,7 +36,7 @@ fn who_produces_too_much_is_told_and_waits() {
         let began = env.clock.monotonic();
         let other = wire::MetadataRequest::default;
         Client::connect(&env).await.call(other(), 9).await;
-        let seen = figures(&env, "watch.0.client.test").await;
+        let seen = diagnostics(&env, "watch.0.client.test").await;
         let of_quota = seen.iter().find(|line| line["quota"] == "producer_byte_rate");
         let of_quota = of_quota.filter(|line| line["topic"] == "t" && line["limit"] == 100);
         let left = of_quota.and_then(|line| line["paused_ms"].as_u64()).map(u128::from);

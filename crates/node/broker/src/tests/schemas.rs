@@ -2,7 +2,7 @@
 
 use super::data_path::{fetch, named, partition, produce, values};
 use super::support::{Client, World, batch, batch_of};
-use crate::schemas::{ExpectedSchema, Judge, SchemaFault, Schemas};
+use crate::schemas::{ExpectedSchema, SchemaError, SchemaProvider, Validator};
 use keld_env::sim::WALL_START_MS;
 use keld_env::{BoxFuture, Env};
 use keld_record::{BatchProducer, Compression};
@@ -15,20 +15,20 @@ use std::time::Duration;
 
 /// A registry that knows `good`, and learns `new` by catching up after a delay.
 #[derive(Debug)]
-struct Few {
+struct FakeRegistry {
     env: Env,
     takes: Duration,
     has_heard: Arc<AtomicBool>,
 }
 
-impl Schemas for Few {
-    fn judge<'a>(&'a self, expected: ExpectedSchema<'a>) -> Judge<'a> {
+impl SchemaProvider for FakeRegistry {
+    fn validator<'a>(&'a self, expected: ExpectedSchema<'a>) -> Validator<'a> {
         assert!(!expected.is_key);
         Box::new(move |data, _| match data {
             b"good" => Ok(()),
             b"new" if self.has_heard.load(Ordering::Relaxed) => Ok(()),
-            b"new" | b"unknown" => Err(SchemaFault::Unknown("never heard of it".to_owned())),
-            _ => Err(SchemaFault::Wrong(format!("no schema of {}", expected.topic))),
+            b"new" | b"unknown" => Err(SchemaError::Unknown("never heard of it".to_owned())),
+            _ => Err(SchemaError::Wrong(format!("no schema of {}", expected.topic))),
         })
     }
 
@@ -49,7 +49,11 @@ fn world(takes: Option<Duration>) -> World {
     world.create("free", 1, &[]);
     if let Some(takes) = takes {
         let env = world.process.env().clone();
-        world.node.lend_schemas(Arc::new(Few { env, takes, has_heard: Arc::default() }));
+        world.node.set_schema_provider(Arc::new(FakeRegistry {
+            env,
+            takes,
+            has_heard: Arc::default(),
+        }));
     }
     world
 }

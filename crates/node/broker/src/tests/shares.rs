@@ -6,11 +6,11 @@ use super::data_path::named;
 use super::support::{Client, World, batch};
 use crate::apis::shares::{SharesApi, share_acknowledge, share_fetch};
 use crate::context::RequestContext;
-use crate::controller::{ControllerClient, NewTopics};
+use crate::controller::{ControllerClient, TopicCreator};
 use crate::reply::Reply;
-use crate::shares::{Shares, StateKeeper};
+use crate::shares::{Shares, StatePersister};
 use keld_env::BoxFuture;
-use keld_types::{ErrorCode, Principal, Proof, TopicId};
+use keld_types::{AuthMethod, ErrorCode, Principal, TopicId};
 use keld_wire::messages as wire;
 use keld_wire::messages::share_fetch_request as fetching;
 use keld_wire::messages::update_features_request::FeatureUpdateKey;
@@ -21,16 +21,16 @@ use std::time::Duration;
 
 /// State batches by their first offset, cut so that none overlap.
 #[derive(Debug, Default)]
-struct Kept {
+struct StoredState {
     start: i64,
     records: BTreeMap<i64, (i8, i16)>,
 }
 
 /// Keeps the state of one partition.
 #[derive(Debug)]
-struct Keeper(Mutex<Option<Kept>>);
+struct MemoryPersister(Mutex<Option<StoredState>>);
 
-impl StateKeeper for Keeper {
+impl StatePersister for MemoryPersister {
     fn read(
         self: Arc<Self>,
         request: wire::ReadShareGroupStateRequest,
@@ -91,12 +91,12 @@ impl StateKeeper for Keeper {
 struct Served {
     world: World,
     topic: TopicId,
-    keeper: Arc<Keeper>,
+    persister: Arc<MemoryPersister>,
     api: Arc<SharesApi>,
 }
 
 /// Acquired ranges: first offset, last offset and delivery count.
-type Lots = Vec<(i64, i64, i16)>;
+type AcquiredRanges = Vec<(i64, i64, i16)>;
 
 impl Served {
     fn new() -> Self {
@@ -118,14 +118,14 @@ impl Served {
             let updated = client.call(request, 2).await;
             assert_eq!(updated.error_code, ErrorCode::NONE, "{:?}", updated.error_message);
         });
-        let keeper = Arc::new(Keeper(Mutex::new(Some(Kept::default()))));
-        let api = api(&world, &keeper);
-        Self { world, topic, keeper, api }
+        let persister = Arc::new(MemoryPersister(Mutex::new(Some(StoredState::default()))));
+        let api = api(&world, &persister);
+        Self { world, topic, persister, api }
     }
 
     /// Simulates a new leader of the same partition.
     fn lead_anew(&mut self) {
-        self.api = api(&self.world, &self.keeper);
+        self.api = api(&self.world, &self.persister);
     }
 
     fn write(&self, values: &'static [&'static str]) {
@@ -145,7 +145,11 @@ impl Served {
         self.world.simulation.run(&self.world.process, response).unwrap()
     }
 
-    fn fetch(&self, request: wire::ShareFetchRequest, connection: u64) -> (ErrorCode, Lots) {
+    fn fetch(
+        &self,
+        request: wire::ShareFetchRequest,
+        connection: u64,
+    ) -> (ErrorCode, AcquiredRanges) {
         let context = context(ApiKey::ShareFetch, connection);
         let reply = share_fetch::handle(&self.api, &context, request);
         let Response::ShareFetch(response) = self.run(reply) else { panic!("another answer") };
@@ -234,16 +238,17 @@ impl Served {
     }
 }
 
-fn api(world: &World, keeper: &Arc<Keeper>) -> Arc<SharesApi> {
+fn api(world: &World, persister: &Arc<MemoryPersister>) -> Arc<SharesApi> {
     let node = &world.node;
-    let keeper: Arc<dyn StateKeeper> = keeper.clone();
-    let (facts, partitions) = (Arc::clone(&node.facts), Arc::clone(&node.partitions));
-    let controller = Arc::new(ControllerClient::new(Arc::clone(&facts), node.quorum.clone()));
-    let topics = Arc::new(NewTopics::new(Arc::clone(&facts), controller));
-    let shares = Shares::new(Arc::clone(&facts), Arc::clone(&partitions), keeper, topics);
+    let persister: Arc<dyn StatePersister> = persister.clone();
+    let (node_context, partitions) = (Arc::clone(&node.node_context), Arc::clone(&node.partitions));
+    let controller =
+        Arc::new(ControllerClient::new(Arc::clone(&node_context), node.quorum.clone()));
+    let topics = Arc::new(TopicCreator::new(Arc::clone(&node_context), controller));
+    let shares = Shares::new(Arc::clone(&node_context), Arc::clone(&partitions), persister, topics);
     let shares = Arc::new(shares);
     world.process.env().spawn.spawn("shares", Box::pin(Arc::clone(&shares).run()));
-    Arc::new(SharesApi { facts, partitions, shares })
+    Arc::new(SharesApi { node_context, partitions, shares })
 }
 
 fn context(api_key: ApiKey, connection_id: u64) -> RequestContext {
@@ -253,7 +258,7 @@ fn context(api_key: ApiKey, connection_id: u64) -> RequestContext {
         correlation_id: 1,
         client_id: None,
         principal: Principal::anonymous(),
-        proof: Proof::None,
+        proof: AuthMethod::None,
         access: None,
         listener: "PLAINTEXT".into(),
         is_controller_listener: false,

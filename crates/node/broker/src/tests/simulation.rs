@@ -3,7 +3,7 @@
 //! Each seed draws a cluster (three or five voters, topics with three or five replicas, `fsync` or
 //! `replicated` durability) and some kinds of faults: kills, power losses, stops, pauses, network
 //! partitions, slow and failing disks, and clock jumps. Idempotent producers with `acks=all` and
-//! consumers run throughout. Every fifth seed adds transactional producers ([`transactors`]), and
+//! consumers run throughout. Every fifth seed adds transactional producers ([`transactional_producers`]), and
 //! every twenty-fifth a second cluster that mirrors this one ([`mirror`]). The invariants
 //! ([`checks`]) are checked every 10 simulated milliseconds. At the end all faults are healed, the
 //! cluster must converge, and every record is read back. [`links`] is a second simulation, of two
@@ -14,16 +14,16 @@
 
 mod checks;
 mod clients;
+#[cfg(debug_assertions)]
+mod injected_bugs;
 mod links;
 mod machine;
 mod metadata_log;
 mod mirror;
-#[cfg(debug_assertions)]
-mod mistakes;
 mod nodes;
 mod plan;
 mod run;
-mod transactors;
+mod transactional_producers;
 
 use run::{Failure, Report};
 use std::sync::atomic::{AtomicU64, Ordering};

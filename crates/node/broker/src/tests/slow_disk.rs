@@ -69,7 +69,7 @@ fn cold_reads_and_look_ups_hold_up_nobody() {
     assert!(values(&cold, 0, 0).iter().all(|value| value.len() == 100_000));
     let found = &at_time.topics[0].partitions[0];
     assert_eq!((found.error_code, found.offset), (ErrorCode::NONE, 0));
-    let reads = world.talk(|env| async move { super::slow::slowest(&env, "Fetch").await });
+    let reads = world.talk(|env| async move { super::slow_requests::slowest(&env, "Fetch").await });
     let [read] = &reads[..] else { panic!("one was slow: {reads:?}") };
     assert!(read["spent_ms"]["disk"].as_f64() >= Some(2_000.0), "{read}");
     assert_eq!(slow.stalls(), 0, "no read of the worker waited");

@@ -35,7 +35,7 @@ pub(super) struct World {
 }
 
 /// The node's response to a `keld_diagnostics` query.
-pub(super) async fn figures(env: &Env, question: &str) -> Vec<Value> {
+pub(super) async fn diagnostics(env: &Env, question: &str) -> Vec<Value> {
     let resource = DescribeConfigsResource {
         resource_type: ConfigResourceType::Broker.id(),
         resource_name: "1".into(),

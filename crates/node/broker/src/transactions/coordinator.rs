@@ -3,12 +3,12 @@
 //! A request that finds a transaction completing waits briefly for its markers to be written. Kafka
 //! makes the client retry instead.
 
-use super::ending::Ending;
+use super::completion::CompletionTask;
 use super::markers::Markers;
-use crate::brokers::Brokers;
+use crate::broker_client::BrokerClient;
 use crate::controller::{ProducerIds, TRANSACTIONS_TOPIC};
 use crate::coordination::{DriverOptions, Groups, Shards, run_timer};
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use keld_coordinator::{
     AddPartitions, EndTransaction, Initialize, Now, Producer, ReplyToken, TransactionConfig,
@@ -26,8 +26,8 @@ use tokio::sync::Notify;
 /// Serves the transactional ids that this node coordinates.
 #[derive(Debug)]
 pub(crate) struct Transactions {
-    pub(super) facts: Arc<Facts>,
-    pub(super) brokers: Arc<Brokers>,
+    pub(super) node_context: Arc<NodeContext>,
+    pub(super) brokers: Arc<BrokerClient>,
     partitions: Arc<PartitionTable>,
     shards: Arc<Shards<TransactionShard>>,
     producer_ids: Arc<ProducerIds>,
@@ -38,14 +38,14 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     pub(crate) fn new(
-        facts: Arc<Facts>,
+        node_context: Arc<NodeContext>,
         partitions: Arc<PartitionTable>,
         groups: Arc<Groups>,
         producer_ids: Arc<ProducerIds>,
     ) -> Self {
-        let config = facts.config();
+        let config = node_context.config();
         let load_bytes = config.transactions.load_buffer_size;
-        let of_shards = Arc::clone(&facts);
+        let of_shards = Arc::clone(&node_context);
         let options = DriverOptions {
             topic: TopicName::new(TRANSACTIONS_TOPIC),
             local: config.node_id,
@@ -53,16 +53,16 @@ impl Transactions {
             load_bytes: usize::try_from(load_bytes).unwrap_or(1).max(1),
             make: Box::new(move || TransactionShard::new(shard_config(&of_shards))),
         };
-        let shards = Shards::new(facts.env.clone(), options);
-        let brokers = Arc::new(Brokers::new(Arc::clone(&facts), "transactions", 1));
+        let shards = Shards::new(node_context.env.clone(), options);
+        let brokers = Arc::new(BrokerClient::new(Arc::clone(&node_context), "transactions", 1));
         let markers = Arc::new(Markers::new(
-            Arc::clone(&facts),
+            Arc::clone(&node_context),
             Arc::clone(&partitions),
             groups,
             Arc::clone(&brokers),
         ));
         let ended = Arc::default();
-        Self { facts, brokers, partitions, shards, producer_ids, markers, ended }
+        Self { node_context, brokers, partitions, shards, producer_ids, markers, ended }
     }
 
     /// The marker writer.
@@ -85,21 +85,21 @@ impl Transactions {
     /// Runs timers and completes transactions until the node stops, then fails all waiting
     /// requests.
     pub(crate) async fn run(self: Arc<Self>) {
-        let ending = Arc::new(Ending {
-            facts: Arc::clone(&self.facts),
+        let completion = Arc::new(CompletionTask {
+            node_context: Arc::clone(&self.node_context),
             shards: Arc::clone(&self.shards),
             producer_ids: Arc::clone(&self.producer_ids),
             markers: Arc::clone(&self.markers),
             ended: Arc::clone(&self.ended),
         });
-        let timer = run_timer(Arc::clone(&self.shards), self.facts.stop_token());
-        tokio::join!(timer, ending.run());
+        let timer = run_timer(Arc::clone(&self.shards), self.node_context.stop_token());
+        tokio::join!(timer, completion.run());
     }
 
     /// The partition of `__transaction_state` that keeps a transactional id.
     pub(crate) fn partition_of(&self, id: &str) -> PartitionIndex {
-        let partitions_to_be = self.facts.config().transactions.topic.num_partitions;
-        self.shards.partition_of(id, &self.facts.image(), partitions_to_be)
+        let configured_partitions = self.node_context.config().transactions.topic.num_partitions;
+        self.shards.partition_of(id, &self.node_context.image(), configured_partitions)
     }
 
     /// InitProducerId of a transactional producer.
@@ -108,7 +108,7 @@ impl Transactions {
         let decide = |machine: &mut TransactionShard, fresh, token, now| {
             machine.initialize(request.clone(), fresh, token, now)
         };
-        self.patiently(|| self.with_producer_id(&id, &decide)).await
+        self.retry_while_concurrent(|| self.with_producer_id(&id, &decide)).await
     }
 
     /// EndTxn.
@@ -117,7 +117,7 @@ impl Transactions {
         let decide = |machine: &mut TransactionShard, fresh, token, now| {
             machine.end(request.clone(), fresh, token, now)
         };
-        self.patiently(|| self.with_producer_id(&id, &decide)).await
+        self.retry_while_concurrent(|| self.with_producer_id(&id, &decide)).await
     }
 
     /// Adds partitions to a producer's transaction.
@@ -130,7 +130,7 @@ impl Transactions {
                 .ask(index, |machine, token, now| machine.add_partitions(request, token, now));
             asked.reply()
         };
-        self.patiently(ask).await
+        self.retry_while_concurrent(ask).await
     }
 
     /// Checks which partitions are part of a producer's transaction.
@@ -148,7 +148,7 @@ impl Transactions {
 
     /// The state of a transactional id, if it exists.
     pub(crate) fn describe(&self, id: &str) -> Result<Option<TransactionInfo>, ErrorCode> {
-        self.shards.look_at(self.partition_of(id), |machine| machine.describe(id))
+        self.shards.read_shard(self.partition_of(id), |machine| machine.describe(id))
     }
 
     /// Maps and filters the local transactional ids with `choose`. Fails if any shard is still
@@ -158,7 +158,7 @@ impl Transactions {
         mut choose: impl FnMut(&TransactionalId, TransactionInfo) -> Option<T>,
     ) -> Result<Vec<T>, ErrorCode> {
         let mut chosen = Vec::new();
-        self.shards.look_at_all(|machine| {
+        self.shards.read_all_shards(|machine| {
             chosen.extend(machine.list().filter_map(|(id, info)| choose(id, info)));
         })?;
         Ok(chosen)
@@ -185,13 +185,13 @@ impl Transactions {
     }
 
     /// Retries on `CONCURRENT_TRANSACTIONS` each time a transaction completes, until the deadline.
-    async fn patiently<F: Future<Output = TransactionReply>>(
+    async fn retry_while_concurrent<F: Future<Output = TransactionReply>>(
         &self,
         ask: impl Fn() -> F,
     ) -> TransactionReply {
-        let clock = &self.facts.env.clock;
-        let patience = self.facts.config().transactions.retry_backoff_max_ms;
-        let deadline = clock.monotonic() + milliseconds(patience);
+        let clock = &self.node_context.env.clock;
+        let timeout_ms = self.node_context.config().transactions.retry_backoff_max_ms;
+        let deadline = clock.monotonic() + milliseconds(timeout_ms);
         loop {
             // Subscribe before asking, so that no completion is missed.
             let ended = self.ended.notified();
@@ -212,13 +212,13 @@ fn milliseconds(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-fn shard_config(facts: &Facts) -> TransactionConfig {
-    let config = facts.config();
+fn shard_config(node_context: &NodeContext) -> TransactionConfig {
+    let config = node_context.config();
     let options = &config.transactions;
     TransactionConfig {
         id_expiration_ms: options.transactional_id_expiration_ms.into(),
         timeout_check_interval: milliseconds(options.timeout_check_interval_ms),
         expiration_check_interval: milliseconds(options.expiration_check_interval_ms),
-        level: facts.image().features.level(Feature::TRANSACTION_VERSION),
+        level: node_context.image().features.level(Feature::TRANSACTION_VERSION),
     }
 }

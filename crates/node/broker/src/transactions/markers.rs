@@ -1,12 +1,12 @@
 //! Writes the commit and abort markers that end a transaction in its partitions.
 
-use super::lane::Lane;
-use super::topics::{Written, by_topic};
-use crate::brokers::Brokers;
+use super::marker_channel::MarkerChannel;
+use super::topics::{MarkerResults, by_topic};
+use crate::broker_client::BrokerClient;
 use crate::controller::OFFSETS_TOPIC;
-use crate::coordination::{Asked, Groups};
-use crate::facts::Facts;
-use crate::refusal::{absent_code, error_code};
+use crate::coordination::{Groups, ShardReply};
+use crate::error_codes::{error_code, missing_partition_code};
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, ready};
@@ -14,7 +14,7 @@ use keld_coordinator::Reply as GroupReply;
 use keld_env::BoxFuture;
 use keld_metadata::ClusterImage;
 use keld_replication::TransactionMarker;
-use keld_types::{BrokerId, ErrorCode, Mistake, TopicPartition};
+use keld_types::{BrokerId, ErrorCode, InjectedBug, TopicPartition};
 use keld_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,26 +25,26 @@ const RETRY_MIN: Duration = Duration::from_millis(20);
 /// The maximum backoff. A metadata update ends it early.
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// Attempts before a warning is logged, which takes at most half a minute.
-const TRIES_QUIET: u32 = 30;
+const ATTEMPTS_BEFORE_WARNING: u32 = 30;
 
 /// Writes markers to local and remote partitions.
 #[derive(Debug)]
 pub(crate) struct Markers {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     partitions: Arc<PartitionTable>,
     groups: Arc<Groups>,
-    brokers: Arc<Brokers>,
-    lanes: Mutex<BTreeMap<BrokerId, Arc<Lane>>>,
+    brokers: Arc<BrokerClient>,
+    channels: Mutex<BTreeMap<BrokerId, Arc<MarkerChannel>>>,
 }
 
 impl Markers {
     pub(super) fn new(
-        facts: Arc<Facts>,
+        node_context: Arc<NodeContext>,
         partitions: Arc<PartitionTable>,
         groups: Arc<Groups>,
-        brokers: Arc<Brokers>,
+        brokers: Arc<BrokerClient>,
     ) -> Self {
-        Self { facts, partitions, groups, brokers, lanes: Mutex::default() }
+        Self { node_context, partitions, groups, brokers, channels: Mutex::default() }
     }
 
     /// Writes a marker to partitions that are led here, and waits until it is committed, no longer
@@ -53,10 +53,10 @@ impl Markers {
         &self,
         marker: TransactionMarker,
         partitions: Vec<TopicPartition>,
-    ) -> Written {
+    ) -> MarkerResults {
         let begin = |partition| (self.begin(marker, &partition), partition);
         let begun: Vec<_> = partitions.into_iter().map(begin).collect();
-        let clock = &self.facts.env.clock;
+        let clock = &self.node_context.env.clock;
         let mut timer = clock.sleep_until(clock.monotonic() + self.brokers.timeout());
         let mut written = Vec::with_capacity(begun.len());
         for (mut outcome, partition) in begun {
@@ -81,7 +81,11 @@ impl Markers {
             return Box::pin(group_code(asked));
         }
         let Some(held) = self.partitions.partition(topic, index) else {
-            return Box::pin(ready(absent_code(&self.facts.image(), topic, index)));
+            return Box::pin(ready(missing_partition_code(
+                &self.node_context.image(),
+                topic,
+                index,
+            )));
         };
         match held.append_marker(&marker) {
             Ok(appended) => Box::pin(async move {
@@ -103,13 +107,13 @@ impl Markers {
         partitions: Vec<TopicPartition>,
         is_wanted: impl Fn() -> bool + Send + Sync,
     ) -> bool {
-        let clock = &self.facts.env.clock;
-        let mut published = self.facts.watch_published();
+        let clock = &self.node_context.env.clock;
+        let mut published = self.node_context.watch_published();
         let mut left: BTreeSet<TopicPartition> = partitions.into_iter().collect();
         let (mut tries, mut pause) = (0, RETRY_MIN);
         loop {
             published.borrow_and_update();
-            let by_leader = by_leader(&self.facts.image(), &mut left);
+            let by_leader = by_leader(&self.node_context.image(), &mut left);
             let tried =
                 by_leader.into_iter().map(|(leader, theirs)| self.try_at(leader, marker, theirs));
             for (partition, code) in join_all(tried).await.into_iter().flatten() {
@@ -124,7 +128,7 @@ impl Markers {
                         tracing::warn!(%partition, %producer_id, "another coordinator ends this transaction");
                         return false;
                     }
-                    _again if Mistake::MarkerGivenUp.is_planted() => {
+                    _again if InjectedBug::MarkerGivenUp.is_injected() => {
                         left.remove(&partition);
                     }
                     again => tracing::debug!(%partition, error = ?again, "marker not written yet"),
@@ -135,7 +139,7 @@ impl Markers {
                 return false;
             }
             tries += 1;
-            if tries == TRIES_QUIET {
+            if tries == ATTEMPTS_BEFORE_WARNING {
                 let (producer_id, partitions) = (marker.producer_id, left.len());
                 tracing::warn!(
                     %producer_id, partitions, %first,
@@ -144,7 +148,7 @@ impl Markers {
             }
             tokio::select! {
                 biased;
-                () = self.facts.stopped() => return false,
+                () = self.node_context.stopped() => return false,
                 _ = published.changed() => {}
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
@@ -157,20 +161,22 @@ impl Markers {
         leader: BrokerId,
         marker: TransactionMarker,
         partitions: Vec<TopicPartition>,
-    ) -> Written {
-        if leader == self.facts.config().node_id {
+    ) -> MarkerResults {
+        if leader == self.node_context.config().node_id {
             return self.write_here(marker, partitions).await;
         }
-        let lane = {
-            let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(lanes.entry(leader).or_insert_with(|| Arc::new(Lane::new(leader))))
+        let channel = {
+            let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(
+                channels.entry(leader).or_insert_with(|| Arc::new(MarkerChannel::new(leader))),
+            )
         };
-        lane.send(&self.brokers, writable(marker, &partitions)).await
+        channel.send(&self.brokers, writable(marker, &partitions)).await
     }
 }
 
 /// Maps the group coordinator's reply to the error codes of an ordinary partition.
-async fn group_code(asked: Asked) -> ErrorCode {
+async fn group_code(asked: ShardReply) -> ErrorCode {
     match asked.reply().await {
         GroupReply::Error(
             ErrorCode::COORDINATOR_LOAD_IN_PROGRESS

@@ -5,9 +5,9 @@
 //! marked as a mirror, which must end with their coordinator's outcome. So a transaction is aborted
 //! only after every coordinator has confirmed that it does not own it.
 
-use crate::brokers::Brokers;
+use crate::broker_client::BrokerClient;
 use crate::controller::TRANSACTIONS_TOPIC;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use keld_coordinator::partition_for;
 use keld_metadata::TopicImage;
 use keld_replication::{LeftOpen, Partition};
@@ -27,8 +27,8 @@ const FAILURES_BEFORE_WARNING: u32 = 20;
 /// Runs until `partition` has no open transaction that began in a leader epoch below `epoch_min`,
 /// or this node stops leading it.
 pub(crate) async fn abort_orphans(
-    facts: &Facts,
-    brokers: &Brokers,
+    node_context: &NodeContext,
+    brokers: &BrokerClient,
     partition: &Arc<Partition>,
     epoch_min: LeaderEpoch,
 ) {
@@ -39,7 +39,7 @@ pub(crate) async fn abort_orphans(
         if open.is_empty() {
             return;
         }
-        match local_producers(facts, brokers, name, &open).await {
+        match local_producers(node_context, brokers, name, &open).await {
             Ok(local) => {
                 let orphans = open.iter().filter(|it| !local.contains(&it.producer_id.get()));
                 orphans.for_each(|orphan| abort(partition, orphan));
@@ -54,11 +54,11 @@ pub(crate) async fn abort_orphans(
                 }
             }
         }
-        let next = facts.env.clock.monotonic() + RETRY_BACKOFF;
+        let next = node_context.env.clock.monotonic() + RETRY_BACKOFF;
         tokio::select! {
             biased;
-            () = facts.stopped() => return,
-            () = facts.env.clock.sleep_until(next) => {}
+            () = node_context.stopped() => return,
+            () = node_context.env.clock.sleep_until(next) => {}
         }
     }
 }
@@ -78,13 +78,13 @@ fn abort(partition: &Arc<Partition>, orphan: &LeftOpen) {
 /// The producer ids among `open` for which a coordinator of this cluster has an unfinished
 /// transaction that includes `partition`.
 async fn local_producers(
-    facts: &Facts,
-    brokers: &Brokers,
+    node_context: &NodeContext,
+    brokers: &BrokerClient,
     partition: &TopicPartition,
     open: &[LeftOpen],
 ) -> Result<BTreeSet<i64>, ErrorCode> {
     let topic = TopicName::new(TRANSACTIONS_TOPIC);
-    let coordinators = facts.image().topic(&topic).map(|it| probes_by_leader(it));
+    let coordinators = node_context.image().topic(&topic).map(|it| probes_by_leader(it));
     let mut local = BTreeSet::new();
     for (broker, probes) in coordinators.unwrap_or_default() {
         // ListTransactions silently omits a coordinator partition that is moving. The probes before
@@ -114,7 +114,7 @@ async fn local_producers(
 
 /// Describes transactional ids. Fails unless `broker` is the loaded coordinator of all of them.
 async fn describe(
-    brokers: &Brokers,
+    brokers: &BrokerClient,
     broker: BrokerId,
     transactional_ids: Vec<Str>,
 ) -> Result<Vec<TransactionState>, ErrorCode> {

@@ -3,7 +3,7 @@
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
 /// The result of a marker write per partition.
-pub(crate) type Written = Vec<(TopicPartition, ErrorCode)>;
+pub(crate) type MarkerResults = Vec<(TopicPartition, ErrorCode)>;
 
 /// Groups consecutive partitions of the same topic.
 pub(super) fn by_topic(partitions: &[TopicPartition]) -> Vec<(&TopicName, Vec<i32>)> {

@@ -33,7 +33,7 @@ pub(crate) struct Pattern {
 
 /// A compiled regex that must match a whole name.
 #[derive(Debug)]
-pub struct Expression {
+pub struct NameRegex {
     automaton: DFA,
     states: Cache,
     is_given_up: bool,
@@ -41,11 +41,11 @@ pub struct Expression {
 
 /// Compiles a regex for topic names, or returns the reason it is invalid. Tries ASCII mode first,
 /// since topic names are ASCII and it makes most regexes much smaller.
-pub(super) fn compile(pattern: &str) -> Result<Expression, String> {
+pub(super) fn compile(pattern: &str) -> Result<NameRegex, String> {
     compile_as(pattern, &[false, true])
 }
 
-fn compile_as(pattern: &str, kinds: &[bool]) -> Result<Expression, String> {
+fn compile_as(pattern: &str, kinds: &[bool]) -> Result<NameRegex, String> {
     // Validate the bare pattern first, so that the wrapping cannot make an invalid one valid.
     RegexBuilder::new(pattern).size_limit(COMPILED_BYTES_MAX).build().map_err(|error| {
         let text = error.to_string();
@@ -62,7 +62,7 @@ fn compile_as(pattern: &str, kinds: &[bool]) -> Result<Expression, String> {
         match built {
             Ok(automaton) => {
                 let states = automaton.create_cache();
-                return Ok(Expression { automaton, states, is_given_up: false });
+                return Ok(NameRegex { automaton, states, is_given_up: false });
             }
             Err(error) => reason = error,
         }
@@ -83,7 +83,7 @@ fn automaton(text: &str, is_unicode: bool) -> Result<DFA, String> {
     builder.build(text).map_err(|error| error.to_string())
 }
 
-impl Expression {
+impl NameRegex {
     /// Compiles a regex for arbitrary Unicode names, or returns the reason it is invalid.
     pub fn new(pattern: &str) -> Result<Self, String> {
         compile_as(pattern, &[true])
@@ -108,7 +108,7 @@ impl Expression {
 
 /// Resolves all `expressions` in one pass over the topics. An abandoned one yields `None`.
 pub(super) fn match_topics(
-    mut expressions: Vec<Expression>,
+    mut expressions: Vec<NameRegex>,
     cluster: &dyn Cluster,
 ) -> Vec<Option<BTreeSet<TopicName>>> {
     let mut found = vec![BTreeSet::new(); expressions.len()];
@@ -119,8 +119,7 @@ pub(super) fn match_topics(
             }
         }
     });
-    let known =
-        |(expression, found): (&Expression, _)| (!expression.is_given_up()).then_some(found);
+    let known = |(expression, found): (&NameRegex, _)| (!expression.is_given_up()).then_some(found);
     expressions.iter().zip(found).map(known).collect()
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The link decides which offsets to write, under the same lock as the write.
 
-use super::{GroupShard, ShareAnswer};
+use super::{GroupShard, ShareGroupResponse};
 use crate::now::Now;
 use crate::offsets::CommittedOffset;
 use crate::origin::OffsetOrigin;
@@ -125,7 +125,8 @@ impl GroupShard {
         request: &AlterShareGroupOffsetsRequest,
         token: ReplyToken,
         now: Now,
-    ) -> (Step, ShareAnswer<AlterShareGroupOffsetsResponse, InitializeShareGroupStateRequest>) {
+    ) -> (Step, ShareGroupResponse<AlterShareGroupOffsetsResponse, InitializeShareGroupStateRequest>)
+    {
         let (step, answer) = self.alter_share_offsets(request, token, now);
         if let Some(initialize) = &answer.request {
             let asked = self.share_asked.entry(GroupId::new(&*request.group_id)).or_default();

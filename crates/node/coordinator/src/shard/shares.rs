@@ -35,7 +35,7 @@ const REMOVAL_RETRY: Duration = Duration::from_millis(500);
 /// A response that is valid once the step's reply arrives, and a request to then send to the share
 /// coordinator.
 #[derive(Clone, PartialEq, Debug)]
-pub struct ShareAnswer<R, Q> {
+pub struct ShareGroupResponse<R, Q> {
     /// The response for the client, if nothing fails.
     pub response: R,
     /// The request for the share coordinator, if one is needed.
@@ -44,7 +44,7 @@ pub struct ShareAnswer<R, Q> {
 
 /// The DeleteShareGroupOffsets response, with the request that deletes the topics' state.
 pub type ShareOffsetDeletion =
-    ShareAnswer<DeleteShareGroupOffsetsResponse, DeleteShareGroupStateRequest>;
+    ShareGroupResponse<DeleteShareGroupOffsetsResponse, DeleteShareGroupStateRequest>;
 
 /// The ID, name and partitions of a topic in which a share group has offsets.
 pub type SharedTopic = (TopicId, TopicName, Vec<PartitionIndex>);
@@ -57,10 +57,11 @@ impl GroupShard {
         context: &RequestContext,
         token: ReplyToken,
         now: Now,
-    ) -> (Step, ShareAnswer<ShareGroupHeartbeatResponse, InitializeShareGroupStateRequest>) {
+    ) -> (Step, ShareGroupResponse<ShareGroupHeartbeatResponse, InitializeShareGroupStateRequest>)
+    {
         self.assert_may_act();
         let answer = self.decide_share_heartbeat(request, context, now);
-        let answer = answer.unwrap_or_else(|GroupError { code, message }| ShareAnswer {
+        let answer = answer.unwrap_or_else(|GroupError { code, message }| ShareGroupResponse {
             response: ShareGroupHeartbeatResponse {
                 error_code: code,
                 error_message: Some(Str::from(message)),
@@ -82,7 +83,7 @@ impl GroupShard {
         context: &RequestContext,
         now: Now,
     ) -> Result<
-        ShareAnswer<ShareGroupHeartbeatResponse, InitializeShareGroupStateRequest>,
+        ShareGroupResponse<ShareGroupHeartbeatResponse, InitializeShareGroupStateRequest>,
         GroupError,
     > {
         validate(request)?;
@@ -97,7 +98,7 @@ impl GroupShard {
             let found = self.with_share_group(&id, &*cluster, now, |it| it.leave(request));
             let records = found.ok_or_else(|| self.no_share_group(&id, "Group"))??;
             self.out.records.extend(records);
-            return Ok(ShareAnswer { response, request: None });
+            return Ok(ShareGroupResponse { response, request: None });
         }
         let report = |group_context: GroupContext<'_>| group_context.heartbeat(request, context);
         let outcome = match self.with_share_group(&id, &*cluster, now, report) {
@@ -130,7 +131,7 @@ impl GroupShard {
             });
             Assignment { topic_partitions: topics.collect(), ..Assignment::default() }
         });
-        Ok(ShareAnswer { response, request: initialize })
+        Ok(ShareGroupResponse { response, request: initialize })
     }
 
     fn share_context<'a>(
@@ -207,7 +208,7 @@ impl GroupShard {
     /// Reports the result of a state initialization requested by a heartbeat or by
     /// [`alter_share_offsets`](Self::alter_share_offsets). Fails with `GROUP_ID_NOT_FOUND` if the
     /// group was deleted, in which case the state is not needed.
-    pub fn share_states_begun(
+    pub fn share_states_initialized(
         &mut self,
         group_id: &str,
         done: &[TopicIdPartition],
@@ -268,7 +269,8 @@ impl GroupShard {
         request: &AlterShareGroupOffsetsRequest,
         token: ReplyToken,
         now: Now,
-    ) -> (Step, ShareAnswer<AlterShareGroupOffsetsResponse, InitializeShareGroupStateRequest>) {
+    ) -> (Step, ShareGroupResponse<AlterShareGroupOffsetsResponse, InitializeShareGroupStateRequest>)
+    {
         self.assert_may_act();
         let id = GroupId::new(&*request.group_id);
         let cluster = Arc::clone(&self.cluster);
@@ -291,7 +293,7 @@ impl GroupShard {
                     ..AlterShareGroupOffsetsResponse::default()
                 };
                 let request = Some(request).filter(|request| !request.topics.is_empty());
-                (self.step(now), ShareAnswer { response, request })
+                (self.step(now), ShareGroupResponse { response, request })
             }
             Err(GroupError { code, message }) => {
                 self.ctx(now).reply(token, Reply::Done);
@@ -300,7 +302,7 @@ impl GroupShard {
                     error_message: Some(Str::from(message)),
                     ..AlterShareGroupOffsetsResponse::default()
                 };
-                (self.step(now), ShareAnswer { response, request: None })
+                (self.step(now), ShareGroupResponse { response, request: None })
             }
         }
     }
@@ -355,7 +357,7 @@ impl GroupShard {
                     ..DeleteShareGroupOffsetsResponse::default()
                 };
                 let request = Some(request).filter(|request| !request.topics.is_empty());
-                (self.step(now), ShareAnswer { response, request })
+                (self.step(now), ShareGroupResponse { response, request })
             }
             Err(GroupError { code, message }) => {
                 self.ctx(now).reply(token, Reply::Done);
@@ -364,7 +366,7 @@ impl GroupShard {
                     error_message: Some(Str::from(message)),
                     ..DeleteShareGroupOffsetsResponse::default()
                 };
-                (self.step(now), ShareAnswer { response, request: None })
+                (self.step(now), ShareGroupResponse { response, request: None })
             }
         }
     }

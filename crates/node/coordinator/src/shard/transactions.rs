@@ -10,7 +10,7 @@ use crate::now::Now;
 use crate::offsets::CommittedOffset;
 use crate::record::{self, CoordinatorRecord};
 use crate::request::STRING_LENGTH_MAX;
-use crate::state_machine::Machine;
+use crate::state_machine::CoordinatorMachine;
 use crate::step::{Pending, Reply, ReplyToken, Step, coordinator_error};
 use crate::streams::StreamsGroup;
 use keld_types::{

@@ -38,7 +38,7 @@ pub struct StateBatch {
 
 /// A share coordinator operation on one share partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StateCall {
+pub enum ShareStateOperation {
     /// InitializeShareGroupState: creates or resets the state.
     Initialize {
         /// The group epoch, which becomes the state epoch.
@@ -72,7 +72,7 @@ pub enum StateCall {
 
 /// The result for one share partition. Fields that the operation does not return are meaningless.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StateAnswer {
+pub struct ShareStateResult {
     /// The error code, or `NONE` on success.
     pub error_code: ErrorCode,
     /// The error message, if the operation failed.
@@ -89,7 +89,7 @@ pub struct StateAnswer {
     pub batches: Vec<StateBatch>,
 }
 
-impl StateAnswer {
+impl ShareStateResult {
     /// A successful result without data.
     pub fn done() -> Self {
         Self {

@@ -3,7 +3,7 @@
 //! Two epochs fence stale writers. The state epoch fences those that read the state before it was
 //! reset. The leader epoch fences former partition leaders once the next leader has read the state.
 
-use super::call::{StateAnswer, StateCall};
+use super::call::{ShareStateOperation, ShareStateResult};
 use super::deliveries::Deliveries;
 use super::state::{ShareState, Snapshot, Update};
 use keld_types::{ErrorCode, Offset};
@@ -17,7 +17,7 @@ pub(super) enum Decision {
 }
 
 /// A result, and the record that must be committed before it is returned.
-pub(super) type Decided = (StateAnswer, Option<Decision>);
+pub(super) type Decided = (ShareStateResult, Option<Decision>);
 
 /// The share partition's state and the settings that a request is evaluated against.
 #[derive(Clone, Copy, Debug)]
@@ -30,20 +30,24 @@ pub(super) struct PartitionContext<'a> {
 }
 
 impl PartitionContext<'_> {
-    pub(super) fn decide(self, call: StateCall) -> Decided {
+    pub(super) fn decide(self, call: ShareStateOperation) -> Decided {
         let decided = match call {
-            StateCall::Initialize { state_epoch, start_offset } => {
+            ShareStateOperation::Initialize { state_epoch, start_offset } => {
                 self.initialize(state_epoch, start_offset)
             }
-            StateCall::Read { leader_epoch } => self.read(leader_epoch),
-            StateCall::ReadSummary => self.read_summary(),
-            StateCall::Delete => self.delete(),
-            StateCall::Write { .. } => self.write(call),
+            ShareStateOperation::Read { leader_epoch } => self.read(leader_epoch),
+            ShareStateOperation::ReadSummary => self.read_summary(),
+            ShareStateOperation::Delete => self.delete(),
+            ShareStateOperation::Write { .. } => self.write(call),
         };
         decided.unwrap_or_else(|refused| (refused, None))
     }
 
-    fn initialize(self, state_epoch: i32, start_offset: Offset) -> Result<Decided, StateAnswer> {
+    fn initialize(
+        self,
+        state_epoch: i32,
+        start_offset: Offset,
+    ) -> Result<Decided, ShareStateResult> {
         check(state_epoch, "state epoch")?;
         if self.state.is_some_and(|known| known.now.state_epoch > state_epoch) {
             return Err(fenced_state_epoch());
@@ -60,10 +64,10 @@ impl PartitionContext<'_> {
             written_ms: self.now_ms,
             deliveries: Deliveries::default(),
         };
-        Ok((StateAnswer::done(), Some(Decision::Snapshot(snapshot))))
+        Ok((ShareStateResult::done(), Some(Decision::Snapshot(snapshot))))
     }
 
-    fn read(self, leader_epoch: i32) -> Result<Decided, StateAnswer> {
+    fn read(self, leader_epoch: i32) -> Result<Decided, ShareStateResult> {
         check(leader_epoch, "leader epoch")?;
         let known = self.known("Read")?;
         check_leader(known, leader_epoch)?;
@@ -83,20 +87,20 @@ impl PartitionContext<'_> {
         Ok((answer, Some(self.next_record(known, update))))
     }
 
-    fn read_summary(self) -> Result<Decided, StateAnswer> {
+    fn read_summary(self) -> Result<Decided, ShareStateResult> {
         self.check_exists()?;
-        let mut answer = self.state.map_or_else(StateAnswer::done, ShareState::answer);
+        let mut answer = self.state.map_or_else(ShareStateResult::done, ShareState::answer);
         answer.batches.clear();
         Ok((answer, None))
     }
 
-    fn delete(self) -> Result<Decided, StateAnswer> {
+    fn delete(self) -> Result<Decided, ShareStateResult> {
         self.check_exists()?;
-        Ok((StateAnswer::done(), self.state.map(|_| Decision::Delete)))
+        Ok((ShareStateResult::done(), self.state.map(|_| Decision::Delete)))
     }
 
-    fn write(self, call: StateCall) -> Result<Decided, StateAnswer> {
-        let StateCall::Write {
+    fn write(self, call: ShareStateOperation) -> Result<Decided, ShareStateResult> {
+        let ShareStateOperation::Write {
             state_epoch,
             leader_epoch,
             start_offset,
@@ -129,7 +133,7 @@ impl PartitionContext<'_> {
             },
             deliveries: Deliveries::of(batches, next_start).map_err(invalid)?,
         };
-        Ok((StateAnswer::done(), Some(self.next_record(known, update))))
+        Ok((ShareStateResult::done(), Some(self.next_record(known, update))))
     }
 
     /// Returns an update record, or a snapshot once enough updates have accumulated.
@@ -147,39 +151,39 @@ impl PartitionContext<'_> {
         })
     }
 
-    fn known(&self, what: &str) -> Result<&ShareState, StateAnswer> {
+    fn known(&self, what: &str) -> Result<&ShareState, ShareStateResult> {
         self.state.ok_or_else(|| {
             invalid(format!("{what} operation on uninitialized share partition not allowed."))
         })
     }
 
-    fn check_exists(&self) -> Result<(), StateAnswer> {
+    fn check_exists(&self) -> Result<(), ShareStateResult> {
         if self.exists {
             return Ok(());
         }
         let message = "This server does not host this topic-partition.";
-        Err(StateAnswer::refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message))
+        Err(ShareStateResult::refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message))
     }
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> StateAnswer {
-    StateAnswer::refused(ErrorCode::INVALID_REQUEST, message)
+pub(super) fn invalid(message: impl Into<String>) -> ShareStateResult {
+    ShareStateResult::refused(ErrorCode::INVALID_REQUEST, message)
 }
 
-fn check(epoch: i32, what: &str) -> Result<(), StateAnswer> {
+fn check(epoch: i32, what: &str) -> Result<(), ShareStateResult> {
     let refused = || invalid(format!("The {what} cannot be a negative number."));
     if epoch < 0 { Err(refused()) } else { Ok(()) }
 }
 
-fn check_leader(known: &ShareState, leader_epoch: i32) -> Result<(), StateAnswer> {
+fn check_leader(known: &ShareState, leader_epoch: i32) -> Result<(), ShareStateResult> {
     if known.now.leader_epoch <= leader_epoch {
         return Ok(());
     }
     let message = "The leader epoch in the request is older than the epoch on the broker.";
-    Err(StateAnswer::refused(ErrorCode::FENCED_LEADER_EPOCH, message))
+    Err(ShareStateResult::refused(ErrorCode::FENCED_LEADER_EPOCH, message))
 }
 
-fn fenced_state_epoch() -> StateAnswer {
+fn fenced_state_epoch() -> ShareStateResult {
     let message = "The share coordinator rejected the request because the share-group state epoch did not match.";
-    StateAnswer::refused(ErrorCode::FENCED_STATE_EPOCH, message)
+    ShareStateResult::refused(ErrorCode::FENCED_STATE_EPOCH, message)
 }

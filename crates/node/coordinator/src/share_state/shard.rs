@@ -3,7 +3,7 @@
 //! Requests are evaluated against everything in the log, committed or not. Each reply waits until
 //! the state it was based on is committed.
 
-use super::call::{SharePartition, StateAnswer, StateCall};
+use super::call::{SharePartition, ShareStateOperation, ShareStateResult};
 use super::config::ShareStateConfig;
 use super::deadlines::Deadlines;
 use super::decide::{Decision, PartitionContext, invalid};
@@ -12,7 +12,7 @@ use super::state::ShareState;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 use crate::request::STRING_LENGTH_MAX;
-use crate::state_machine::Machine;
+use crate::state_machine::CoordinatorMachine;
 use crate::step::{ReplyToken, Step, coordinator_error};
 use keld_types::{ErrorCode, GroupId, Offset, ProducerId, TopicId, TopicIdPartition, TopicName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -23,7 +23,7 @@ use tracing::warn;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ShareStateReply {
     /// One result per requested partition, in request order.
-    Answers(Vec<(TopicIdPartition, StateAnswer)>),
+    Answers(Vec<(TopicIdPartition, ShareStateResult)>),
     /// All records before this offset are redundant and can be deleted.
     Redundant(Offset),
     /// The whole request failed.
@@ -81,7 +81,7 @@ struct Uncommitted {
     deadline: Duration,
 }
 
-impl Machine for ShareStateShard {
+impl CoordinatorMachine for ShareStateShard {
     type Reply = ShareStateReply;
 
     fn replay(&mut self, record: &CoordinatorRecord, offset: Offset, _: Option<ProducerId>) {
@@ -192,7 +192,7 @@ impl ShareStateShard {
     pub fn ask(
         &mut self,
         group: &GroupId,
-        calls: Vec<(TopicIdPartition, StateCall)>,
+        calls: Vec<(TopicIdPartition, ShareStateOperation)>,
         exists: &dyn Fn(TopicIdPartition) -> bool,
         token: ReplyToken,
         now: Now,
@@ -229,10 +229,10 @@ impl ShareStateShard {
     fn answer(
         &mut self,
         of: &SharePartition,
-        call: StateCall,
+        call: ShareStateOperation,
         exists: bool,
         now: Now,
-    ) -> StateAnswer {
+    ) -> ShareStateResult {
         let partition_context = PartitionContext {
             state: self.states.get(of),
             exists,

@@ -1,6 +1,6 @@
 //! The stored state of one share partition, built from its records.
 
-use super::call::StateAnswer;
+use super::call::ShareStateResult;
 use super::deliveries::Deliveries;
 use keld_types::Offset;
 
@@ -61,14 +61,14 @@ impl ShareState {
         self.updates = self.updates.saturating_add(1);
     }
 
-    pub(super) fn answer(&self) -> StateAnswer {
-        StateAnswer {
+    pub(super) fn answer(&self) -> ShareStateResult {
+        ShareStateResult {
             state_epoch: self.now.state_epoch,
             leader_epoch: self.now.leader_epoch,
             start_offset: self.now.start_offset,
             delivery_complete_count: self.now.delivery_complete_count,
             batches: self.now.deliveries.batches().collect(),
-            ..StateAnswer::done()
+            ..ShareStateResult::done()
         }
     }
 }

@@ -12,7 +12,7 @@ use super::compaction::{Horizon, compact};
 use super::world::{Entry, World, classic_assignment, subscription};
 use crate::offsets::CommittedOffset;
 use crate::record;
-use crate::{CoordinatorConfig, Machine as _, Reply};
+use crate::{CoordinatorConfig, CoordinatorMachine as _, Reply};
 use consumers::{HeartbeatFields, TestConsumer};
 use keld_types::{
     ErrorCode, GroupId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName,

@@ -11,7 +11,7 @@ use super::compaction::{Horizon, compact};
 use super::world::{World, classic_assignment, subscription};
 use crate::offsets::CommittedOffset;
 use crate::record::{self, CoordinatorRecord, kind};
-use crate::{CoordinatorConfig, Machine as _, Reply, ReplyToken};
+use crate::{CoordinatorConfig, CoordinatorMachine as _, Reply, ReplyToken};
 use bytes::Bytes;
 use keld_scenario::{Given, Script, check};
 use keld_types::{

@@ -3,7 +3,7 @@
 use super::topics::Topics;
 use crate::record::CoordinatorRecord;
 use crate::{
-    Cluster as _, CoordinatorConfig, GroupShard, Machine as _, Now, Reply, ReplyToken,
+    Cluster as _, CoordinatorConfig, CoordinatorMachine as _, GroupShard, Now, Reply, ReplyToken,
     RequestContext, Step,
 };
 use bytes::Bytes;

@@ -25,7 +25,7 @@ pub struct EndedTransaction {
 
 /// The transaction markers to write, and whether the shard needs a producer ID.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Errands {
+pub struct PendingMarkers {
     /// Transactions whose markers to write and report with
     /// [`crate::TransactionShard::markers_written`].
     pub ended: Vec<EndedTransaction>,
@@ -34,7 +34,7 @@ pub struct Errands {
     pub needs_producer_id: bool,
 }
 
-impl Errands {
+impl PendingMarkers {
     pub(super) fn is_empty(&self) -> bool {
         self.ended.is_empty() && !self.needs_producer_id
     }

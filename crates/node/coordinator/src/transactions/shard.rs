@@ -9,7 +9,7 @@ use super::deadlines::Deadlines;
 use super::end::{EndTransaction, end};
 use super::initialize::{Initialize, initialize};
 use super::partitions::{AddPartitions, add, verify};
-use super::pending_markers::{EndedTransaction, Errands};
+use super::pending_markers::{EndedTransaction, PendingMarkers};
 use super::record;
 use super::step::{TransactionReply, TransactionStep};
 use super::transaction::{
@@ -18,7 +18,7 @@ use super::transaction::{
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 use crate::request::STRING_LENGTH_MAX;
-use crate::state_machine::Machine;
+use crate::state_machine::CoordinatorMachine;
 use crate::step::{ReplyToken, coordinator_error};
 use keld_types::{
     ErrorCode, Offset, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
@@ -53,7 +53,7 @@ pub struct TransactionShard {
     appending: Option<PendingWrite>,
     /// Appends that await commit, in log order.
     uncommitted: VecDeque<Uncommitted>,
-    pending_markers: Errands,
+    pending_markers: PendingMarkers,
     /// The driver's parked request for pending markers.
     marker_request: Option<ReplyToken>,
     /// A spare producer ID, for aborting a timed-out transaction whose epochs are exhausted.
@@ -85,7 +85,7 @@ struct Uncommitted {
     ended: Vec<TransactionalId>,
 }
 
-impl Machine for TransactionShard {
+impl CoordinatorMachine for TransactionShard {
     type Reply = TransactionReply;
 
     fn replay(&mut self, record: &CoordinatorRecord, offset: Offset, _: Option<ProducerId>) {
@@ -211,7 +211,7 @@ impl TransactionShard {
             replies: Vec::new(),
             appending: None,
             uncommitted: VecDeque::new(),
-            pending_markers: Errands::default(),
+            pending_markers: PendingMarkers::default(),
             marker_request: None,
             spare_producer_id: None,
             skipped_records: 0,
@@ -290,9 +290,10 @@ impl TransactionShard {
     }
 
     /// Parks the driver's request for pending markers. It completes when there is work.
-    pub fn fetch_errands(&mut self, token: ReplyToken) -> TransactionStep {
+    pub fn fetch_pending_markers(&mut self, token: ReplyToken) -> TransactionStep {
         if let Some(before) = self.marker_request.replace(token) {
-            self.replies.push((before, TransactionReply::Errands(Errands::default())));
+            self.replies
+                .push((before, TransactionReply::PendingMarkers(PendingMarkers::default())));
         }
         self.step()
     }
@@ -395,7 +396,7 @@ impl TransactionShard {
             && let Some(marker_request) = self.marker_request.take()
         {
             let pending_markers = std::mem::take(&mut self.pending_markers);
-            self.replies.push((marker_request, TransactionReply::Errands(pending_markers)));
+            self.replies.push((marker_request, TransactionReply::PendingMarkers(pending_markers)));
         }
         let writing = std::mem::take(&mut self.writing);
         let records = writing.records.clone();

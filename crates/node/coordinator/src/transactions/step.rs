@@ -1,6 +1,6 @@
 //! The transaction coordinator's replies.
 
-use super::pending_markers::Errands;
+use super::pending_markers::PendingMarkers;
 use super::transaction::Producer;
 use crate::step::Step;
 use keld_types::{ErrorCode, TopicPartition};
@@ -20,7 +20,7 @@ pub enum TransactionReply {
     /// Nothing changed. The caller must retry with an unused producer ID.
     NeedsProducerId,
     /// Work for the driver's parked request.
-    Errands(Errands),
+    PendingMarkers(PendingMarkers),
     /// The request failed.
     Error(ErrorCode),
 }

@@ -207,7 +207,7 @@ impl Cursor {
         let length = if is_alone { first.size() } else { first.size().max(LEGACY_BYTES) };
         let raw = self.bytes(plan, source, length)?;
         let made =
-            keld_record::batch_of_old(&Bytes::copy_from_slice(raw), true).map_err(corrupt)?;
+            keld_record::convert_legacy(&Bytes::copy_from_slice(raw), true).map_err(corrupt)?;
         let header = *made.0.header();
         self.legacy = Some(made);
         Ok(header)

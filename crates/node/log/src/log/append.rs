@@ -14,7 +14,7 @@ use keld_env::OpenMode;
 use keld_record::{
     AppendOrigin, BatchError, BatchHeader, HEADER_LENGTH, TimestampType, ValidateOptions, Validated,
 };
-use keld_types::{LeaderEpoch, Mistake, Offset, TopicPartition};
+use keld_types::{InjectedBug, LeaderEpoch, Offset, TopicPartition};
 use smallvec::SmallVec;
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -242,7 +242,7 @@ impl PartitionLog {
 
     /// Returns the original's result if a batch has the same sequence range as a recent one.
     fn find_duplicate(&self, batches: &[Validated]) -> Option<AppendInfo> {
-        if Mistake::RetryNotRecognized.is_planted() {
+        if InjectedBug::RetryNotRecognized.is_injected() {
             return None;
         }
         batches.iter().filter(|batch| batch.header.has_producer_id()).find_map(|batch| {

@@ -8,7 +8,7 @@ use super::retention::locked;
 
 impl PartitionLog {
     /// The time of the next flush or file removal, if any.
-    pub fn next_chore_ms(&self) -> Option<i64> {
+    pub fn next_maintenance_ms(&self) -> Option<i64> {
         let flush = self.next_flush_ms();
         let removal = locked(&self.removed).next_due_ms();
         flush.into_iter().chain(removal).min()

@@ -11,7 +11,7 @@ use crate::file_names::SegmentFile;
 use crate::index::Index;
 use crate::segment::Segment;
 use keld_env::{File, OpenMode};
-use keld_types::{Mistake, Offset};
+use keld_types::{InjectedBug, Offset};
 use smallvec::SmallVec;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -99,7 +99,7 @@ impl FlushJob {
     }
 
     fn sync(&self) -> Result<(), LogError> {
-        if Mistake::FlushWithoutSync.is_planted() {
+        if InjectedBug::FlushWithoutSync.is_injected() {
             return Ok(());
         }
         for (file, path) in &self.files {
@@ -361,7 +361,7 @@ impl PartitionLog {
         }
         self.interrupt_compaction()?;
         self.write_partition_metadata()?;
-        self.delete_doomed(i64::MAX)?;
+        self.delete_due_files(i64::MAX)?;
         let mut files: SmallVec<_> = self.remove_zeros()?.into_iter().collect();
         // An index that was never loaded is unchanged since the last clean shutdown.
         if !self.damaged.is_empty() || !self.is_active_loaded() {

@@ -67,7 +67,7 @@ impl PartitionLog {
 
     /// Caches the active segment's file handle.
     pub(super) fn keep_active(&self, file: Arc<dyn File>) {
-        if self.config.keeps_file {
+        if self.config.pin_active_file {
             self.active_file.set_pinned(file);
         } else {
             self.active_file.set(&self.shared.open_files, file);

@@ -5,7 +5,7 @@ use crate::error::LogError;
 use crate::error_reporting_file::{ErrorReportingFile, FileLocation};
 use crate::file_names::SegmentFile;
 use crate::index::{Index, OffsetEntry, first_not_where_in_file};
-use crate::nonblocking_read::ColdSpot;
+use crate::nonblocking_read::CacheMiss;
 use crate::segment::NextRead;
 use crate::txn_index::{self, AbortedTransaction};
 use keld_env::File;
@@ -173,14 +173,14 @@ impl PartitionLog {
     ) -> Result<T, LogError> {
         found.map_err(|error| match error {
             LogError::Cold { action, path, spot } => {
-                let ColdSpot { file, position, length } = spot;
+                let CacheMiss { file, position, length } = spot;
                 let shared = Arc::clone(&self.shared);
                 let file = Arc::new(ErrorReportingFile {
                     file,
                     shared,
                     location: FileLocation::File(path.clone()),
                 });
-                LogError::Cold { action, path, spot: ColdSpot { file, position, length } }
+                LogError::Cold { action, path, spot: CacheMiss { file, position, length } }
             }
             error => error,
         })

@@ -62,7 +62,7 @@ impl PartitionLog {
     }
 
     /// Applies retention in memory only and returns the number of removed segments.
-    /// [`Removal::run`] then renames their files without the partition lock.
+    /// [`SegmentRemoval::run`] then renames their files without the partition lock.
     pub fn take_old_segments(&mut self, now_ms: i64) -> Result<usize, LogError> {
         self.check_usable()?;
         self.skipping_missing_segments(|log| log.delete_by_rules(now_ms))
@@ -74,9 +74,9 @@ impl PartitionLog {
     }
 
     /// Returns a handle that renames and unlinks the files of removed segments.
-    pub fn removal(&self) -> Removal {
+    pub fn removal(&self) -> SegmentRemoval {
         let shared = Arc::clone(&self.shared);
-        Removal { shared, dir: self.dir.to_path_buf(), removed: Arc::clone(&self.removed) }
+        SegmentRemoval { shared, dir: self.dir.to_path_buf(), removed: Arc::clone(&self.removed) }
     }
 
     fn delete_by_rules(&mut self, now_ms: i64) -> Result<usize, LogError> {
@@ -178,7 +178,7 @@ impl PartitionLog {
     }
 
     /// Unlinks the files whose deletion delay has passed. Returns when the next file is due.
-    pub fn delete_doomed(&mut self, now_ms: i64) -> Result<Option<i64>, LogError> {
+    pub fn delete_due_files(&mut self, now_ms: i64) -> Result<Option<i64>, LogError> {
         self.check_usable()?;
         let removal = self.removal();
         let result = removal.run().and_then(|()| removal.remove_due(now_ms));
@@ -223,13 +223,13 @@ impl PendingDeletions {
 
 /// Renames and unlinks the files of a log's removed segments, without the partition lock.
 #[derive(Debug)]
-pub struct Removal {
+pub struct SegmentRemoval {
     shared: Arc<DirectoryState>,
     dir: PathBuf,
     removed: Arc<Mutex<PendingDeletions>>,
 }
 
-impl Removal {
+impl SegmentRemoval {
     /// Renames the files of removed segments, and the snapshots at their base offsets, to
     /// `.deleted`. Blocks on I/O.
     pub fn run(&self) -> Result<(), LogError> {

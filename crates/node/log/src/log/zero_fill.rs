@@ -82,7 +82,7 @@ impl ZeroFill {
 impl PartitionLog {
     /// Hints that a client waits for the next flush and that no other log on the disk is being
     /// flushed. Many such flushes in a row enable zero-fill, which makes later ones faster.
-    pub fn expect_lone_flush(&mut self, now_ms: i64) {
+    pub fn hint_exclusive_flush(&mut self, now_ms: i64) {
         let base = self.active_base();
         let is_written = self.config.zeros_ahead && self.preallocation.is_of(base);
         let Some(file) = self.active_file.get().filter(|_| is_written) else { return };

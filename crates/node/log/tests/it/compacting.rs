@@ -672,7 +672,7 @@ fn a_compaction_ends_when_the_log_is_cut_closed_or_dropped() {
             compaction.abandon();
             // The log is consistent, both immediately and after a restart.
             let found = keys_at(&mut log);
-            log.delete_doomed(i64::MAX).unwrap();
+            log.delete_due_files(i64::MAX).unwrap();
             log.flush(NOW).unwrap();
             let end = log.log_end_offset();
             let left = keld_env::Disk::list(&disk, &file("")).unwrap();

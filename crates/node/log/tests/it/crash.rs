@@ -7,7 +7,7 @@
 
 use crate::support::*;
 use keld_env::sim::{Crash, SimDisk};
-use keld_log::{LogConfig, LogDirectory, PartitionLog, Removal};
+use keld_log::{LogConfig, LogDirectory, PartitionLog, SegmentRemoval};
 use keld_types::{BrokerEpoch, Offset, ProducerId};
 use std::collections::BTreeMap;
 
@@ -168,7 +168,7 @@ fn run(seed: u64, steps: u32) -> Workload {
         counter: 0,
     };
     let mut rng = Rng(seed);
-    let mut removal: Option<Removal> = None;
+    let mut removal: Option<SegmentRemoval> = None;
     for _ in 0..steps {
         match rng.roll(32) {
             0..=15 => work.append(&mut log, &mut rng),
@@ -191,7 +191,7 @@ fn run(seed: u64, steps: u32) -> Workload {
                 work.note();
                 log.increment_log_start_offset(target).unwrap();
                 log.delete_old_segments(NOW).unwrap();
-                log.delete_doomed(NOW).unwrap();
+                log.delete_due_files(NOW).unwrap();
             }
             24 => {
                 // Retention by size.
@@ -215,7 +215,7 @@ fn run(seed: u64, steps: u32) -> Workload {
                     removal.run().unwrap();
                     removal.remove_due(NOW).unwrap();
                 }
-                None => log.delete_doomed(NOW).map(|_| ()).unwrap(),
+                None => log.delete_due_files(NOW).map(|_| ()).unwrap(),
             },
             26..=27 => {
                 directory.note_offsets(&log);

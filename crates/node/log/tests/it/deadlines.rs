@@ -75,20 +75,20 @@ fn the_oldest_segment_goes_at_the_time_that_was_said_and_not_before() {
 fn a_flush_by_time_and_the_removal_of_files_are_chores_from_their_times_on() {
     let config = LogConfig { flush_ms: 5000, retention_ms: 10_000, ..LogConfig::default() };
     let (_disk, _directory, mut log) = fresh(&config);
-    assert_eq!(log.next_chore_ms(), None);
+    assert_eq!(log.next_maintenance_ms(), None);
     append(&mut log, &[b"a"]);
-    assert_eq!(log.next_chore_ms(), Some(NOW + 5000));
+    assert_eq!(log.next_maintenance_ms(), Some(NOW + 5000));
     assert!(!log.is_flush_due(NOW + 4999) && log.is_flush_due(NOW + 5000));
     log.flush(NOW).unwrap();
-    assert_eq!(log.next_chore_ms(), None);
+    assert_eq!(log.next_maintenance_ms(), None);
     log.set_high_watermark(log.log_end_offset());
     assert_eq!(log.take_old_segments(NOW + 20_000).unwrap(), 1);
     assert!(log.is_removal_due(NOW), "the files are to be renamed");
     log.removal().run().unwrap();
-    assert_eq!(log.next_chore_ms(), Some(NOW + 80_000));
+    assert_eq!(log.next_maintenance_ms(), Some(NOW + 80_000));
     assert!(!log.is_removal_due(NOW + 79_999) && log.is_removal_due(NOW + 80_000));
     log.removal().remove_due(NOW + 80_000).unwrap();
-    assert_eq!(log.next_chore_ms(), None);
+    assert_eq!(log.next_maintenance_ms(), None);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_sealed_segment_asks_for_its_flush_at_once_unless_nothing_is_to_be_synced() 
         while log.segment_count() < 2 {
             append(&mut log, &[b"0123456789"]);
         }
-        assert_eq!(log.next_chore_ms(), expected);
+        assert_eq!(log.next_maintenance_ms(), expected);
         assert_eq!(log.is_flush_due(NOW), flush_sealed);
     }
 }

@@ -51,9 +51,9 @@ fn segments_go_by_time_when_their_newest_record_is_old() {
     // The files are unlinked only after the deletion delay.
     let doomed = |disk: &SimDisk| names(disk).iter().filter(|n| n.ends_with(".deleted")).count();
     assert!(doomed(&disk) >= deleted);
-    assert_eq!(log.delete_doomed(NOW + 25_000 + 59_999).unwrap(), Some(NOW + 85_000));
+    assert_eq!(log.delete_due_files(NOW + 25_000 + 59_999).unwrap(), Some(NOW + 85_000));
     assert!(doomed(&disk) >= deleted);
-    assert_eq!(log.delete_doomed(NOW + 85_000).unwrap(), None);
+    assert_eq!(log.delete_due_files(NOW + 85_000).unwrap(), None);
     assert_eq!(doomed(&disk), 0);
 }
 

@@ -244,7 +244,7 @@ fn without_any_descriptor_an_append_is_refused_and_taken_later() {
 fn a_log_that_keeps_its_file_is_written_without_any_descriptor() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, FILES_MAX);
     let directory = directory(&disk);
-    let config = LogConfig { keeps_file: true, ..LogConfig::default() };
+    let config = LogConfig { pin_active_file: true, ..LogConfig::default() };
     let mut kept = open_with(&directory, 0, config);
     let mut other = open_nth(&directory, 1);
     append(&mut kept, "a");
@@ -268,7 +268,8 @@ fn a_log_that_keeps_its_file_is_written_without_any_descriptor() {
 fn an_aborted_transaction_is_refused_whole_without_a_descriptor() {
     let disk = ScarceDisk::new(&SimDisk::new(), FILES_MAX, FILES_MAX);
     let directory = directory(&disk);
-    let mut log = open_with(&directory, 0, LogConfig { keeps_file: true, ..LogConfig::default() });
+    let mut log =
+        open_with(&directory, 0, LogConfig { pin_active_file: true, ..LogConfig::default() });
     let producer =
         BatchProducer { id: ProducerId::new(7), epoch: ProducerEpoch::new(0), base_sequence: 0 };
     let begun = |base| {

@@ -20,7 +20,7 @@ fn config() -> LogConfig {
 fn write(log: &mut PartitionLog, times: usize, (bytes, apart_ms): (usize, i64)) {
     for now_ms in (0..).map(|number| NOW + number * apart_ms).take(times) {
         append(log, &[&vec![b'x'; bytes]]);
-        log.expect_lone_flush(now_ms);
+        log.hint_exclusive_flush(now_ms);
         log.flush(now_ms).unwrap();
     }
 }

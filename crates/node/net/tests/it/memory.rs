@@ -2,7 +2,7 @@
 
 use crate::server::{Client, OTHER, World, request, world};
 use keld_env::{BoxFuture, Clock};
-use keld_net::{Arrival, Gate, Limits, ServerStats};
+use keld_net::{ConnectionHandshake, Limits, PendingConnection, ServerStats};
 use keld_types::Principal;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -132,10 +132,11 @@ fn a_request_must_arrive_in_time_or_bring_enough() {
 #[derive(Debug)]
 struct OneByteHandshake;
 
-impl Gate for OneByteHandshake {
-    fn enter(self: Arc<Self>, arrival: Arrival) -> BoxFuture<Option<Arrival>> {
+impl ConnectionHandshake for OneByteHandshake {
+    fn enter(self: Arc<Self>, arrival: PendingConnection) -> BoxFuture<Option<PendingConnection>> {
         Box::pin(async move {
-            let Arrival { mut stream, mut session, handler, mut receive, mut account } = arrival;
+            let PendingConnection { mut stream, mut session, handler, mut receive, mut account } =
+                arrival;
             let mut user = [0];
             if poll_fn(|context| stream.poll_read(context, &mut user)).await.ok()? == 0 {
                 return None;
@@ -147,7 +148,7 @@ impl Gate for OneByteHandshake {
             });
             assert!(room.await > 0);
             session.principal = Principal::new("User", user[0].to_string());
-            Some(Arrival { stream, session, handler, receive, account })
+            Some(PendingConnection { stream, session, handler, receive, account })
         })
     }
 }

@@ -4,11 +4,11 @@ use super::RaftNode;
 use crate::effect::Effect;
 use crate::election::ElectionState;
 use crate::message::{
-    BeginQuorumEpoch, EndQuorumEpoch, EpochAnswer, RaftCode, Request, Vote, VoteAnswer,
+    BeginQuorumEpoch, EndQuorumEpoch, EpochReply, RaftCode, Request, Vote, VoteReply,
 };
 use crate::quorum::{Millis, ReplicaKey};
 use crate::role::{Ballot, PendingRequest, Resigned, Role};
-use keld_types::{BrokerId, LeaderEpoch, Mistake, Offset};
+use keld_types::{BrokerId, InjectedBug, LeaderEpoch, Offset};
 
 impl RaftNode {
     pub(super) fn on_vote(
@@ -16,8 +16,8 @@ impl RaftNode {
         now: Millis,
         vote: &Vote,
         effects: &mut Vec<Effect>,
-    ) -> VoteAnswer {
-        let refuse = |node: &Self, code| VoteAnswer { answer: node.answer(code), granted: false };
+    ) -> VoteReply {
+        let refuse = |node: &Self, code| VoteReply { answer: node.answer(code), granted: false };
         let illegal_epoch = if vote.pre_vote {
             vote.last.epoch > vote.epoch
         } else {
@@ -41,7 +41,7 @@ impl RaftNode {
             let election = ElectionState { voted: Some(vote.candidate), ..self.election.clone() };
             self.set_election(election, effects);
         }
-        VoteAnswer { answer: self.answer(RaftCode::None), granted }
+        VoteReply { answer: self.answer(RaftCode::None), granted }
     }
 
     fn grants(&self, vote: &Vote) -> bool {
@@ -52,7 +52,7 @@ impl RaftNode {
                     && (vote.pre_vote
                         || match self.election.voted {
                             Some(voted) => {
-                                voted == vote.candidate || Mistake::VotesTwice.is_planted()
+                                voted == vote.candidate || InjectedBug::VotesTwice.is_injected()
                             }
                             None => self.election.leader.is_none(),
                         })
@@ -130,7 +130,7 @@ impl RaftNode {
         now: Millis,
         begin: &BeginQuorumEpoch,
         effects: &mut Vec<Effect>,
-    ) -> EpochAnswer {
+    ) -> EpochReply {
         if begin.epoch < self.election.epoch {
             return self.answer(RaftCode::FencedLeaderEpoch);
         }
@@ -148,7 +148,7 @@ impl RaftNode {
         now: Millis,
         end: &EndQuorumEpoch,
         effects: &mut Vec<Effect>,
-    ) -> EpochAnswer {
+    ) -> EpochReply {
         if end.epoch < self.election.epoch {
             return self.answer(RaftCode::FencedLeaderEpoch);
         }

@@ -5,7 +5,7 @@ use crate::effect::Effect;
 use crate::error::RaftError;
 use crate::log_view::{BatchSummary, OffsetAndEpoch};
 use crate::message::{
-    Fetch, FetchAnswer, FetchOutcome, FetchSnapshot, FetchSnapshotAnswer, RaftCode, Request,
+    Fetch, FetchOutcome, FetchReply, FetchSnapshot, FetchSnapshotReply, RaftCode, Request,
 };
 use crate::quorum::{Millis, RequestId};
 use crate::role::{Connection, Follower, PendingRequest, Role, SnapshotFetch};
@@ -87,7 +87,7 @@ impl RaftNode {
         now: Millis,
         (from, request_id): (BrokerId, RequestId),
         (id, position): (OffsetAndEpoch, u64),
-        fetched: &FetchSnapshotAnswer,
+        fetched: &FetchSnapshotReply,
         effects: &mut Vec<Effect>,
     ) {
         let Role::Follower(follower) = &mut self.role else { return };
@@ -164,7 +164,7 @@ impl RaftNode {
         now: Millis,
         from: BrokerId,
         request_id: RequestId,
-        (offset, fetched): (Offset, FetchAnswer),
+        (offset, fetched): (Offset, FetchReply),
         effects: &mut Vec<Effect>,
     ) -> Result<(), RaftError> {
         let Role::Follower(follower) = &self.role else { return Ok(()) };

@@ -4,8 +4,8 @@ use super::RaftNode;
 use crate::effect::Effect;
 use crate::log_view::{FetchValidation, OffsetAndEpoch};
 use crate::message::{
-    BeginQuorumEpoch, Fetch, FetchAnswer, FetchOutcome, FetchSnapshot, FetchSnapshotAnswer,
-    RaftCode, Request, Response,
+    BeginQuorumEpoch, Fetch, FetchOutcome, FetchReply, FetchSnapshot, FetchSnapshotReply, RaftCode,
+    Request, Response,
 };
 use crate::quorum::{Millis, ReplicaKey, RequestId};
 use crate::role::{PendingRequest, Progress, Role, WaitingFetch};
@@ -47,7 +47,7 @@ impl RaftNode {
         };
         if let Some(outcome) = outcome {
             // Do not record progress for a follower that diverges or needs a snapshot.
-            let answer = FetchAnswer { outcome, ..self.fetch_answer(RaftCode::None) };
+            let answer = FetchReply { outcome, ..self.fetch_answer(RaftCode::None) };
             let response = Response::Fetch(answer);
             effects.push(Effect::Reply { to: from, request_id, response });
             return;
@@ -102,7 +102,7 @@ impl RaftNode {
             });
             return;
         }
-        let response = Response::FetchSnapshot(FetchSnapshotAnswer {
+        let response = Response::FetchSnapshot(FetchSnapshotReply {
             answer: self.answer(code),
             snapshot: fetch.snapshot,
             size: 0,
@@ -219,8 +219,8 @@ impl RaftNode {
         });
     }
 
-    fn fetch_answer(&self, code: RaftCode) -> FetchAnswer {
-        FetchAnswer {
+    fn fetch_answer(&self, code: RaftCode) -> FetchReply {
+        FetchReply {
             answer: self.answer(code),
             high_watermark: self.high_watermark,
             outcome: FetchOutcome::Records(Vec::new()),

@@ -1,8 +1,8 @@
 //! Tests of single Raft rules, each driving one node directly.
 
 use keld_raft::{
-    BatchSummary, Effect, ElectionState, EpochAnswer, Fetch, FetchAnswer, FetchOutcome,
-    FetchSnapshotAnswer, Input, LogView, Millis, OffsetAndEpoch, RaftCode, RaftConfig, RaftError,
+    BatchSummary, Effect, ElectionState, EpochReply, Fetch, FetchOutcome, FetchReply,
+    FetchSnapshotReply, Input, LogView, Millis, OffsetAndEpoch, RaftCode, RaftConfig, RaftError,
     RaftNode, ReplicaKey, Request, RequestId, Response, RoleName, Vote, VoterSet,
 };
 use keld_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Uuid};
@@ -165,8 +165,8 @@ fn a_pre_vote_changes_nothing_and_is_refused_by_a_follower_that_hears_its_leader
         })
         .expect("a follower fetches");
     assert!(granted(&node.step(Millis::new(3), vote(2, 1, (0, 0), true)).unwrap()).1);
-    let answer = EpochAnswer { code: RaftCode::None, epoch: epoch(1), leader: Some(from) };
-    let response = Response::Fetch(FetchAnswer {
+    let answer = EpochReply { code: RaftCode::None, epoch: epoch(1), leader: Some(from) };
+    let response = Response::Fetch(FetchReply {
         answer,
         high_watermark: None,
         outcome: FetchOutcome::Records(Vec::new()),
@@ -181,8 +181,8 @@ fn following(voters: &[i32]) -> (RaftNode, RequestId) {
     let (mut node, effects) = node(voters, Some(election), LogView::empty());
     let from = BrokerId::new(3);
     let request_id = fetch_sent(&effects, 3).expect("a follower fetches");
-    let answer = EpochAnswer { code: RaftCode::None, epoch: epoch(1), leader: Some(from) };
-    let response = Response::Fetch(FetchAnswer {
+    let answer = EpochReply { code: RaftCode::None, epoch: epoch(1), leader: Some(from) };
+    let response = Response::Fetch(FetchReply {
         answer,
         high_watermark: None,
         outcome: FetchOutcome::Records(Vec::new()),
@@ -259,8 +259,8 @@ fn a_leader_that_answers_again_is_followed_on() {
     }
     let from = BrokerId::new(3);
     let request_id = request_id.expect("it is asked again");
-    let answer = EpochAnswer { code: RaftCode::None, epoch: epoch(1), leader: Some(from) };
-    let response = Response::Fetch(FetchAnswer {
+    let answer = EpochReply { code: RaftCode::None, epoch: epoch(1), leader: Some(from) };
+    let response = Response::Fetch(FetchReply {
         answer,
         high_watermark: None,
         outcome: FetchOutcome::Records(Vec::new()),
@@ -309,9 +309,9 @@ fn a_leader_that_would_cut_committed_records_stops_the_node() {
             _ => None,
         })
     };
-    let answer = EpochAnswer { code: RaftCode::None, epoch: epoch(2), leader: Some(from) };
+    let answer = EpochReply { code: RaftCode::None, epoch: epoch(2), leader: Some(from) };
     let fetched =
-        |high_watermark, outcome| Response::Fetch(FetchAnswer { answer, high_watermark, outcome });
+        |high_watermark, outcome| Response::Fetch(FetchReply { answer, high_watermark, outcome });
     let request_id = sent(&effects).unwrap();
     let response = fetched(Some(Offset::new(4)), FetchOutcome::Records(Vec::new()));
     let effects =
@@ -337,13 +337,13 @@ fn a_follower_takes_no_batch_with_a_gap_or_an_epoch_above_the_leaders() {
             panic!("a follower fetches")
         };
         let from = BrokerId::new(2);
-        let answer = EpochAnswer { code: RaftCode::None, epoch: epoch(2), leader: Some(from) };
+        let answer = EpochReply { code: RaftCode::None, epoch: epoch(2), leader: Some(from) };
         let batch = BatchSummary {
             base_offset: Offset::new(base),
             last_offset: Offset::new(base + 1),
             epoch: epoch(in_epoch),
         };
-        let response = Response::Fetch(FetchAnswer {
+        let response = Response::Fetch(FetchReply {
             answer,
             high_watermark: None,
             outcome: FetchOutcome::Records(vec![batch]),
@@ -366,8 +366,8 @@ fn a_leader_without_its_majority_resigns() {
             let Effect::Send { to, request_id, request: Request::Vote(vote) } = effect else {
                 continue;
             };
-            let answer = EpochAnswer { code: RaftCode::None, epoch: vote.epoch, leader: None };
-            let response = Response::Vote(keld_raft::VoteAnswer { answer, granted: true });
+            let answer = EpochReply { code: RaftCode::None, epoch: vote.epoch, leader: None };
+            let response = Response::Vote(keld_raft::VoteReply { answer, granted: true });
             let input = Input::Response { from: to, request_id, response };
             queue.extend(node.step(Millis::new(now), input).unwrap());
         }
@@ -397,10 +397,10 @@ fn a_follower_whose_log_parts_from_the_leaders_learns_no_high_watermark() {
             _ => None,
         })
     };
-    let answer = EpochAnswer { code: RaftCode::None, epoch: epoch(4), leader: Some(from) };
+    let answer = EpochReply { code: RaftCode::None, epoch: epoch(4), leader: Some(from) };
     let fetched = |outcome| {
         let high_watermark = Some(Offset::new(8));
-        Response::Fetch(FetchAnswer { answer, high_watermark, outcome })
+        Response::Fetch(FetchReply { answer, high_watermark, outcome })
     };
     let (request_id, _) = sent(&effects).expect("a follower fetches");
     let point = OffsetAndEpoch { offset: Offset::new(9), epoch: epoch(2) };
@@ -428,9 +428,9 @@ fn a_follower_that_is_too_far_behind_takes_the_snapshot() {
         })
     };
     let snapshot = OffsetAndEpoch { offset: Offset::new(50), epoch: epoch(1) };
-    let answer = EpochAnswer { code: RaftCode::None, epoch: epoch(2), leader: Some(from) };
+    let answer = EpochReply { code: RaftCode::None, epoch: epoch(2), leader: Some(from) };
     let (request_id, _) = request(&effects).expect("a follower fetches");
-    let response = Response::Fetch(FetchAnswer {
+    let response = Response::Fetch(FetchReply {
         answer,
         high_watermark: Some(Offset::new(60)),
         outcome: FetchOutcome::Snapshot(snapshot),
@@ -442,9 +442,9 @@ fn a_follower_that_is_too_far_behind_takes_the_snapshot() {
             panic!("it asks for the snapshot: {effects:?}")
         };
         assert_eq!((asked.snapshot, asked.position), (snapshot, position));
-        let piece = FetchSnapshotAnswer { answer, snapshot, size: 100, position, length: 70 };
+        let piece = FetchSnapshotReply { answer, snapshot, size: 100, position, length: 70 };
         let length = piece.length.min(piece.size - position);
-        let response = Response::FetchSnapshot(FetchSnapshotAnswer { length, ..piece });
+        let response = Response::FetchSnapshot(FetchSnapshotReply { length, ..piece });
         let input = Input::Response { from, request_id, response };
         effects = node.step(Millis::new(2), input).unwrap();
         assert!(effects.contains(&Effect::WriteSnapshot { request_id, snapshot, position }));
@@ -466,7 +466,7 @@ fn a_follower_that_is_too_far_behind_takes_the_snapshot() {
 fn an_observer_does_not_wait_twice_for_a_silent_leader() {
     let (mut node, _) = following(&[2, 3, 4]);
     let mut count = 0;
-    let mut answers = |node: &mut RaftNode, now: u64, answer: EpochAnswer| {
+    let mut answers = |node: &mut RaftNode, now: u64, answer: EpochReply| {
         let mut effects = node.step(Millis::new(now), Input::Tick).unwrap();
         loop {
             assert_eq!(fetch_sent(&effects, 3), None, "it was silent; at {now}");
@@ -474,17 +474,17 @@ fn an_observer_does_not_wait_twice_for_a_silent_leader() {
             let Some((id, request_id)) = sent else { return };
             count += 1;
             let outcome = FetchOutcome::Records(Vec::new());
-            let response = Response::Fetch(FetchAnswer { answer, high_watermark: None, outcome });
+            let response = Response::Fetch(FetchReply { answer, high_watermark: None, outcome });
             let input = Input::Response { from: BrokerId::new(id), request_id, response };
             effects = node.step(Millis::new(now), input).unwrap();
         }
     };
     let code = RaftCode::NotLeaderOrFollower;
     // The request sent at 10 ms has just expired. The others still report the old leader,
-    let old = EpochAnswer { code, epoch: epoch(1), leader: Some(BrokerId::new(3)) };
+    let old = EpochReply { code, epoch: epoch(1), leader: Some(BrokerId::new(3)) };
     (2010..2300).for_each(|now| answers(&mut node, now, old));
     // and then elect another.
-    let none = EpochAnswer { code, epoch: epoch(2), leader: None };
+    let none = EpochReply { code, epoch: epoch(2), leader: None };
     (2300..2600).for_each(|now| answers(&mut node, now, none));
     assert!(count > 20, "{count} requests");
     let mut found = None;
@@ -492,9 +492,9 @@ fn an_observer_does_not_wait_twice_for_a_silent_leader() {
         let effects = node.step(Millis::new(now), Input::Tick).unwrap();
         for id in [2, 4] {
             let Some(request_id) = fetch_sent(&effects, id) else { continue };
-            let answer = EpochAnswer { code, epoch: epoch(2), leader: Some(BrokerId::new(4)) };
+            let answer = EpochReply { code, epoch: epoch(2), leader: Some(BrokerId::new(4)) };
             let outcome = FetchOutcome::Records(Vec::new());
-            let response = Response::Fetch(FetchAnswer { answer, high_watermark: None, outcome });
+            let response = Response::Fetch(FetchReply { answer, high_watermark: None, outcome });
             let input = Input::Response { from: BrokerId::new(id), request_id, response };
             let effects = node.step(Millis::new(now), input).unwrap();
             found = found.or(fetch_sent(&effects, 4));

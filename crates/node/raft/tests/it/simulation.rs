@@ -2,7 +2,7 @@
 //! unflushed records. A checker verifies every election and commit. Each run prints its seed.
 
 use keld_raft::{
-    BatchSummary, Effect, ElectionState, EpochAnswer, FetchOutcome, FetchSnapshotAnswer, Input,
+    BatchSummary, Effect, ElectionState, EpochReply, FetchOutcome, FetchSnapshotReply, Input,
     LogView, Millis, OffsetAndEpoch, RaftCode, RaftConfig, RaftNode, ReplicaKey, Request,
     RequestId, Response, RoleName, VoterChange, VoterSet,
 };
@@ -291,7 +291,7 @@ impl World {
         at: usize,
         to: usize,
         request_id: RequestId,
-        answer: EpochAnswer,
+        answer: EpochReply,
         (snapshot, position): (OffsetAndEpoch, u64),
     ) {
         let machine = &self.machines[at];
@@ -304,8 +304,8 @@ impl World {
             let end = size.min(position + 1 + self.rng.below(200));
             (RaftCode::None, machine.entries[position as usize..end as usize].to_vec())
         };
-        let response = Response::FetchSnapshot(FetchSnapshotAnswer {
-            answer: EpochAnswer { code, ..answer },
+        let response = Response::FetchSnapshot(FetchSnapshotReply {
+            answer: EpochReply { code, ..answer },
             snapshot,
             size,
             position,

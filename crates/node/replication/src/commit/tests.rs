@@ -2,7 +2,7 @@
 //! shared their rounds.
 
 use super::*;
-use crate::{Append, CountsWhen, PartitionError, Settings};
+use crate::{AckPolicy, Append, PartitionError, Settings};
 use keld_env::sim::{
     Crash, DiskFault, DiskOperation, FaultEffect, Process, SimDisk, Simulation, WALL_START_MS,
 };
@@ -33,7 +33,7 @@ fn settings() -> Settings {
     let log = LogConfig { segment_bytes: 1500, ..LogConfig::default() };
     Settings {
         log,
-        counts_when: CountsWhen::Durable,
+        ack_policy: AckPolicy::Durable,
         ..crate::partition::tests::settings(i64::MAX, 1)
     }
 }
@@ -87,7 +87,7 @@ fn world(seed: u64, partitions: usize) -> World {
     LogDirectory::format(env.disk.as_ref(), Path::new(DIR), &meta).unwrap();
     env.disk.sync_dir(Path::new("/")).unwrap();
     let directory = LogDirectory::open(Arc::clone(&env.disk), PathBuf::from(DIR)).unwrap();
-    let committers = Committers::new(env);
+    let committers = GroupCommitters::new(env);
     let partitions = (0..partitions)
         .map(|index| {
             let log = Some(open(&directory, index));

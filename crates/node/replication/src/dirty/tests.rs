@@ -5,9 +5,9 @@ use crate::partition::tests::{append, batch_of_sizes, registration, settings, wo
 use crate::{Applied, Role};
 use keld_types::{LeaderEpoch, Offset};
 
-fn listed() -> (crate::partition::tests::World, Arc<Touched>) {
+fn listed() -> (crate::partition::tests::World, Arc<DirtyPartitions>) {
     let world = world(settings(i64::MAX, 1));
-    let touched = Arc::new(Touched::default());
+    let touched = Arc::new(DirtyPartitions::default());
     world.partition.report_to(&touched);
     (world, touched)
 }

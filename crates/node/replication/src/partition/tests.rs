@@ -26,7 +26,7 @@ pub(crate) fn settings(flush_messages: i64, min_insync_replicas: usize) -> Setti
     Settings {
         log,
         min_insync_replicas,
-        counts_when: CountsWhen::Appended,
+        ack_policy: AckPolicy::Appended,
         throttled_leading: ThrottledPartitions::None,
         throttled_following: ThrottledPartitions::None,
         mirror: None,
@@ -56,7 +56,7 @@ pub(crate) fn world(settings: Settings) -> World {
             now_ms: env.clock.wall_ms(),
         })
         .unwrap();
-    let committers = Committers::new(env);
+    let committers = GroupCommitters::new(env);
     let partition =
         Partition::new(&committers, topic_partition, topic_id, LOCAL, settings, Some(log));
     World { simulation, process, _directory: directory, partition }
@@ -366,7 +366,7 @@ fn a_failed_flush_is_told_to_who_waits() {
 }
 
 fn durable_settings() -> Settings {
-    Settings { counts_when: CountsWhen::Durable, ..settings(i64::MAX, 1) }
+    Settings { ack_policy: AckPolicy::Durable, ..settings(i64::MAX, 1) }
 }
 
 #[test]
@@ -414,7 +414,7 @@ fn a_new_leader_makes_durable_what_it_found() {
     partition.apply(&registration(1, 0, 0, &[1]));
     append(&partition, &batch(&[NOW])).unwrap();
     let log = partition.take_log().unwrap();
-    let (process, committers) = (&world.process, Committers::new(world.process.env().clone()));
+    let (process, committers) = (&world.process, GroupCommitters::new(world.process.env().clone()));
     let found = Partition::new(
         &committers,
         partition.topic_partition().clone(),

@@ -36,9 +36,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..40)
 }
 
-fn tailed(world: &World) -> Arc<Tails> {
-    let tails = Tails::new(1 << 20);
-    world.partition.keep_tail_in(&tails);
+fn tailed(world: &World) -> Arc<TailCaches> {
+    let tails = TailCaches::new(1 << 20);
+    world.partition.enable_tail_cache(&tails);
     world.partition.apply(&registration(1, 0, 0, &[1]));
     wait_at_end(&world.partition);
     tails
@@ -61,7 +61,7 @@ fn wait_at_end(partition: &Partition) {
     assert!(partition.watch(&Waiter::new(1), 0, CONSUMER, seen));
 }
 
-fn perform(world: &World, tails: &Tails, step: &Step) {
+fn perform(world: &World, tails: &TailCaches, step: &Step) {
     let partition = &world.partition;
     let end = partition.offsets().unwrap().log_end;
     match step {
@@ -211,10 +211,10 @@ fn a_tail_that_nobody_reads_is_dropped() {
 
 #[test]
 fn all_tails_together_have_a_bound_and_the_one_read_longest_ago_goes_first() {
-    let tails = Tails::new(100_000);
+    let tails = TailCaches::new(100_000);
     let worlds: Vec<World> = (0..3).map(|_| world(settings(i64::MAX, 1))).collect();
     for world in &worlds {
-        world.partition.keep_tail_in(&tails);
+        world.partition.enable_tail_cache(&tails);
         world.partition.apply(&registration(1, 0, 0, &[1]));
         wait_at_end(&world.partition);
         append(&world.partition, &batch_of_sizes(&[25_000])).unwrap();

@@ -10,9 +10,9 @@ use keld_log::{
 use keld_metadata::{LeaderRecoveryState, PartitionRegistration};
 use keld_record::{BatchBuilder, Compression};
 use keld_replication::{
-    Allowance, Append, Appended, BrokerStatus, Committed, Committers, CountsWhen, FollowerFetch,
-    FollowerPosition, IsrChange, Lease, Offsets, OtherBrokers, Partition, PartitionError, Read,
-    ReadFrom, ReadRequest, Settings, ThrottledPartitions, Waiting,
+    AckPolicy, Allowance, Append, Appended, BrokerStatus, Committed, FollowerFetch,
+    FollowerPosition, GroupCommitters, IsrChange, Lease, Offsets, Partition, PartitionError, Read,
+    ReadFrom, ReadRequest, ReplicationContext, Settings, ThrottledPartitions, Waiting,
 };
 use keld_types::{
     BrokerEpoch, BrokerId, ClusterId, DirectoryId, LeaderEpoch, Offset, PartitionEpoch,
@@ -41,7 +41,7 @@ struct Known {
     clock: SimClock,
 }
 
-impl OtherBrokers for Known {
+impl ReplicationContext for Known {
     fn broker(&self, id: BrokerId) -> Option<BrokerStatus> {
         self.world.brokers.lock().unwrap().get(&id.get()).copied()
     }
@@ -105,11 +105,11 @@ pub(crate) fn ids(ids: &[i32]) -> Vec<BrokerId> {
 }
 
 impl Cluster {
-    pub(crate) fn new(brokers: &[i32], min_isr: usize, counts_when: CountsWhen) -> Self {
+    pub(crate) fn new(brokers: &[i32], min_isr: usize, ack_policy: AckPolicy) -> Self {
         let settings = Settings {
             log: LogConfig { segment_bytes: 4096, ..LogConfig::default() },
             min_insync_replicas: min_isr,
-            counts_when,
+            ack_policy,
             throttled_leading: ThrottledPartitions::None,
             throttled_following: ThrottledPartitions::None,
             mirror: None,
@@ -147,7 +147,7 @@ impl Cluster {
                 now_ms: env.clock.wall_ms(),
             })
             .unwrap();
-        let committers = Committers::new(env);
+        let committers = GroupCommitters::new(env);
         let local = BrokerId::new(id);
         let settings = self.settings.clone();
         let partition =

@@ -3,7 +3,7 @@
 //! I10).
 
 use crate::cluster::{Answer, Cluster, registration};
-use keld_replication::{CountsWhen, Fetched, IsrAnswer, IsrChangeKind, Role};
+use keld_replication::{AckPolicy, AlterPartitionResult, Fetched, IsrChangeKind, Role};
 use keld_types::{Offset, PartitionEpoch, RequiredAcks};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -60,8 +60,8 @@ struct History {
 }
 
 impl History {
-    fn new(counts_when: CountsWhen) -> Self {
-        let cluster = Cluster::new(&[1, 2, 3], 2, counts_when);
+    fn new(ack_policy: AckPolicy) -> Self {
+        let cluster = Cluster::new(&[1, 2, 3], 2, ack_policy);
         let isr = vec![1, 2, 3];
         let controller = Controller { leader: 1, leader_epoch: 0, partition_epoch: 0, isr };
         let mut history = Self {
@@ -137,7 +137,7 @@ impl History {
                 // The leader learns of it by the metadata.
                 continue;
             }
-            let answer = IsrAnswer {
+            let answer = AlterPartitionResult {
                 leader_epoch: change.leader_epoch,
                 partition_epoch: PartitionEpoch::new(controller.partition_epoch),
                 isr: change.isr.iter().map(|(id, _)| *id).collect(),
@@ -263,8 +263,8 @@ impl History {
     }
 }
 
-fn run(counts_when: CountsWhen, steps: &[Step]) {
-    let mut history = History::new(counts_when);
+fn run(ack_policy: AckPolicy, steps: &[Step]) {
+    let mut history = History::new(ack_policy);
     for step in steps {
         history.step(step);
     }
@@ -276,11 +276,11 @@ proptest! {
 
     #[test]
     fn nothing_acknowledged_is_lost(steps in prop::collection::vec(step(), 1..60)) {
-        run(CountsWhen::Appended, &steps);
+        run(AckPolicy::Appended, &steps);
     }
 
     #[test]
     fn nor_where_only_what_is_durable_counts(steps in prop::collection::vec(step(), 1..40)) {
-        run(CountsWhen::Durable, &steps);
+        run(AckPolicy::Durable, &steps);
     }
 }

@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use futures::Wait;
 use keld_env::Clock as _;
 use keld_replication::{
-    CountsWhen, Deleted, Fetched, IsrAnswer, IsrChange, IsrChangeKind, IsrOutcome, Lease,
+    AckPolicy, AlterPartitionResult, Deleted, Fetched, IsrChange, IsrChangeKind, IsrOutcome, Lease,
     Partition, PartitionError, Role, Truncated,
 };
 use keld_scenario::{Given, Script, check, ids};
@@ -47,7 +47,7 @@ struct Runner {
     out: String,
     partition_epoch: i32,
     produced: Vec<(usize, keld_replication::Committed)>,
-    deletions: Vec<(Arc<Partition>, Deleted, keld_replication::AllDeleted)>,
+    deletions: Vec<(Arc<Partition>, Deleted, keld_replication::LowWatermarkWait)>,
     count: usize,
     /// Fetch responses in flight, by follower.
     held: BTreeMap<i32, Answer>,
@@ -126,8 +126,8 @@ impl Runner {
                 let brokers: Vec<i32> =
                     command.words[0].split(',').map(|id| id.parse().unwrap()).collect();
                 let counts = match command.options.get("durability") {
-                    Some(&"fsync") => CountsWhen::Durable,
-                    _ => CountsWhen::Appended,
+                    Some(&"fsync") => AckPolicy::Durable,
+                    _ => AckPolicy::Appended,
                 };
                 let min_isr = command.number("min-isr").unwrap_or(1);
                 self.cluster = Some(Cluster::new(&brokers, min_isr, counts));
@@ -441,7 +441,7 @@ impl Runner {
             Some(name) => Err(code(name)),
             None => {
                 self.partition_epoch += 1;
-                Ok(IsrAnswer {
+                Ok(AlterPartitionResult {
                     leader_epoch: change.leader_epoch,
                     partition_epoch: PartitionEpoch::new(self.partition_epoch),
                     isr: change.isr.iter().map(|(id, _)| *id).collect(),

@@ -6,11 +6,11 @@
 
 use super::{RULES, Store, batch};
 use crate::acknowledge::{AcknowledgeType, Acknowledged};
-use crate::acquire::{Batch, Holds, Wanted};
-use crate::partition::{Departure, SharePartition};
+use crate::acquire::{AcquireRequest, Batch, BatchPayload};
+use crate::partition::{SessionEnd, SharePartition};
 use crate::record::{DeliveryState, State};
-use crate::settings::Rules;
-use crate::state_write::{Ticket, Write};
+use crate::settings::DeliverySettings;
+use crate::state_write::{Write, WriteTicket};
 use keld_types::{MemberId, Offset};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ enum Step {
     Write,
     EndWrite { is_written: bool },
     Advance { seconds: u64 },
-    Leave { member: u8, how: Departure },
+    Leave { member: u8, how: SessionEnd },
     LogStarts { ahead: i64 },
     Reload,
 }
@@ -38,7 +38,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => Just(Gap),
         1 => Just(Renew)
     ];
-    let how = prop_oneof![Just(Departure::Clean), Just(Departure::Lost)];
+    let how = prop_oneof![Just(SessionEnd::Clean), Just(SessionEnd::Lost)];
     let step = prop_oneof![
         4 => (1..6_i64, prop::bool::weighted(0.8), 0..2_i64).prop_map(
             |(length, holds_records, gap)| Step::Append { length, holds_records, gap }
@@ -63,7 +63,7 @@ fn member(number: u8) -> MemberId {
 
 /// The share partition under test, with the state that members can observe.
 struct Model {
-    rules: Rules,
+    rules: DeliverySettings,
     now: Duration,
     partition: SharePartition,
     log: Vec<Batch>,
@@ -75,7 +75,7 @@ struct Model {
     held: BTreeMap<Offset, (MemberId, Duration)>,
     deliveries: BTreeMap<Offset, i16>,
     /// Acknowledgements that await a response, with their write tickets.
-    said: Vec<(Ticket, Offset, AcknowledgeType)>,
+    said: Vec<(WriteTicket, Offset, AcknowledgeType)>,
     /// Offsets that must never be delivered again.
     confirmed: BTreeSet<Offset>,
     /// Offsets that a member acknowledged as finished, whether or not that was persisted.
@@ -83,7 +83,7 @@ struct Model {
 }
 
 impl Model {
-    fn new(rules: Rules) -> Self {
+    fn new(rules: DeliverySettings) -> Self {
         let mut model = Self {
             rules,
             now: Duration::from_secs(1),
@@ -107,14 +107,15 @@ impl Model {
 
     fn holds_record(&self, offset: Offset) -> bool {
         let stands = |batch: &&Batch| batch.first <= offset && offset <= batch.last;
-        self.log.iter().find(stands).is_some_and(|batch| batch.holds == Holds::Records)
+        self.log.iter().find(stands).is_some_and(|batch| batch.holds == BatchPayload::Records)
     }
 
     fn carry_out(&mut self, step: &Step) {
         match step {
             Step::Append { length, holds_records, gap } => {
                 let first = self.log_end + gap;
-                let holds = if *holds_records { Holds::Records } else { Holds::Nothing };
+                let holds =
+                    if *holds_records { BatchPayload::Records } else { BatchPayload::Nothing };
                 self.log.push(batch(first, first + length - 1, holds));
                 self.log_end = first + length;
             }
@@ -137,7 +138,7 @@ impl Model {
             Step::Leave { member: number, how } => {
                 let member = member(*number);
                 self.partition.release(&member, *how, &self.rules, self.now);
-                if *how == Departure::Clean {
+                if *how == SessionEnd::Clean {
                     for (offset, (holder, until)) in &self.held {
                         let is_given_back = *holder == member && *until > self.now;
                         if is_given_back && !self.said.iter().any(|(_, said, _)| said == offset) {
@@ -162,7 +163,7 @@ impl Model {
         let Some(from) = self.partition.next(&self.rules, self.now) else { return false };
         let read: Vec<Batch> =
             self.log.iter().copied().filter(|batch| batch.last >= from).collect();
-        let wanted = Wanted { member, records_max, is_strict, lot_size: 3 };
+        let wanted = AcquireRequest { member, records_max, is_strict, lot_size: 3 };
         let before = (self.partition.start(), self.partition.end());
         let got = self.partition.acquire(&wanted, from, &read, &self.rules, self.now);
         let mut count = 0;
@@ -288,13 +289,13 @@ proptest! {
         locks_max in 1..12_i64,
         deliveries_max in 2..6_i16,
     ) {
-        let mut model = Model::new(Rules { locks_max, deliveries_max, ..RULES });
+        let mut model = Model::new(DeliverySettings { locks_max, deliveries_max, ..RULES });
         for step in &steps {
             model.carry_out(step);
         }
         model.drain();
         let log_start = Offset::new(model.log_start);
-        for batch in model.log.iter().filter(|batch| batch.holds == Holds::Records) {
+        for batch in model.log.iter().filter(|batch| batch.holds == BatchPayload::Records) {
             for offset in (batch.first.get()..=batch.last.get()).map(Offset::new) {
                 let deliveries = model.deliveries.get(&offset).copied().unwrap_or_default();
                 let is_done = model.finished.contains(&offset)

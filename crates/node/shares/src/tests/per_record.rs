@@ -2,10 +2,10 @@
 
 use super::RULES;
 use crate::acknowledge::{AcknowledgeType, Acknowledged};
-use crate::acquire::Wanted;
-use crate::partition::{Departure, SharePartition};
-use crate::per_record::Single;
-use crate::settings::Rules;
+use crate::acquire::AcquireRequest;
+use crate::partition::{SessionEnd, SharePartition};
+use crate::per_record::RecordConstraints;
+use crate::settings::DeliverySettings;
 use keld_types::{MemberId, Offset};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,15 +28,15 @@ fn one_record_of_a_key_is_in_flight_and_they_come_in_their_order() {
     for seed in 0..200 {
         println!("seed {seed}");
         let mut numbers = Numbers(seed);
-        let rules = Rules { deliveries_max: i16::MAX, locks_max: 7, ..RULES };
+        let rules = DeliverySettings { deliveries_max: i16::MAX, locks_max: 7, ..RULES };
         let keys: Vec<Option<u64>> =
             (0..RECORDS).map(|_| Some(numbers.below(6)).filter(|key| *key != 5)).collect();
-        let singles = keys.iter().zip(0..).map(|(key, offset)| Single {
+        let singles = keys.iter().zip(0..).map(|(key, offset)| RecordConstraints {
             offset: Offset::new(offset),
             key: *key,
             not_before: Duration::ZERO,
         });
-        let singles: Vec<Single> = singles.collect();
+        let singles: Vec<RecordConstraints> = singles.collect();
         let mut partition = SharePartition::begin(Offset::new(0));
         let members = ["a", "b", "c"].map(MemberId::new);
         let mut held: BTreeMap<i64, usize> = BTreeMap::new();
@@ -52,12 +52,13 @@ fn one_record_of_a_key_is_in_flight_and_they_come_in_their_order() {
                     partition.expire(&rules, now);
                 }
                 1 => {
-                    partition.release(member, Departure::Clean, &rules, now);
+                    partition.release(member, SessionEnd::Clean, &rules, now);
                     held.retain(|_, holder| *holder != which);
                 }
                 2..10 => {
                     let Some(from) = partition.next(&rules, now) else { continue };
-                    let wanted = Wanted { member, records_max: 4, is_strict: true, lot_size: 4 };
+                    let wanted =
+                        AcquireRequest { member, records_max: 4, is_strict: true, lot_size: 4 };
                     let all = (&singles[..], Offset::new(RECORDS));
                     for lot in partition.acquire_each(&wanted, from, all, &rules, now) {
                         for offset in lot.first.get()..=lot.last.get() {
@@ -104,16 +105,16 @@ fn one_record_of_a_key_is_in_flight_and_they_come_in_their_order() {
 
 #[test]
 fn a_record_comes_at_its_time_and_holds_nobody_up() {
-    let rules = Rules { locks_max: 2, ..RULES };
+    let rules = DeliverySettings { locks_max: 2, ..RULES };
     let second = Duration::from_secs(1);
-    let singles = [0, 1, 2, 3].map(|offset| Single {
+    let singles = [0, 1, 2, 3].map(|offset| RecordConstraints {
         offset: Offset::new(offset),
         key: None,
         not_before: if offset < 2 { 5 * second } else { Duration::ZERO },
     });
     let all = (&singles[..], Offset::new(4));
     let member = MemberId::new("a");
-    let wanted = Wanted { member: &member, records_max: 9, is_strict: false, lot_size: 9 };
+    let wanted = AcquireRequest { member: &member, records_max: 9, is_strict: false, lot_size: 9 };
     let mut partition = SharePartition::begin(Offset::new(0));
     let mut fetch = |now| {
         let from = partition.next(&rules, now)?;

@@ -2,11 +2,11 @@
 
 use super::{RULES, Store, batch};
 use crate::acknowledge::{AcknowledgeType, Acknowledged};
-use crate::acquire::{Acquired, Batch, Holds, Wanted};
-use crate::partition::{Departure, SharePartition};
-use crate::record::{Cause, State};
-use crate::settings::Rules;
-use crate::state_write::{DeadLetter, StateBatch, Ticket};
+use crate::acquire::{AcquireRequest, Acquired, Batch, BatchPayload};
+use crate::partition::{SessionEnd, SharePartition};
+use crate::record::{DeadLetterCause, State};
+use crate::settings::DeliverySettings;
+use crate::state_write::{DeadLetter, StateBatch, WriteTicket};
 use keld_scenario::{Given, Script, check};
 use keld_types::{MemberId, Offset};
 use std::fmt::Write as _;
@@ -19,14 +19,14 @@ fn scenarios_come_out_as_written() {
 }
 
 struct Runner {
-    rules: Rules,
+    rules: DeliverySettings,
     now: Duration,
     log: Vec<Batch>,
     partition: SharePartition,
     store: Store,
     write: Option<crate::state_write::Write>,
     /// Members that await an acknowledgement response.
-    waiting: Vec<(String, Ticket)>,
+    waiting: Vec<(String, WriteTicket)>,
     letters: Vec<DeadLetter>,
 }
 
@@ -55,8 +55,8 @@ impl Script for Runner {
             "log" => {
                 for word in &command.words {
                     let (at, holds) = match word.split_once(':') {
-                        Some((at, _)) => (at, Holds::Nothing),
-                        None => (*word, Holds::Records),
+                        Some((at, _)) => (at, BatchPayload::Nothing),
+                        None => (*word, BatchPayload::Records),
                     };
                     let (first, last) = range(at);
                     self.log.push(batch(first, last, holds));
@@ -72,7 +72,7 @@ impl Script for Runner {
             "write" => out = self.write(),
             "written" | "failed" => out = self.end_write(command.verb == "written"),
             "leave" => {
-                let how = if command.has("lost") { Departure::Lost } else { Departure::Clean };
+                let how = if command.has("lost") { SessionEnd::Lost } else { SessionEnd::Clean };
                 let member = MemberId::new(command.words[0]);
                 self.partition.release(&member, how, &self.rules, self.now);
             }
@@ -94,7 +94,7 @@ impl Script for Runner {
             }
             "bury" => {
                 for letter in std::mem::take(&mut self.letters) {
-                    self.partition.bury(&letter);
+                    self.partition.archive_dead_letter(&letter);
                 }
             }
             "reload" => out = self.reload(),
@@ -133,7 +133,7 @@ impl Runner {
     /// Fetches as the broker does, repeating while that makes progress.
     fn fetch(&mut self, command: &Given<'_>) -> String {
         let member = MemberId::new(command.words[0]);
-        let wanted = Wanted {
+        let wanted = AcquireRequest {
             member: &member,
             records_max: command.number("max").unwrap_or(500),
             is_strict: command.has("strict"),
@@ -215,15 +215,15 @@ impl Runner {
             }
             *ticket > up_to
         });
-        out + &self.take_letters()
+        out + &self.take_dead_letters()
     }
 
-    fn take_letters(&mut self) -> String {
-        let letters = self.partition.take_letters();
+    fn take_dead_letters(&mut self) -> String {
+        let letters = self.partition.take_dead_letters();
         let line = |letter: &DeadLetter| {
             let why = match letter.cause {
-                Cause::Rejected => "rejected",
-                Cause::DeliveredTooOften => "delivered too often",
+                DeadLetterCause::Rejected => "rejected",
+                DeadLetterCause::DeliveredTooOften => "delivered too often",
             };
             let at = shown(letter.first, letter.last);
             format!("dead letter {at} ×{}: {why}\n", letter.deliveries)
@@ -241,7 +241,7 @@ impl Runner {
         self.partition = loaded.expect("a valid state");
         (self.write, self.letters) = (None, Vec::new());
         self.waiting.clear();
-        self.take_letters()
+        self.take_dead_letters()
     }
 
     /// Loads a given persisted state, written as `first-last:state×deliveries`.
@@ -262,7 +262,7 @@ impl Runner {
         match SharePartition::load(start, &batches, &self.rules, self.now) {
             Ok(partition) => {
                 self.partition = partition;
-                self.take_letters()
+                self.take_dead_letters()
             }
             Err(error) => format!("{error}\n"),
         }

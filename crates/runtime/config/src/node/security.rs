@@ -8,15 +8,15 @@ use crate::listener::{Listener, ListenerName, SecurityProtocol};
 use crate::parsed::Parsed;
 use crate::properties::Properties;
 use crate::protection::{
-    ClientAuth, ConnectionProtection, ListenerProtection, ListenerSecurityOptions,
+    ClientAuth, ConnectionProtection, ListenerSecurity, ListenerSecurityOptions,
 };
 use crate::support::Warning;
 
 /// A node's TLS and SASL settings, for incoming and inter-node connections.
 #[derive(Clone, PartialEq, Debug)]
-pub struct ProtectionConfig {
+pub struct NodeSecurityConfig {
     /// The settings of each listener that is not `PLAINTEXT`.
-    pub listeners: BTreeMap<ListenerName, ListenerProtection>,
+    pub listeners: BTreeMap<ListenerName, ListenerSecurity>,
     /// The settings for connections to brokers.
     pub to_brokers: ConnectionProtection,
     /// The settings for connections to controllers.
@@ -28,7 +28,7 @@ pub struct ProtectionConfig {
     pub is_open_unasked: bool,
 }
 
-impl ProtectionConfig {
+impl NodeSecurityConfig {
     pub(super) fn new(
         parsed: &Parsed,
         given: &Properties,

@@ -288,12 +288,12 @@ impl File for OsFile {
 /// Evicts a large, sequentially accessed file from the page cache, so that it does not displace the
 /// data of brokers on the same machine.
 #[derive(Debug, Default)]
-pub struct Passing {
+pub struct PageCacheEvictor {
     /// The position up to which eviction was last requested.
     advised: u64,
 }
 
-impl Passing {
+impl PageCacheEvictor {
     const STEP_BYTES: u64 = 32 << 20;
 
     /// Marks the bytes before `position` as no longer needed. Dirty pages start write-back and are

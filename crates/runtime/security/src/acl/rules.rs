@@ -29,29 +29,29 @@ use std::sync::Arc;
 
 /// Authorizer options that apply in addition to the ACLs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct RulesConfig {
+pub struct AuthorizerConfig {
     /// `super.users`: principals that are allowed every operation.
     pub super_users: BTreeSet<Principal>,
     /// `allow.everyone.if.no.acl.found`.
     pub allows_without_acl: bool,
 }
 
-/// A principal resolved to the numeric IDs of one [`Rules`]. Resolved once per request.
+/// A principal resolved to the numeric IDs of one [`CompiledAcls`]. Resolved once per request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Asker {
+pub struct ResolvedPrincipal {
     own: PrincipalId,
     /// IDs of the principal's groups and roles that appear in ACLs.
     also: Option<Arc<[PrincipalId]>>,
 }
 
-impl Asker {
+impl ResolvedPrincipal {
     /// Whether the principal, or one of its groups or roles, is in `super.users`.
     pub fn is_super_user(&self) -> bool {
         self.own == PrincipalId::SUPER_USER
     }
 }
 
-/// The numeric ID of a principal within one [`Rules`].
+/// The numeric ID of a principal within one [`CompiledAcls`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct PrincipalId(u32);
 
@@ -84,7 +84,7 @@ pub struct Action<'a> {
 
 /// A set of ACLs compiled for authorization checks.
 #[derive(Clone, Debug, Default)]
-pub struct Rules {
+pub struct CompiledAcls {
     is_loaded: bool,
     allows_without_acl: bool,
     /// All principals named in ACLs or `super.users`, sorted, with their IDs.
@@ -161,14 +161,14 @@ impl fmt::Display for Refusal {
 /// Allowed and denied operation bits during compilation, by resource name, principal and host.
 type ByName = BTreeMap<Box<str>, BTreeMap<(PrincipalId, HostRange), (u32, u32)>>;
 
-impl Rules {
+impl CompiledAcls {
     /// The state of a node that has not loaded the ACLs yet. Only super users are authorized.
-    pub fn not_loaded(config: &RulesConfig) -> Self {
+    pub fn not_loaded(config: &AuthorizerConfig) -> Self {
         Self { is_loaded: false, ..Self::new(config, &[]) }
     }
 
     /// Compiles `acls`.
-    pub fn new(config: &RulesConfig, acls: &[Acl]) -> Self {
+    pub fn new(config: &AuthorizerConfig, acls: &[Acl]) -> Self {
         let mut named: BTreeSet<Principal> =
             acls.iter().filter_map(|acl| parse_principal(&acl.principal)).collect();
         let everybody = Principal::new("User", WILDCARD);
@@ -260,20 +260,25 @@ impl Rules {
     }
 
     /// Resolves `principal` connecting from `host`. The result is valid only for these rules.
-    pub fn asker(&self, principal: &Principal, host: IpAddr) -> Asker {
+    pub fn asker(&self, principal: &Principal, host: IpAddr) -> ResolvedPrincipal {
         let own = self.number(principal.kind(), principal.name());
         let is_alone = self.bindings.is_empty() && principal.groups().is_empty();
         if own == PrincipalId::SUPER_USER || is_alone {
-            return Asker { own, also: None };
+            return ResolvedPrincipal { own, also: None };
         }
         self.with_roles(own, principal, host)
     }
 
-    fn with_roles(&self, own: PrincipalId, principal: &Principal, host: IpAddr) -> Asker {
+    fn with_roles(
+        &self,
+        own: PrincipalId,
+        principal: &Principal,
+        host: IpAddr,
+    ) -> ResolvedPrincipal {
         let groups = principal.groups().iter().map(|group| self.number(GROUP, group));
         let mut also: Vec<PrincipalId> =
             groups.filter(|group| *group != PrincipalId::UNLISTED).collect();
-        let member = Asker { own, also: Some(also.as_slice().into()) };
+        let member = ResolvedPrincipal { own, also: Some(also.as_slice().into()) };
         let bindings_of = |member: PrincipalId| {
             let first = self.bindings.partition_point(|bindings| bindings.member < member);
             self.bindings.iter().skip(first).take_while(move |bindings| bindings.member == member)
@@ -288,11 +293,11 @@ impl Rules {
             members.flat_map(bindings_of).filter(has).map(|bindings| bindings.role).collect();
         also.extend(roles);
         if also.contains(&PrincipalId::SUPER_USER) {
-            return Asker { own: PrincipalId::SUPER_USER, also: None };
+            return ResolvedPrincipal { own: PrincipalId::SUPER_USER, also: None };
         }
         also.sort();
         also.dedup();
-        Asker { own, also: (!also.is_empty()).then(|| also.into()) }
+        ResolvedPrincipal { own, also: (!also.is_empty()).then(|| also.into()) }
     }
 
     fn number(&self, kind: &str, name: &str) -> PrincipalId {
@@ -308,7 +313,7 @@ impl Rules {
     }
 
     /// Whether the principal is authorized for `action`.
-    pub fn allow(&self, asker: &Asker, host: IpAddr, action: Action<'_>) -> bool {
+    pub fn allow(&self, asker: &ResolvedPrincipal, host: IpAddr, action: Action<'_>) -> bool {
         if asker.own == PrincipalId::SUPER_USER {
             return true;
         }
@@ -331,7 +336,7 @@ impl Rules {
     /// Whether the principal is authorized for `operation` on at least one resource of the type.
     pub fn allow_any(
         &self,
-        asker: &Asker,
+        asker: &ResolvedPrincipal,
         host: IpAddr,
         operation: AclOperation,
         resource_type: ResourceType,
@@ -369,7 +374,7 @@ impl Rules {
     /// The principal's authorized operations on a resource, as Kafka's bit field.
     pub fn operations(
         &self,
-        asker: &Asker,
+        asker: &ResolvedPrincipal,
         host: IpAddr,
         resource_type: ResourceType,
         name: &str,
@@ -382,7 +387,7 @@ impl Rules {
     }
 
     /// The reason [`Self::allow`] returns `false`.
-    pub fn refusal(&self, asker: &Asker, host: IpAddr, action: Action<'_>) -> Refusal {
+    pub fn refusal(&self, asker: &ResolvedPrincipal, host: IpAddr, action: Action<'_>) -> Refusal {
         if !self.is_loaded {
             return Refusal::NotLoaded;
         }
@@ -434,7 +439,12 @@ impl Grants {
         Self(grants.collect())
     }
 
-    fn evaluate(&self, asker: &Asker, host: Address, operation: AclOperation) -> Verdict {
+    fn evaluate(
+        &self,
+        asker: &ResolvedPrincipal,
+        host: Address,
+        operation: AclOperation,
+    ) -> Verdict {
         let mut verdict = Verdict::default();
         let mut look = |number: PrincipalId| {
             let first = self.0.partition_point(|grant| grant.asker < number);

@@ -2,8 +2,8 @@
 
 use super::entry::parse_principal;
 use super::{
-    Acl, AclFilter, AclOperation as Op, Action, PatternFilter, PatternType, Permission, Refusal,
-    ResourceType, Rules, RulesConfig,
+    Acl, AclFilter, AclOperation as Op, Action, AuthorizerConfig, CompiledAcls, PatternFilter,
+    PatternType, Permission, Refusal, ResourceType,
 };
 use keld_types::Principal;
 use std::collections::BTreeSet;
@@ -88,7 +88,7 @@ fn identities(acls: &[Acl], who: &Principal, host: &str) -> BTreeSet<String> {
 /// Reference implementation that evaluates the ACLs one by one.
 fn oracle(
     acls: &[Acl],
-    config: &RulesConfig,
+    config: &AuthorizerConfig,
     who: &Principal,
     host: &str,
     asked: Action<'_>,
@@ -133,11 +133,11 @@ fn compiled_rules_say_what_the_entries_say_one_by_one() {
     for seed in 0..400 {
         let mut draw = Draw(seed);
         let acls: Vec<Acl> = (0..draw.below(14)).map(|_| acl(&mut draw)).collect();
-        let config = RulesConfig {
+        let config = AuthorizerConfig {
             super_users: principals(draw.of(&SUPER_USERS)),
             allows_without_acl: draw.below(2) == 0,
         };
-        let rules = Rules::new(&config, &acls);
+        let rules = CompiledAcls::new(&config, &acls);
         for who in ["User:anna", "User:bob", "User:carl", "Group:anna", "User:*"] {
             let principal = parse_principal(who).unwrap();
             let groups = if who == "User:carl" { vec!["staff".to_owned()] } else { Vec::new() };
@@ -191,7 +191,7 @@ fn the_right_to_some_topic_is_one_that_no_denial_covers() {
     let host: IpAddr = "10.0.0.1".parse().unwrap();
     for (entries, expected) in cases {
         let acls: Vec<Acl> = entries.iter().map(|(p, name, how)| write(*p, name, *how)).collect();
-        let rules = Rules::new(&RulesConfig::default(), &acls);
+        let rules = CompiledAcls::new(&AuthorizerConfig::default(), &acls);
         let any = |who: &str| {
             let asker = rules.asker(&parse_principal(who).unwrap(), host);
             rules.allow_any(&asker, host, Op::Write, ResourceType::Topic)
@@ -203,19 +203,21 @@ fn the_right_to_some_topic_is_one_that_no_denial_covers() {
 
 #[test]
 fn before_the_entries_are_known_only_super_users_are_let_in() {
-    let config = RulesConfig {
+    let config = AuthorizerConfig {
         super_users: principals(&["User:admin", "User:CN=a,O=b"]),
         allows_without_acl: true,
     };
     let host: IpAddr = "10.0.0.1".parse().unwrap();
     let asked = Action { operation: Op::Read, resource_type: ResourceType::Topic, name: "a" };
-    for (rules, anna) in [(Rules::not_loaded(&config), false), (Rules::new(&config, &[]), true)] {
+    for (rules, anna) in
+        [(CompiledAcls::not_loaded(&config), false), (CompiledAcls::new(&config, &[]), true)]
+    {
         let allow =
             |who| rules.allow(&rules.asker(&Principal::new("User", who), host), host, asked);
         assert!(allow("admin") && allow("CN=a,O=b"));
         assert_eq!(allow("anna"), anna);
     }
-    let not_loaded = Rules::not_loaded(&config);
+    let not_loaded = CompiledAcls::not_loaded(&config);
     let anna = not_loaded.asker(&Principal::new("User", "anna"), host);
     assert_eq!(not_loaded.refusal(&anna, host, asked), Refusal::NotLoaded);
 }
@@ -231,7 +233,7 @@ fn a_refusal_names_the_entry_that_denies() {
         operation: Op::Read,
         permission: Permission::Deny,
     };
-    let rules = Rules::new(&RulesConfig::default(), &[entry]);
+    let rules = CompiledAcls::new(&AuthorizerConfig::default(), &[entry]);
     let why = |host: &str, name| {
         let asker = rules.asker(&Principal::anonymous(), host.parse().unwrap());
         let asked = Action { operation: Op::Read, resource_type: ResourceType::Topic, name };

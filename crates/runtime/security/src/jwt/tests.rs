@@ -21,12 +21,12 @@ impl Provider {
         Self { key, random }
     }
 
-    fn keys(&self) -> ProviderKeys {
+    fn keys(&self) -> JsonWebKeySet {
         let point = self.key.public_key().as_ref();
         let set = json!({ "keys": [{
             "kty": "EC", "crv": "P-256", "kid": "one", "x": url(&point[1..33]), "y": url(&point[33..]),
         }] });
-        ProviderKeys::parse(&set.to_string()).expect("keys")
+        JsonWebKeySet::parse(&set.to_string()).expect("keys")
     }
 
     fn token(&self, header: &Value, claims: &Value) -> String {
@@ -44,8 +44,8 @@ fn url(bytes: &[u8]) -> String {
     base64::encode(bytes).trim_end_matches('=').replace('+', "-").replace('/', "_")
 }
 
-fn rules() -> TokenRules {
-    TokenRules {
+fn rules() -> JwtValidationConfig {
+    JwtValidationConfig {
         issuer: Some("https://issuer".to_owned()),
         audiences: vec!["kafka".to_owned(), "other".to_owned()],
         user_claim: "sub".to_owned(),
@@ -136,6 +136,6 @@ fn only_a_known_key_by_its_own_algorithm_signs() {
 #[test]
 fn a_key_set_without_a_usable_key_is_refused() {
     for text in ["", "{}", r#"{"keys":[]}"#, r#"{"keys":[{"kty":"oct","k":"x"}]}"#] {
-        assert!(ProviderKeys::parse(text).is_err(), "{text}");
+        assert!(JsonWebKeySet::parse(text).is_err(), "{text}");
     }
 }

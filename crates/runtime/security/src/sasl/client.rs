@@ -11,7 +11,7 @@ const ITERATIONS_MAX: u32 = 200_000;
 
 /// A client's SASL mechanism and credentials.
 #[derive(Clone, PartialEq, Eq)]
-pub enum ClientLogin {
+pub enum ClientCredentials {
     /// SASL/PLAIN credentials.
     Plain {
         /// The user name.
@@ -37,13 +37,13 @@ pub enum ClientLogin {
     },
 }
 
-impl fmt::Debug for ClientLogin {
+impl fmt::Debug for ClientCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("ClientLogin").field(&self.mechanism()).finish()
     }
 }
 
-impl ClientLogin {
+impl ClientCredentials {
     /// The SASL mechanism of these credentials.
     pub fn mechanism(&self) -> Mechanism {
         match self {
@@ -58,7 +58,7 @@ impl ClientLogin {
 /// for each server message.
 #[derive(Debug)]
 pub struct ClientExchange {
-    login: ClientLogin,
+    login: ClientCredentials,
     state: State,
 }
 
@@ -80,13 +80,15 @@ enum State {
 
 impl ClientExchange {
     /// Starts an exchange and returns the first message. `nonce` must be unpredictable.
-    pub fn begin(login: ClientLogin, nonce: &str) -> (Self, Vec<u8>) {
+    pub fn begin(login: ClientCredentials, nonce: &str) -> (Self, Vec<u8>) {
         let (state, message) = match &login {
-            ClientLogin::Plain { user, password } => (State::One, format!("\0{user}\0{password}")),
-            ClientLogin::OAuthBearer { token } => {
+            ClientCredentials::Plain { user, password } => {
+                (State::One, format!("\0{user}\0{password}"))
+            }
+            ClientCredentials::OAuthBearer { token } => {
                 (State::One, format!("n,,\x01auth=Bearer {token}\x01\x01"))
             }
-            ClientLogin::Scram { user, is_token, .. } => {
+            ClientCredentials::Scram { user, is_token, .. } => {
                 let more = if *is_token { ",tokenauth=true" } else { "" };
                 let bare = format!("n={},r={nonce}{more}", to_sasl_name(user));
                 let message = format!("n,,{bare}");
@@ -110,7 +112,7 @@ impl ClientExchange {
                 let text = std::str::from_utf8(message).unwrap_or_default();
                 let given = text.strip_prefix("v=").and_then(|rest| rest.split(',').next());
                 let given = given.and_then(base64::decode);
-                if given.is_some_and(|given| super::are_equal(&given, &signature)) {
+                if given.is_some_and(|given| super::constant_time_eq(&given, &signature)) {
                     return Ok(None);
                 }
                 Err("the server does not know the password either: it is not who it says"
@@ -126,7 +128,7 @@ impl ClientExchange {
     }
 
     fn prove(&mut self, bare: &str, own_nonce: &str, message: &[u8]) -> Result<Vec<u8>, String> {
-        let ClientLogin::Scram { hash, password, .. } = &self.login else {
+        let ClientCredentials::Scram { hash, password, .. } = &self.login else {
             return Err("not an exchange of SCRAM".to_owned());
         };
         let text = std::str::from_utf8(message).unwrap_or_default();

@@ -6,7 +6,7 @@
 //! n,[a=user],^A auth=Bearer TOKEN ^A [key=value ^A]... ^A
 //! ```
 
-use super::{Accounts, Denied, Proven, Step};
+use super::{AuthenticatedUser, CredentialStore, Denied, Step};
 use crate::jwt::TokenOwner;
 
 const SEPARATOR: char = '\x01';
@@ -19,7 +19,11 @@ pub(super) struct ServerExchange {
 }
 
 impl ServerExchange {
-    pub(super) fn step(&mut self, message: &[u8], accounts: &dyn Accounts) -> Result<Step, Denied> {
+    pub(super) fn step(
+        &mut self,
+        message: &[u8],
+        accounts: &dyn CredentialStore,
+    ) -> Result<Step, Denied> {
         if let Some(reason) = self.refused.take() {
             return Err(Denied { reason, told: Some(REFUSED.to_owned()) });
         }
@@ -30,7 +34,10 @@ impl ServerExchange {
             Ok(owner) if authorization_id.is_empty() || authorization_id == owner.user => {
                 let until_ms = Some(owner.until_ms);
                 let TokenOwner { user, groups, .. } = owner;
-                Ok(Step::Done(Vec::new(), Proven { user, groups, until_ms, is_by_token: false }))
+                Ok(Step::Done(
+                    Vec::new(),
+                    AuthenticatedUser { user, groups, until_ms, is_by_token: false },
+                ))
             }
             Ok(owner) => Err(Denied::told(format!(
                 "Authentication failed: Client requested an authorization id ({authorization_id}) \

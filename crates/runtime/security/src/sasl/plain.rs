@@ -1,8 +1,8 @@
 //! The server side of SASL/PLAIN (RFC 4616): `authorization id, NUL, user, NUL, password`.
 
-use super::{Accounts, Denied, Proven, Step};
+use super::{AuthenticatedUser, CredentialStore, Denied, Step};
 
-pub(super) fn check(message: &[u8], accounts: &dyn Accounts) -> Result<Step, Denied> {
+pub(super) fn check(message: &[u8], accounts: &dyn CredentialStore) -> Result<Step, Denied> {
     let text = String::from_utf8_lossy(message);
     let parts: Vec<&str> = text.splitn(4, '\0').collect();
     let [authorization_id, user, password] = parts[..] else {
@@ -23,5 +23,5 @@ pub(super) fn check(message: &[u8], accounts: &dyn Accounts) -> Result<Step, Den
     if !authorization_id.is_empty() && authorization_id != user {
         return Err(Denied::told(super::scram::OTHER_AUTHORIZATION_ID));
     }
-    Ok(Step::Done(Vec::new(), Proven::by_password(user.to_owned())))
+    Ok(Step::Done(Vec::new(), AuthenticatedUser::by_password(user.to_owned())))
 }

@@ -10,7 +10,7 @@
 //! To prevent user enumeration, the exchange for an unknown user runs to the end with a fake salt
 //! that is stable for the life of the process.
 
-use super::{Accounts, Denied, Proven, Step, are_equal};
+use super::{AuthenticatedUser, CredentialStore, Denied, Step, constant_time_eq};
 use crate::base64;
 use crate::jwt::TokenOwner;
 use ring::{digest, hmac, pbkdf2};
@@ -150,7 +150,7 @@ pub(super) struct ServerExchange {
 #[derive(Debug)]
 struct AfterClientFirst {
     /// The identity to return if the proof is valid.
-    proven: Proven,
+    proven: AuthenticatedUser,
     /// The GS2 header, which the client repeats in its final message.
     header: String,
     /// The client-first and server-first messages, which start the signed `AuthMessage`.
@@ -165,7 +165,11 @@ impl ServerExchange {
         Self { hash, first: None }
     }
 
-    pub(super) fn step(&mut self, message: &[u8], accounts: &dyn Accounts) -> Result<Step, Denied> {
+    pub(super) fn step(
+        &mut self,
+        message: &[u8],
+        accounts: &dyn CredentialStore,
+    ) -> Result<Step, Denied> {
         let text = std::str::from_utf8(message);
         let text = text.map_err(|_| Denied::hidden("a SCRAM message that is no UTF-8"))?;
         match self.first.take() {
@@ -174,7 +178,7 @@ impl ServerExchange {
         }
     }
 
-    fn begin(&mut self, text: &str, accounts: &dyn Accounts) -> Result<Step, Denied> {
+    fn begin(&mut self, text: &str, accounts: &dyn CredentialStore) -> Result<Step, Denied> {
         let invalid = || Denied::hidden("Invalid SCRAM client first message format");
         let ClientFirst { header, bare, authorization_id, user, nonce, is_token } =
             ClientFirst::parse(text).ok_or_else(invalid)?;
@@ -185,16 +189,19 @@ impl ServerExchange {
             accounts.delegated(self.hash, &user).map(|(credential, owner)| {
                 let until_ms = Some(owner.until_ms);
                 let TokenOwner { user, groups, .. } = owner;
-                (credential, Proven { user, groups, until_ms, is_by_token: true })
+                (credential, AuthenticatedUser { user, groups, until_ms, is_by_token: true })
             })
         } else {
-            let proven = Proven::by_password(user.clone());
+            let proven = AuthenticatedUser::by_password(user.clone());
             accounts.scram(self.hash, &user).map(|credential| (credential, proven))
         };
         let is_known = known.is_some();
         let (credential, proven) = known.unwrap_or_else(|| {
             let credential = fake_credential(self.hash, &user, accounts);
-            (credential, Proven { is_by_token: is_token, ..Proven::by_password(user) })
+            (
+                credential,
+                AuthenticatedUser { is_by_token: is_token, ..AuthenticatedUser::by_password(user) },
+            )
         });
         if credential.iterations < ITERATIONS_MIN {
             return Err(Denied::hidden(format!(
@@ -238,8 +245,8 @@ fn finish(hash: ScramHash, first: AfterClientFirst, text: &str) -> Result<Step, 
     let signature = hash.sign(&first.credential.stored_key, signed.as_bytes());
     let client_key: Vec<u8> = signature.iter().zip(&proof).map(|(one, two)| one ^ two).collect();
     let found = digest::digest(hash.digest(), &client_key);
-    let is_proven =
-        are_equal(found.as_ref(), &first.credential.stored_key) && proof.len() == signature.len();
+    let is_proven = constant_time_eq(found.as_ref(), &first.credential.stored_key)
+        && proof.len() == signature.len();
     if !is_proven || !first.is_known {
         let reason = if first.is_known { "the password is wrong" } else { "there is no such user" };
         let what = if first.proven.is_by_token { "delegation token of" } else { "user" };
@@ -251,7 +258,7 @@ fn finish(hash: ScramHash, first: AfterClientFirst, text: &str) -> Result<Step, 
 }
 
 /// Builds a fake credential for an unknown user. It is deterministic and matches no password.
-fn fake_credential(hash: ScramHash, user: &str, accounts: &dyn Accounts) -> ScramCredential {
+fn fake_credential(hash: ScramHash, user: &str, accounts: &dyn CredentialStore) -> ScramCredential {
     let secret = accounts.secret();
     let drawn = |what: &str| hash.sign(&secret, format!("{what}{user}").as_bytes());
     let mut salt = drawn("salt");

@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 
 struct Known;
 
-impl Accounts for Known {
+impl CredentialStore for Known {
     fn is_password(&self, user: &str, password: &str) -> bool {
         (user, password) == ("anna", "secret")
     }
@@ -43,7 +43,7 @@ fn credential(hash: ScramHash, password: &str, salt: &[u8], iterations: u32) -> 
 }
 
 /// Runs an exchange to completion and returns the authenticated identity.
-fn run(login: ClientLogin) -> Result<Proven, Denied> {
+fn run(login: ClientCredentials) -> Result<AuthenticatedUser, Denied> {
     let mut server = Exchange::new(login.mechanism());
     let (mut client, mut message) = ClientExchange::begin(login, "client");
     loop {
@@ -63,15 +63,15 @@ fn run(login: ClientLogin) -> Result<Proven, Denied> {
     }
 }
 
-fn scram(hash: ScramHash, user: &str, password: &str) -> ClientLogin {
+fn scram(hash: ScramHash, user: &str, password: &str) -> ClientCredentials {
     let (user, password) = (user.to_owned(), password.to_owned());
-    ClientLogin::Scram { hash, user, password, is_token: false }
+    ClientCredentials::Scram { hash, user, password, is_token: false }
 }
 
 #[test]
 fn whoever_knows_the_password_is_let_in() {
     let plain = |password: &str| {
-        run(ClientLogin::Plain { user: "anna".to_owned(), password: password.to_owned() })
+        run(ClientCredentials::Plain { user: "anna".to_owned(), password: password.to_owned() })
     };
     assert_eq!(plain("secret").map(|proven| proven.user), Ok("anna".to_owned()));
     let denied = plain("Secret").expect_err("a wrong password");
@@ -87,10 +87,13 @@ fn a_delegation_token_lets_in_its_owner_and_is_no_user() {
     let hash = ScramHash::Sha256;
     let token = |user: &str, password: &str, is_token| {
         let (user, password) = (user.to_owned(), password.to_owned());
-        run(ClientLogin::Scram { hash, user, password, is_token })
+        run(ClientCredentials::Scram { hash, user, password, is_token })
     };
-    let proven =
-        Proven { until_ms: Some(9), is_by_token: true, ..Proven::by_password("anna".to_owned()) };
+    let proven = AuthenticatedUser {
+        until_ms: Some(9),
+        is_by_token: true,
+        ..AuthenticatedUser::by_password("anna".to_owned())
+    };
     assert_eq!(token("token-1", "hmac", true), Ok(proven));
     for (user, password, is_token) in [
         ("token-1", "other", true),
@@ -118,7 +121,7 @@ fn a_wrong_password_and_an_unknown_user_look_the_same() {
 
 #[test]
 fn a_token_is_refused_with_a_status_that_the_client_confirms() {
-    let token = |token: &str| run(ClientLogin::OAuthBearer { token: token.to_owned() });
+    let token = |token: &str| run(ClientCredentials::OAuthBearer { token: token.to_owned() });
     let proven = token("good").map(|proven| (proven.groups, proven.until_ms));
     assert_eq!(proven, Ok((vec!["staff".to_owned()], Some(7))));
     let denied = token("bad").expect_err("a bad token");
@@ -140,7 +143,7 @@ fn nobody_speaks_for_another() {
 #[test]
 fn the_example_of_the_standard_comes_out() {
     struct Example;
-    impl Accounts for Example {
+    impl CredentialStore for Example {
         fn is_password(&self, _: &str, _: &str) -> bool {
             false
         }
@@ -169,7 +172,7 @@ fn the_example_of_the_standard_comes_out() {
         &Example,
     );
     let signature = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
-    let proven = Proven::by_password("user".to_owned());
+    let proven = AuthenticatedUser::by_password("user".to_owned());
     assert_eq!(last, Ok(Step::Done(signature.into(), proven)));
 }
 

@@ -1,6 +1,6 @@
 //! Server-side TLS.
 
-use super::error::InvalidProtection;
+use super::error::InvalidSecurityConfig;
 use super::keystore::{StoreFiles, identity, log_if_expired, trusted_cas};
 use super::parameters::{WallClock, provider, versions};
 use super::reload::ReloadingConfig;
@@ -28,12 +28,12 @@ pub struct TlsAcceptor {
 
 impl TlsAcceptor {
     /// Creates an acceptor. Blocks while reading certificates and keys.
-    pub fn new(env: &Env, options: &SslOptions) -> Result<Self, InvalidProtection> {
+    pub fn new(env: &Env, options: &SslOptions) -> Result<Self, InvalidSecurityConfig> {
         Ok(Self { env: env.clone(), config: ReloadingConfig::new(env, options, config)? })
     }
 
     /// Creates an acceptor that negotiates HTTP/1.1 or HTTP/2 with ALPN.
-    pub fn for_http(env: &Env, options: &SslOptions) -> Result<Self, InvalidProtection> {
+    pub fn for_http(env: &Env, options: &SslOptions) -> Result<Self, InvalidSecurityConfig> {
         Ok(Self { env: env.clone(), config: ReloadingConfig::new(env, options, http_config)? })
     }
 
@@ -83,7 +83,7 @@ fn http_config(
     env: &Env,
     options: &SslOptions,
     files: &StoreFiles,
-) -> Result<Arc<ServerConfig>, InvalidProtection> {
+) -> Result<Arc<ServerConfig>, InvalidSecurityConfig> {
     let mut config = config(env, options, files)?;
     // HTTP/1.1 is preferred if the client offers both.
     Arc::make_mut(&mut config).alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
@@ -94,10 +94,10 @@ fn config(
     env: &Env,
     options: &SslOptions,
     files: &StoreFiles,
-) -> Result<Arc<ServerConfig>, InvalidProtection> {
+) -> Result<Arc<ServerConfig>, InvalidSecurityConfig> {
     let provider = provider(&options.cipher_suites)?;
     let identity = identity(&provider, options, files)?.ok_or_else(|| {
-        InvalidProtection(
+        InvalidSecurityConfig(
             "ssl.keystore.location is not set: a TLS listener needs a certificate and its key; \
              `keld cert` makes some to try with"
                 .to_owned(),
@@ -109,7 +109,7 @@ fn config(
     } else {
         let (roots, _) = trusted_cas(&*env.disk, options, files)?;
         if roots.is_empty() {
-            return Err(InvalidProtection(
+            return Err(InvalidSecurityConfig(
                 "ssl.truststore.location is not set: ssl.client.auth needs the authorities whose \
                  certificates count"
                     .to_owned(),
@@ -121,9 +121,11 @@ fn config(
             ClientAuth::Required => builder,
             ClientAuth::Requested | ClientAuth::None => builder.allow_unauthenticated(),
         };
-        builder.build().map_err(|error| InvalidProtection(format!("ssl.truststore: {error}")))?
+        builder
+            .build()
+            .map_err(|error| InvalidSecurityConfig(format!("ssl.truststore: {error}")))?
     };
-    let invalid = |error: rustls::Error| InvalidProtection(format!("ssl.keystore: {error}"));
+    let invalid = |error: rustls::Error| InvalidSecurityConfig(format!("ssl.keystore: {error}"));
     let time = Arc::new(WallClock(Arc::clone(&env.clock)));
     let mut config = ServerConfig::builder_with_details(provider, time)
         .with_protocol_versions(&versions(&options.protocols)?)

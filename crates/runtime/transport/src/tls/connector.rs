@@ -1,6 +1,6 @@
 //! Client-side TLS.
 
-use super::error::{InvalidProtection, Refused};
+use super::error::{InvalidSecurityConfig, Refused};
 use super::keystore::{StoreFiles, identity, trusted_cas};
 use super::parameters::{WallClock, provider, versions};
 use super::reload::ReloadingConfig;
@@ -29,7 +29,7 @@ pub struct TlsConnector {
 
 impl TlsConnector {
     /// Creates a connector. Blocks while reading certificates and keys.
-    pub fn new(env: &Env, options: &SslOptions) -> Result<Self, InvalidProtection> {
+    pub fn new(env: &Env, options: &SslOptions) -> Result<Self, InvalidSecurityConfig> {
         Ok(Self { config: ReloadingConfig::new(env, options, config)? })
     }
 
@@ -63,7 +63,7 @@ fn config(
     env: &Env,
     options: &SslOptions,
     files: &StoreFiles,
-) -> Result<Arc<ClientConfig>, InvalidProtection> {
+) -> Result<Arc<ClientConfig>, InvalidSecurityConfig> {
     let provider = provider(&options.cipher_suites)?;
     let (roots, trusted) = trusted_cas(&*env.disk, options, files)?;
     let webpki = if roots.is_empty() {
@@ -72,7 +72,7 @@ fn config(
         let builder =
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
         let built = builder.build();
-        Some(built.map_err(|error| InvalidProtection(format!("ssl.truststore: {error}")))?)
+        Some(built.map_err(|error| InvalidSecurityConfig(format!("ssl.truststore: {error}")))?)
     };
     let verifier = Verifier {
         webpki,
@@ -81,7 +81,7 @@ fn config(
         checks_host_names: options.checks_host_names,
     };
     let identity = identity(&provider, options, files)?;
-    let invalid = |error: rustls::Error| InvalidProtection(format!("ssl.keystore: {error}"));
+    let invalid = |error: rustls::Error| InvalidSecurityConfig(format!("ssl.keystore: {error}"));
     let time = Arc::new(WallClock(Arc::clone(&env.clock)));
     let builder = ClientConfig::builder_with_details(provider, time)
         .with_protocol_versions(&versions(&options.protocols)?)
@@ -111,7 +111,7 @@ struct Verifier {
 impl Verifier {
     fn is_trusted_itself(&self, certificate: &[u8], now: UnixTime) -> bool {
         let now_ms = i64::try_from(now.as_secs()).unwrap_or(i64::MAX).saturating_mul(1000);
-        let holds = Certificate::parse(certificate).is_some_and(|known| known.holds_at(now_ms));
+        let holds = Certificate::parse(certificate).is_some_and(|known| known.is_valid_at(now_ms));
         holds && self.trusted.iter().any(|known| known == certificate)
     }
 }

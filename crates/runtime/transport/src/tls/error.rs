@@ -7,7 +7,7 @@ use std::io;
 /// Invalid TLS or SASL options. The message names the option and the cause.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct InvalidProtection(pub String);
+pub struct InvalidSecurityConfig(pub String);
 
 /// A non-retriable TLS or SASL failure, carried inside an [`io::Error`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! Loads keystores and truststores. PEM and PKCS#12 are detected from the content, whatever type is
 //! configured.
 
-use super::error::InvalidProtection;
+use super::error::InvalidSecurityConfig;
 use keld_config::{Secret, SslOptions, StoreOptions, Text};
 use keld_env::{Disk, FileKind};
 use keld_security::certificate::{Certificate, chain_of};
@@ -38,11 +38,11 @@ pub(super) struct Identity {
 pub(super) fn read_files(
     disk: &dyn Disk,
     options: &SslOptions,
-) -> Result<StoreFiles, InvalidProtection> {
+) -> Result<StoreFiles, InvalidSecurityConfig> {
     let read = |name: &str, store: &StoreOptions, parts: &[&str]| {
         let read = |path: &Path| {
             read_store(disk, path, parts).map_err(|error| {
-                InvalidProtection(format!("{name}.location={}: {error}", path.display()))
+                InvalidSecurityConfig(format!("{name}.location={}: {error}", path.display()))
             })
         };
         store.location.as_deref().map(read).transpose()
@@ -78,13 +78,13 @@ pub(super) fn identity(
     provider: &CryptoProvider,
     options: &SslOptions,
     files: &StoreFiles,
-) -> Result<Option<Identity>, InvalidProtection> {
+) -> Result<Option<Identity>, InvalidSecurityConfig> {
     let store = &options.keystore;
     if store.is_empty() {
         return Ok(None);
     }
     let (place, content) = content("ssl.keystore", store, files.keystore.as_deref(), true)?;
-    let wrong = |reason: &str| InvalidProtection(format!("{place}: {reason}"));
+    let wrong = |reason: &str| InvalidSecurityConfig(format!("{place}: {reason}"));
     let key = content.key.ok_or_else(|| wrong("it has no private key"))?;
     let key = match key {
         PrivateKey::Pkcs8(der) => PrivateKeyDer::from(PrivatePkcs8KeyDer::from(der)),
@@ -107,7 +107,7 @@ pub(super) fn trusted_cas(
     disk: &dyn Disk,
     options: &SslOptions,
     files: &StoreFiles,
-) -> Result<(RootCertStore, Vec<Vec<u8>>), InvalidProtection> {
+) -> Result<(RootCertStore, Vec<Vec<u8>>), InvalidSecurityConfig> {
     let store = &options.truststore;
     let (place, certificates) = if store.is_empty() {
         let read = |path: &&str| {
@@ -124,11 +124,11 @@ pub(super) fn trusted_cas(
     for certificate in &certificates {
         let added = roots.add(CertificateDer::from(certificate.clone()));
         if let (Err(error), false) = (added, store.is_empty()) {
-            return Err(InvalidProtection(format!("{place}: a certificate of it: {error}")));
+            return Err(InvalidSecurityConfig(format!("{place}: a certificate of it: {error}")));
         }
     }
     if roots.is_empty() && !store.is_empty() {
-        return Err(InvalidProtection(format!("{place}: it has no certificate")));
+        return Err(InvalidSecurityConfig(format!("{place}: it has no certificate")));
     }
     Ok((roots, certificates))
 }
@@ -139,24 +139,23 @@ fn content(
     store: &StoreOptions,
     file: Option<&[u8]>,
     wants_key: bool,
-) -> Result<(String, StoreContent), InvalidProtection> {
+) -> Result<(String, StoreContent), InvalidSecurityConfig> {
     let password = store.password.as_ref().map(Secret::reveal);
     let key_password = store.key_password.as_ref().map(Secret::reveal).or(password);
     let Some(file) = file else {
         let options = if wants_key { ("certificate.chain", "key") } else { ("certificates", "") };
         let place = format!("{name}.{}", options.0);
         let Some(certificates) = &store.certificates else {
-            return Err(InvalidProtection(format!("{place} is missing beside {name}.key")));
+            return Err(InvalidSecurityConfig(format!("{place} is missing beside {name}.key")));
         };
         let certificates = pem::certificates(certificates.reveal())
-            .map_err(|error| InvalidProtection(format!("{place}: {error}")))?;
+            .map_err(|error| InvalidSecurityConfig(format!("{place}: {error}")))?;
         let key = match &store.key {
-            Some(key) => Some(
-                pem::private_key(key.reveal(), key_password)
-                    .map_err(|error| InvalidProtection(format!("{name}.{}: {error}", options.1)))?,
-            ),
+            Some(key) => Some(pem::private_key(key.reveal(), key_password).map_err(|error| {
+                InvalidSecurityConfig(format!("{name}.{}: {error}", options.1))
+            })?),
             None if wants_key => {
-                return Err(InvalidProtection(format!("{name}.key is missing beside {place}")));
+                return Err(InvalidSecurityConfig(format!("{name}.key is missing beside {place}")));
             }
             None => None,
         };
@@ -164,7 +163,7 @@ fn content(
     };
     let path = store.location.as_deref().unwrap_or(Path::new("")).display().to_string();
     let place = format!("{name}.location={path}");
-    let wrong = |reason: String| InvalidProtection(format!("{place}: {reason}"));
+    let wrong = |reason: String| InvalidSecurityConfig(format!("{place}: {reason}"));
     let content = match file {
         // Magic numbers of JKS and JCEKS.
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
@@ -193,7 +192,7 @@ fn content(
 /// Logs an error if the local certificate is expired or not yet valid, since peers will reject it.
 pub(super) fn log_if_expired(identity: &Identity, now_ms: i64) {
     let own = identity.chain.first().and_then(|der| Certificate::parse(der.as_ref()));
-    if let Some(own) = own.filter(|own| !own.holds_at(now_ms)) {
+    if let Some(own) = own.filter(|own| !own.is_valid_at(now_ms)) {
         let subject = own.subject();
         tracing::error!(subject, "this node's certificate has expired, or does not hold yet");
     }

@@ -1,6 +1,6 @@
 //! TLS parameters: protocol versions, cipher suites and the time source.
 
-use super::error::InvalidProtection;
+use super::error::InvalidSecurityConfig;
 use keld_env::Clock;
 use rustls::SupportedProtocolVersion;
 use rustls::crypto::CryptoProvider;
@@ -21,7 +21,7 @@ impl rustls::time_provider::TimeProvider for WallClock {
 
 /// The crypto provider, restricted to the suites in `ssl.cipher.suites`.
 #[expect(deprecated, reason = "key exchange against quantum computers is in aws-lc-rs only")]
-pub(super) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, InvalidProtection> {
+pub(super) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, InvalidSecurityConfig> {
     let mut provider = rustls::crypto::ring::default_provider();
     if suites.is_empty() {
         return Ok(Arc::new(provider));
@@ -32,7 +32,7 @@ pub(super) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, Invalid
     let known: Vec<String> = provider.cipher_suites.iter().map(names).collect();
     provider.cipher_suites.retain(|suite| suites.contains(&names(suite)));
     if provider.cipher_suites.is_empty() {
-        return Err(InvalidProtection(format!(
+        return Err(InvalidSecurityConfig(format!(
             "ssl.cipher.suites={}: none of them is offered; there are {}",
             suites.join(","),
             known.join(",")
@@ -44,14 +44,14 @@ pub(super) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, Invalid
 /// The TLS versions listed in `ssl.enabled.protocols`.
 pub(super) fn versions(
     names: &[String],
-) -> Result<Vec<&'static SupportedProtocolVersion>, InvalidProtection> {
+) -> Result<Vec<&'static SupportedProtocolVersion>, InvalidSecurityConfig> {
     let mut versions = Vec::new();
     for name in names {
         versions.push(match &**name {
             "TLSv1.3" => &rustls::version::TLS13,
             "TLSv1.2" => &rustls::version::TLS12,
             other => {
-                return Err(InvalidProtection(format!(
+                return Err(InvalidSecurityConfig(format!(
                     "ssl.enabled.protocols: {other} is not offered, because it is broken; there \
                      are TLSv1.2 and TLSv1.3"
                 )));
@@ -60,7 +60,7 @@ pub(super) fn versions(
     }
     if versions.is_empty() {
         let text = "ssl.enabled.protocols: name TLSv1.2, TLSv1.3 or both";
-        return Err(InvalidProtection(text.to_owned()));
+        return Err(InvalidSecurityConfig(text.to_owned()));
     }
     Ok(versions)
 }

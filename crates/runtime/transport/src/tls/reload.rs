@@ -1,6 +1,6 @@
 //! Reloads the TLS configuration when its key or certificate files change.
 
-use super::error::InvalidProtection;
+use super::error::InvalidSecurityConfig;
 use super::keystore::{StoreFiles, read_files};
 use keld_config::SslOptions;
 use keld_env::{Env, Monotonic};
@@ -11,7 +11,7 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) type BuildConfig<C> =
-    fn(&Env, &SslOptions, &StoreFiles) -> Result<Arc<C>, InvalidProtection>;
+    fn(&Env, &SslOptions, &StoreFiles) -> Result<Arc<C>, InvalidSecurityConfig>;
 
 /// A TLS configuration that is rebuilt when its files change.
 pub(super) struct ReloadingConfig<C> {
@@ -33,7 +33,7 @@ impl<C: Send + Sync + 'static> ReloadingConfig<C> {
         env: &Env,
         options: &SslOptions,
         make: BuildConfig<C>,
-    ) -> Result<Arc<Self>, InvalidProtection> {
+    ) -> Result<Arc<Self>, InvalidSecurityConfig> {
         let files = read_files(&*env.disk, options)?;
         let made = make(env, options, &files)?;
         let current = Mutex::new(Current { files, made, checked_at: env.clock.monotonic() });

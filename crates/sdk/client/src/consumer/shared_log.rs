@@ -16,7 +16,7 @@ use keld_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use keld_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
-use keld_wire::{Records, Sifted, Sought, Str};
+use keld_wire::{FetchFilter, Records, SkippedRecords, Str};
 use std::time::Duration;
 
 /// The last API versions that use topic names instead of IDs.
@@ -70,7 +70,7 @@ struct Fetched {
     high_watermark: Offset,
     last_stable: Offset,
     aborted: Vec<AbortedRange>,
-    sifted: Option<Sifted>,
+    sifted: Option<SkippedRecords>,
 }
 
 /// The result of [`SharedLog::append`].
@@ -145,8 +145,8 @@ impl SharedLog {
         &self,
         from: Offset,
         isolation: IsolationLevel,
-        sought: Option<(&Sought, Offset)>,
-    ) -> Result<(StoredBatches, Option<Sifted>), ClientError> {
+        sought: Option<(&FetchFilter, Offset)>,
+    ) -> Result<(StoredBatches, Option<SkippedRecords>), ClientError> {
         let what = format!("reading {}", self.partition);
         self.reader.retrying(&what, || self.stored_batches_once(from, isolation, sought)).await
     }
@@ -155,8 +155,8 @@ impl SharedLog {
         &self,
         from: Offset,
         isolation: IsolationLevel,
-        sought: Option<(&Sought, Offset)>,
-    ) -> Result<(StoredBatches, Option<Sifted>), ClientError> {
+        sought: Option<(&FetchFilter, Offset)>,
+    ) -> Result<(StoredBatches, Option<SkippedRecords>), ClientError> {
         let mut fetched = self.fetch(from, Duration::ZERO, isolation, sought).await?;
         let end = match isolation {
             IsolationLevel::ReadCommitted => fetched.last_stable,
@@ -184,7 +184,7 @@ impl SharedLog {
         from: Offset,
         wait: Duration,
         isolation: IsolationLevel,
-        sought: Option<(&Sought, Offset)>,
+        sought: Option<(&FetchFilter, Offset)>,
     ) -> Result<Fetched, ClientError> {
         let leader = self.leader(&self.reader).await?;
         let mut request = FetchRequest {

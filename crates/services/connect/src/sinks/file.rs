@@ -15,7 +15,7 @@ use keld_pipes::{Form, Item, Kind, Payload, Setting};
 use keld_types::TopicPartition;
 
 use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
-use crate::worker_context::Place;
+use crate::worker_context::WorkerContext;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -31,7 +31,7 @@ const KIND: Kind = Kind {
 };
 
 struct FileSink {
-    place: Place,
+    place: WorkerContext,
     folder: PathBuf,
     open: BTreeMap<TopicPartition, OutputFile>,
 }

@@ -15,7 +15,7 @@ use keld_types::TopicPartition;
 use serde_json::{Value, json};
 
 use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
-use crate::worker_context::{CA_CERTIFICATES, Place};
+use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -125,7 +125,7 @@ pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
 
 /// Creates the endpoint for a URL. `setting` names the URL's setting in errors.
 pub(super) async fn endpoint(
-    place: &Place,
+    place: &WorkerContext,
     options: &Options,
     setting: &str,
     url: String,

@@ -23,7 +23,7 @@ use keld_types::{Offset, TopicName, TopicPartition};
 use self::catalog::{Catalog, CommitOutcome};
 use self::storage::TableStorage;
 use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
-use crate::worker_context::{CA_CERTIFICATES, Place};
+use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
@@ -99,7 +99,7 @@ const ROW_BYTES: usize = 100;
 const ATTEMPTS_MAX: u32 = 100;
 
 struct TableSink {
-    place: Place,
+    place: WorkerContext,
     /// The prefix of the table properties that store this pipe's offsets.
     prefix: String,
     catalog: Catalog,

@@ -20,7 +20,7 @@ mod trigger;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use keld_pipes::postgres::Changes;
+use keld_pipes::postgres::PgOutputDecoder;
 use keld_pipes::{Form, Item, Kind, Options, Setting};
 
 use self::checkpoint::{Checkpoint, WalPosition};
@@ -93,7 +93,7 @@ struct Session<'a> {
     checkpoint: Checkpoint<'a>,
     slot: Slot,
     publications: Publications,
-    changes: Changes,
+    changes: PgOutputDecoder,
 }
 
 impl<'a> Session<'a> {
@@ -132,7 +132,8 @@ impl<'a> Session<'a> {
         }
         publications.reconcile(&mut control, &mut checkpoint).await?;
         let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
-        let changes = Changes::new(prefix.unwrap_or(&flow.pipe.name), options.text("database"));
+        let changes =
+            PgOutputDecoder::new(prefix.unwrap_or(&flow.pipe.name), options.text("database"));
         Ok(Self { login, control, checkpoint, slot, publications, changes })
     }
 

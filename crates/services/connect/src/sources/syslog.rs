@@ -13,7 +13,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use keld_env::{Address, Datagrams, Stream};
-use keld_pipes::syslog::Frames;
+use keld_pipes::syslog::SyslogFramer;
 use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
 use keld_transport::timer;
 use keld_transport::tls::TlsAcceptor;
@@ -55,7 +55,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
-    let mut frames = Frames::default();
+    let mut frames = SyslogFramer::default();
     frames.push(body);
     let mut items = Vec::new();
     while let Some(message) = frames.next_message().map_err(|error| error.to_string())? {
@@ -195,7 +195,7 @@ async fn accept(
 }
 
 async fn read(flow: &SourceContext, mut stream: Box<dyn Stream>) -> Result<(), String> {
-    let mut frames = Frames::default();
+    let mut frames = SyslogFramer::default();
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let length = poll_fn(|context| stream.poll_read(context, &mut buffer)).await;

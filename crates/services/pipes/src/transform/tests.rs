@@ -14,8 +14,8 @@ fn item() -> Item {
     Item::new(value, 0)
 }
 
-fn customers() -> Latest {
-    let mut latest = Latest::new(["customers"].into_iter(), 1000);
+fn customers() -> LookupTables {
+    let mut latest = LookupTables::new(["customers"].into_iter(), 1000);
     let anna = "{\"city\":\"Gdańsk\"}".as_bytes();
     latest.put("customers", Some(b"anna"), Some(anna)).expect("room");
     latest
@@ -24,7 +24,7 @@ fn customers() -> Latest {
 fn after(steps: &[&str]) -> Item {
     let mut item = item();
     for step in steps {
-        let step = Step::parse(step).expect(step);
+        let step = Transform::parse(step).expect(step);
         assert_eq!(step.apply(&mut item, &customers()), Ok(true), "{}", step.text);
     }
     item
@@ -57,7 +57,7 @@ fn each_step_does_what_it_says() {
         json!({ "msg": "card 4111111111111111 refused", "attrs": { "http.method": "GET" } });
     assert_eq!(projected.value, Payload::Json(expected));
     assert_eq!(
-        Step::parse("filter .level = warn").expect("valid").apply(&mut item(), &customers()),
+        Transform::parse("filter .level = warn").expect("valid").apply(&mut item(), &customers()),
         Ok(false)
     );
 }
@@ -69,8 +69,9 @@ fn item_of(text: &'static str) -> Item {
 #[test]
 fn what_is_no_json_can_be_filtered_and_nothing_else() {
     let mut plain = item_of("plain");
-    let apply =
-        |step: &str, item: &mut Item| Step::parse(step).expect("valid").apply(item, &customers());
+    let apply = |step: &str, item: &mut Item| {
+        Transform::parse(step).expect("valid").apply(item, &customers())
+    };
     assert_eq!(apply("filter value ~ lai", &mut plain), Ok(true));
     let refused = apply("remove .a", &mut plain);
     assert!(refused.expect_err("no JSON").starts_with("the value is no JSON: "));
@@ -88,7 +89,7 @@ fn an_event_gets_what_a_topic_says_of_its_key() {
     let expected = json!({ "attrs": { "customer": { "city": "Gdańsk" } } });
     assert_eq!(changed.value, Payload::Json(expected));
     for (key, told) in [(".attrs.card", "41111234"), (".attrs.missing", "null")] {
-        let step = Step::parse(&format!("enrich customers by {key} as .customer or fail"));
+        let step = Transform::parse(&format!("enrich customers by {key} as .customer or fail"));
         let refused = step.expect("valid").apply(&mut item(), &customers());
         let reason = format!("topic customers has no record of the key {told}");
         assert_eq!(refused, Err(reason));
@@ -101,7 +102,7 @@ fn a_value_is_written_by_its_schema_or_stays_as_it_came() {
     let schema = Schema::parse_stored(Format::Avro, text, &[]).expect("valid");
     let mut latest = customers();
     latest.schema = Some(RegisteredSchema { id: 258, schema: schema.into() });
-    let step = Step::parse("convert a-value").expect("valid");
+    let step = Transform::parse("convert a-value").expect("valid");
     let converted = |mut item: Item| (step.apply(&mut item, &latest), item);
     assert_eq!(converted(item_of("{\"n\":3}")), (Ok(true), item_of("\0\0\0\x01\x02\x06")));
     assert_eq!(converted(Item::default()), (Ok(true), Item::default()));
@@ -133,7 +134,7 @@ fn what_is_no_step_is_told_with_an_example() {
         ("enrich customers by id as .customer", "write such as `enrich customers by ."),
         ("enrich customers by .id as .customer or", "write such as `enrich"),
     ] {
-        let refused = Step::parse(text).expect_err(text);
+        let refused = Transform::parse(text).expect_err(text);
         assert!(refused.contains(reason), "{text}: {refused}");
     }
 }

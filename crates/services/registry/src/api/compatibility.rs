@@ -2,7 +2,7 @@
 
 use super::{RequestContext, RequestOutcome};
 use crate::content::Content;
-use crate::error::Refusal;
+use crate::error::RegistryError;
 use crate::state::{State, Version};
 use crate::subject::Subject;
 use keld_schemas::{Direction, Level, Policy, Schema, check};
@@ -152,7 +152,7 @@ impl RequestContext<'_> {
     }
 
     /// Checks the request's schema against the same versions as a registration would.
-    pub(super) fn check_all(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn check_all(&self, subject: &Subject) -> Result<RequestOutcome, RegistryError> {
         let sent = self.sent()?;
         let settings = EffectiveConfig::of(self.state, subject);
         let (schema, content) = self.parse_sent(&sent, subject, self.is_normalizing(&settings))?;
@@ -170,7 +170,7 @@ impl RequestContext<'_> {
         &self,
         subject: &Subject,
         version: &str,
-    ) -> Result<RequestOutcome, Refusal> {
+    ) -> Result<RequestOutcome, RegistryError> {
         let (subject, number, earlier) = self.find_version(subject, version)?;
         let sent = self.sent()?;
         let settings = EffectiveConfig::of(self.state, &subject);
@@ -185,8 +185,8 @@ pub(crate) fn compare(
     subject: &str,
     from: &str,
     to: &str,
-) -> Result<Vec<String>, Refusal> {
-    let call = super::Call::default();
+) -> Result<Vec<String>, RegistryError> {
+    let call = super::ApiRequest::default();
     let request = RequestContext { state, call: &call, context: None };
     let subject = request.subject(subject)?;
     let (_, number, earlier) = request.find_version(&subject, from)?;

@@ -2,7 +2,7 @@
 
 use super::compatibility::{DEFAULT_LEVEL, EffectiveConfig};
 use super::{RequestContext, RequestOutcome, given};
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::Key;
 use crate::state::{State, scope_of};
 use crate::subject::{DEFAULT_CONTEXT, Subject, context, split};
@@ -33,7 +33,7 @@ const CONFIG_FIELDS: [(&str, IsValid); 10] = [
 
 impl RequestContext<'_> {
     /// Resolves the storage key of a config or mode, and the subject if it is subject-level.
-    fn scope(&self, of: Option<&str>) -> Result<(String, Option<Subject>), Refusal> {
+    fn scope(&self, of: Option<&str>) -> Result<(String, Option<Subject>), RegistryError> {
         match of {
             None => Ok((scope_of(self.context()), None)),
             Some(name) => match split(name) {
@@ -46,7 +46,7 @@ impl RequestContext<'_> {
         }
     }
 
-    pub(super) fn config(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn config(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
         let (scope, subject) = self.scope(of)?;
         let own = self.state.config(&scope);
         let level = |level: Level| json!({ "compatibilityLevel": level.name() });
@@ -63,16 +63,16 @@ impl RequestContext<'_> {
             None if subject.is_none() => Ok(RequestOutcome::read(level(DEFAULT_LEVEL))),
             None => {
                 let message = format!("{scope} has no compatibility level of its own");
-                Err(Refusal::new(RegistryErrorKind::NoConfig, message))
+                Err(RegistryError::new(RegistryErrorKind::NoConfig, message))
             }
         }
     }
 
-    pub(super) fn set_config(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn set_config(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
         let (scope, subject) = self.scope(of)?;
         let body = self.body()?;
         let invalid =
-            |message: String| Refusal::new(RegistryErrorKind::InvalidCompatibility, message);
+            |message: String| RegistryError::new(RegistryErrorKind::InvalidCompatibility, message);
         // Fields absent from the request keep their values.
         let mut members = self.state.config(&scope).cloned().unwrap_or_default();
         if let Some(subject) = &subject {
@@ -107,7 +107,7 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::write(vec![record], Value::Object(body)))
     }
 
-    pub(super) fn delete_config(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn delete_config(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
         let (scope, _) = self.scope(of)?;
         let Some(own) = self.state.config(&scope) else {
             if of.is_none() {
@@ -116,7 +116,7 @@ impl RequestContext<'_> {
                 ));
             }
             let message = format!("{scope} has no compatibility level of its own");
-            return Err(Refusal::new(RegistryErrorKind::NoSubject, message));
+            return Err(RegistryError::new(RegistryErrorKind::NoSubject, message));
         };
         let answer = Value::Object(shown(own));
         Ok(RequestOutcome::write(self.state.tombstones(&Key::Config(scope)), answer))
@@ -130,11 +130,11 @@ impl RequestContext<'_> {
 
     /// Checks that the mode allows a registration. Returns whether it is an import with a client's
     /// ID.
-    pub(super) fn may_write(&self, subject: &Subject, has_id: bool) -> Result<bool, Refusal> {
+    pub(super) fn may_write(&self, subject: &Subject, has_id: bool) -> Result<bool, RegistryError> {
         let mode = self.mode_of(subject);
         let refused = |why: &str| {
             let message = format!("{subject} is in mode {mode}, {why}");
-            Err(Refusal::new(RegistryErrorKind::NotPermitted, message))
+            Err(RegistryError::new(RegistryErrorKind::NotPermitted, message))
         };
         match (mode, has_id) {
             ("READONLY" | "READONLY_OVERRIDE", _) => refused("in which nothing is written"),
@@ -146,11 +146,11 @@ impl RequestContext<'_> {
     }
 
     /// Checks that the mode allows deletes, which every writable mode does.
-    pub(super) fn may_delete(&self, subject: &Subject) -> Result<(), Refusal> {
+    pub(super) fn may_delete(&self, subject: &Subject) -> Result<(), RegistryError> {
         self.may_write(subject, matches!(self.mode_of(subject), "IMPORT" | "FORWARD")).map(|_| ())
     }
 
-    pub(super) fn mode(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn mode(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
         let (scope, subject) = self.scope(of)?;
         let mode = match (self.state.mode(&scope), &subject) {
             (Some(mode), _) => mode,
@@ -158,20 +158,20 @@ impl RequestContext<'_> {
             (None, Some(subject)) if self.flag("defaultToGlobal") => self.mode_of(subject),
             (None, Some(_)) => {
                 let message = format!("{scope} has no mode of its own");
-                return Err(Refusal::new(RegistryErrorKind::NoMode, message));
+                return Err(RegistryError::new(RegistryErrorKind::NoMode, message));
             }
         };
         Ok(RequestOutcome::read(json!({ "mode": mode })))
     }
 
-    pub(super) fn set_mode(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn set_mode(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
         let (scope, subject) = self.scope(of)?;
         let body = self.body()?;
         let mode = given(&body, "mode").and_then(Value::as_str).unwrap_or_default();
         let mode = mode.to_uppercase();
         if !MODES.contains(&mode.as_str()) {
             let message = format!("{mode:?} is none of {}", MODES.join(", "));
-            return Err(Refusal::new(RegistryErrorKind::InvalidMode, message));
+            return Err(RegistryError::new(RegistryErrorKind::InvalidMode, message));
         }
         let mut records = Vec::new();
         if mode == "IMPORT" && !self.flag("force") {
@@ -189,7 +189,7 @@ impl RequestContext<'_> {
                     let message = format!(
                         "{subject} has schemas, whose ids imported ones could take: delete them, or use force"
                     );
-                    return Err(Refusal::new(RegistryErrorKind::NotPermitted, message));
+                    return Err(RegistryError::new(RegistryErrorKind::NotPermitted, message));
                 }
                 let deleted: Vec<i32> =
                     versions.into_iter().flat_map(|all| all.keys().copied()).collect();
@@ -204,7 +204,7 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::write(records, json!({ "mode": mode })))
     }
 
-    pub(super) fn delete_mode(&self, of: Option<&str>) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn delete_mode(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
         let (scope, subject) = self.scope(of)?;
         let own = self.state.mode(&scope);
         // A recursive delete also removes the modes of the context's subjects.
@@ -216,22 +216,22 @@ impl RequestContext<'_> {
         let all: Vec<&str> = self.state.with_mode().filter(goes).collect();
         if all.is_empty() {
             let message = format!("{scope} has no mode of its own");
-            return Err(Refusal::new(RegistryErrorKind::NoMode, message));
+            return Err(RegistryError::new(RegistryErrorKind::NoMode, message));
         }
         let records =
             all.into_iter().flat_map(|of| self.state.tombstones(&Key::Mode(of.to_owned())));
         Ok(RequestOutcome::write(records.collect(), json!({ "mode": own.unwrap_or(DEFAULT_MODE) })))
     }
 
-    pub(super) fn delete_context(&self, context: &str) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn delete_context(&self, context: &str) -> Result<RequestOutcome, RegistryError> {
         let is_used =
             self.state.subjects().any(|(name, _)| Subject::of_record(name).context() == context);
         if is_used || context == DEFAULT_CONTEXT {
             let message = format!("the context {context} is in use");
-            return Err(Refusal::new(RegistryErrorKind::ContextNotEmpty, message));
+            return Err(RegistryError::new(RegistryErrorKind::ContextNotEmpty, message));
         }
         let records = self.state.tombstones(&Key::Context(context.to_owned()));
-        Ok(RequestOutcome { records, answer: super::Answer::Empty })
+        Ok(RequestOutcome { records, answer: super::ResponseBody::Empty })
     }
 }
 

@@ -2,7 +2,7 @@
 //! deleted one is tombstoned, and its ID is never reused.
 
 use super::{RequestContext, RequestOutcome};
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::{Key, Record};
 use crate::state::{State, Version};
 use crate::subject::Subject;
@@ -10,10 +10,10 @@ use serde_json::json;
 use std::collections::BTreeMap;
 
 impl RequestContext<'_> {
-    fn all_versions(&self, subject: &Subject) -> Result<&BTreeMap<i32, Version>, Refusal> {
+    fn all_versions(&self, subject: &Subject) -> Result<&BTreeMap<i32, Version>, RegistryError> {
         let message = || format!("there is no subject {subject}");
         let versions = self.state.versions(subject);
-        versions.ok_or_else(|| Refusal::new(RegistryErrorKind::NoSubject, message()))
+        versions.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSubject, message()))
     }
 
     /// Rejects the deletion of a referenced version. References from versions deleted with it are
@@ -23,7 +23,7 @@ impl RequestContext<'_> {
         subject: &Subject,
         versions: &[i32],
         is_final: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RegistryError> {
         let key = subject.key();
         for version in versions {
             let referrers = self.state.referrers(subject, *version);
@@ -34,13 +34,16 @@ impl RequestContext<'_> {
             if let Some((name, number, _)) = referrer {
                 let message =
                     format!("{name} version {number} refers to {subject} version {version}");
-                return Err(Refusal::new(RegistryErrorKind::Referenced, message));
+                return Err(RegistryError::new(RegistryErrorKind::Referenced, message));
             }
         }
         Ok(())
     }
 
-    pub(super) fn delete_subject(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn delete_subject(
+        &self,
+        subject: &Subject,
+    ) -> Result<RequestOutcome, RegistryError> {
         self.may_delete(subject)?;
         let versions = self.all_versions(subject)?;
         let is_final = self.flag("permanent");
@@ -49,7 +52,7 @@ impl RequestContext<'_> {
         if is_final {
             if !live.is_empty() {
                 let message = format!("{subject} must be deleted before it is deleted for good");
-                return Err(Refusal::new(RegistryErrorKind::SubjectNotDeleted, message));
+                return Err(RegistryError::new(RegistryErrorKind::SubjectNotDeleted, message));
             }
             let all: Vec<i32> = versions.keys().copied().collect();
             self.check_referrers(subject, &all, true)?;
@@ -58,7 +61,7 @@ impl RequestContext<'_> {
         if live.is_empty() {
             let message =
                 format!("{subject} was deleted; add permanent=true to delete it for good");
-            return Err(Refusal::new(RegistryErrorKind::SubjectDeleted, message));
+            return Err(RegistryError::new(RegistryErrorKind::SubjectDeleted, message));
         }
         self.check_referrers(subject, &live, false)?;
         let last = versions.keys().next_back().copied().unwrap_or_default();
@@ -71,7 +74,7 @@ impl RequestContext<'_> {
         &self,
         subject: &Subject,
         text: &str,
-    ) -> Result<RequestOutcome, Refusal> {
+    ) -> Result<RequestOutcome, RegistryError> {
         self.may_delete(subject)?;
         let wanted = super::lookups::version_number(text)?;
         let versions = self.all_versions(subject)?;
@@ -85,19 +88,19 @@ impl RequestContext<'_> {
         };
         let message = || format!("{subject} has no version {text}");
         let (number, version) =
-            found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoVersion, message()))?;
+            found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoVersion, message()))?;
         match (is_final, version.is_deleted) {
             (true, false) => {
                 let message = format!(
                     "{subject} version {number} must be deleted before it is deleted for good"
                 );
-                Err(Refusal::new(RegistryErrorKind::VersionNotDeleted, message))
+                Err(RegistryError::new(RegistryErrorKind::VersionNotDeleted, message))
             }
             (false, true) => {
                 let message = format!(
                     "{subject} version {number} was deleted; add permanent=true to delete it for good"
                 );
-                Err(Refusal::new(RegistryErrorKind::VersionDeleted, message))
+                Err(RegistryError::new(RegistryErrorKind::VersionDeleted, message))
             }
             _ => {
                 self.check_referrers(subject, &[number], is_final)?;

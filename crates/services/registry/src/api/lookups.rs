@@ -1,8 +1,8 @@
 //! The read endpoints: subjects, versions and schemas by ID or GUID.
 
-use super::{Answer, RequestContext, RequestOutcome, SCHEMAS_MAX};
+use super::{RequestContext, RequestOutcome, ResponseBody, SCHEMAS_MAX};
 use crate::content::{Content, Guid, Reference};
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::error::{RegistryError, RegistryErrorKind};
 use crate::state::{Version, in_context};
 use crate::subject::{Subject, split};
 use keld_schemas::{Format, Schema};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 impl RequestContext<'_> {
     /// `GET /schemas`: lists every version with its schema.
-    pub(super) fn schemas(&self) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn schemas(&self) -> Result<RequestOutcome, RegistryError> {
         let mut found = Vec::new();
         for (name, versions) in self.with_prefix(self.text("subjectPrefix").unwrap_or_default()) {
             let visible = self.visible(versions);
@@ -68,7 +68,7 @@ impl RequestContext<'_> {
         versions.map(|(number, version)| (*number, version)).collect()
     }
 
-    pub(super) fn subjects(&self) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn subjects(&self) -> Result<RequestOutcome, RegistryError> {
         let everywhere = if self.context.is_some() { "" } else { ":*:" };
         let prefix = self.text("subjectPrefix").unwrap_or(everywhere);
         let names = self.with_prefix(prefix).filter(|(_, versions)| {
@@ -81,9 +81,9 @@ impl RequestContext<'_> {
 
     /// Looks up a schema ID in the context of the `subject` parameter or the path, or else in the
     /// first context that has it.
-    fn content_of(&self, id: &str) -> Result<(String, i32, &Content), Refusal> {
+    fn content_of(&self, id: &str) -> Result<(String, i32, &Content), RegistryError> {
         let missing =
-            || Refusal::new(RegistryErrorKind::NoSchema, format!("there is no schema {id}"));
+            || RegistryError::new(RegistryErrorKind::NoSchema, format!("there is no schema {id}"));
         let number: i32 = id.parse().map_err(|_| missing())?;
         let subject = self.text("subject").map(|name| Subject::parse(name, self.context));
         let subject = subject.transpose()?;
@@ -98,7 +98,7 @@ impl RequestContext<'_> {
         found.ok_or_else(missing)
     }
 
-    pub(super) fn schema_by_id(&self, id: &str) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn schema_by_id(&self, id: &str) -> Result<RequestOutcome, RegistryError> {
         let (context, id, content) = self.content_of(id)?;
         let mut members = self.content_json(content, &context)?;
         if self.flag("fetchMaxId") {
@@ -120,7 +120,7 @@ impl RequestContext<'_> {
         &self,
         content: &Content,
         context: &str,
-    ) -> Result<Map<String, Value>, Refusal> {
+    ) -> Result<Map<String, Value>, RegistryError> {
         let mut members = Map::new();
         content.write(&mut members, true);
         members.insert("guid".to_owned(), json!(content.guid().to_string()));
@@ -134,7 +134,7 @@ impl RequestContext<'_> {
         subject: &Subject,
         number: i32,
         version: &Version,
-    ) -> Result<RequestOutcome, Refusal> {
+    ) -> Result<RequestOutcome, RegistryError> {
         let mut members = version_json(subject, number, version);
         self.apply_query_options(&mut members, &version.content, subject.context())?;
         Ok(RequestOutcome::read(Value::Object(members)))
@@ -146,7 +146,7 @@ impl RequestContext<'_> {
         members: &mut Map<String, Value>,
         content: &Content,
         context: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RegistryError> {
         members.insert("schema".to_owned(), json!(self.formatted(content, context)?));
         if self.text("referenceFormat") == Some("qualified") && !content.references.is_empty() {
             let references = content.references.iter().map(|reference| {
@@ -158,14 +158,14 @@ impl RequestContext<'_> {
         self.add_tags(members, content, context)
     }
 
-    pub(super) fn text_by_id(&self, id: &str) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn text_by_id(&self, id: &str) -> Result<RequestOutcome, RegistryError> {
         let (context, _, content) = self.content_of(id)?;
-        let answer = Answer::Text(self.formatted(content, &context)?);
+        let answer = ResponseBody::Text(self.formatted(content, &context)?);
         Ok(RequestOutcome { records: Vec::new(), answer })
     }
 
     /// The schema text in the requested `format`.
-    fn formatted(&self, content: &Content, context: &str) -> Result<String, Refusal> {
+    fn formatted(&self, content: &Content, context: &str) -> Result<String, RegistryError> {
         let text = || content.text.clone();
         match (self.text("format"), content.format) {
             (Some("serialized"), Format::Protobuf) | (Some("resolved"), Format::Avro) => {
@@ -181,7 +181,7 @@ impl RequestContext<'_> {
     }
 
     /// The subjects and versions that use an ID, filtered by the query.
-    fn shown_holders(&self, id: &str) -> Result<Vec<(String, i32)>, Refusal> {
+    fn shown_holders(&self, id: &str) -> Result<Vec<(String, i32)>, RegistryError> {
         let (context, id, _) = self.content_of(id)?;
         let subject = self.text("subject").map(|name| Subject::parse(name, Some(&context)));
         let subject = subject.transpose()?.map(|subject| subject.key());
@@ -194,14 +194,14 @@ impl RequestContext<'_> {
         Ok(holders.map(|(name, number)| (name.to_owned(), number)).collect())
     }
 
-    pub(super) fn subjects_of_id(&self, id: &str) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn subjects_of_id(&self, id: &str) -> Result<RequestOutcome, RegistryError> {
         let mut names: Vec<String> =
             self.shown_holders(id)?.into_iter().map(|(name, _)| name).collect();
         names.dedup();
         Ok(RequestOutcome::read(json!(self.page(names, usize::MAX)?)))
     }
 
-    pub(super) fn versions_of_id(&self, id: &str) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn versions_of_id(&self, id: &str) -> Result<RequestOutcome, RegistryError> {
         let holders = self.page(self.shown_holders(id)?, usize::MAX)?;
         let holders = holders.into_iter();
         let holders = holders.map(|(name, version)| json!({ "subject": name, "version": version }));
@@ -209,9 +209,10 @@ impl RequestContext<'_> {
     }
 
     /// The contexts that have the schema with this GUID, and its ID in each.
-    fn ids_by_context(&self, guid: &str) -> Result<Vec<(&str, i32)>, Refusal> {
-        let missing =
-            || Refusal::new(RegistryErrorKind::NoSchema, format!("there is no schema {guid}"));
+    fn ids_by_context(&self, guid: &str) -> Result<Vec<(&str, i32)>, RegistryError> {
+        let missing = || {
+            RegistryError::new(RegistryErrorKind::NoSchema, format!("there is no schema {guid}"))
+        };
         let known = Guid::parse(guid).ok_or_else(missing)?;
         let places = self
             .state
@@ -221,18 +222,19 @@ impl RequestContext<'_> {
         if places.is_empty() { Err(missing()) } else { Ok(places) }
     }
 
-    pub(super) fn schema_by_guid(&self, guid: &str) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn schema_by_guid(&self, guid: &str) -> Result<RequestOutcome, RegistryError> {
         let places = self.ids_by_context(guid)?;
         let found = places
             .iter()
             .find_map(|(context, id)| Some((*context, self.state.content(context, *id)?)));
-        let missing =
-            || Refusal::new(RegistryErrorKind::NoSchema, format!("there is no schema {guid}"));
+        let missing = || {
+            RegistryError::new(RegistryErrorKind::NoSchema, format!("there is no schema {guid}"))
+        };
         let (context, content) = found.ok_or_else(missing)?;
         Ok(RequestOutcome::read(Value::Object(self.content_json(content, context)?)))
     }
 
-    pub(super) fn ids_of_guid(&self, guid: &str) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn ids_of_guid(&self, guid: &str) -> Result<RequestOutcome, RegistryError> {
         let places = self.ids_by_context(guid)?.into_iter();
         let places = places.map(|(context, id)| json!({ "context": context, "id": id }));
         Ok(RequestOutcome::read(Value::Array(places.collect())))
@@ -242,7 +244,7 @@ impl RequestContext<'_> {
     pub(super) fn find(
         &self,
         subject: &Subject,
-    ) -> Result<(Subject, &BTreeMap<i32, Version>), Refusal> {
+    ) -> Result<(Subject, &BTreeMap<i32, Version>), RegistryError> {
         let own = std::iter::once(subject.clone());
         let contexts = self.state.contexts().filter(|_| !subject.is_qualified());
         let others = contexts.map(|context| subject.within(context));
@@ -253,10 +255,10 @@ impl RequestContext<'_> {
                 .then_some((subject, versions))
         });
         let message = || format!("there is no subject {subject}");
-        found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoSubject, message()))
+        found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSubject, message()))
     }
 
-    pub(super) fn versions(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn versions(&self, subject: &Subject) -> Result<RequestOutcome, RegistryError> {
         let (_, versions) = self.find(subject)?;
         let is_negative = self.flag("deletedAsNegative");
         let numbers = self.visible(versions).into_iter().map(|(number, version)| {
@@ -270,7 +272,7 @@ impl RequestContext<'_> {
         &self,
         subject: &Subject,
         number: &str,
-    ) -> Result<(Subject, i32, &Version), Refusal> {
+    ) -> Result<(Subject, i32, &Version), RegistryError> {
         let wanted = version_number(number)?;
         let (subject, versions) = self.find(subject)?;
         let visible = self.visible(versions);
@@ -279,7 +281,8 @@ impl RequestContext<'_> {
             Some(wanted) => visible.iter().find(|(number, _)| *number == wanted),
         };
         let message = || format!("{subject} has no version {number}");
-        let found = found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoVersion, message()))?;
+        let found =
+            found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoVersion, message()))?;
         Ok((subject, found.0, found.1))
     }
 
@@ -287,7 +290,7 @@ impl RequestContext<'_> {
         &self,
         subject: &Subject,
         number: &str,
-    ) -> Result<RequestOutcome, Refusal> {
+    ) -> Result<RequestOutcome, RegistryError> {
         let (subject, number, version) = self.find_version(subject, number)?;
         self.shown(&subject, number, version)
     }
@@ -296,9 +299,9 @@ impl RequestContext<'_> {
         &self,
         subject: &Subject,
         number: &str,
-    ) -> Result<RequestOutcome, Refusal> {
+    ) -> Result<RequestOutcome, RegistryError> {
         let (subject, _, version) = self.find_version(subject, number)?;
-        let answer = Answer::Text(self.formatted(&version.content, subject.context())?);
+        let answer = ResponseBody::Text(self.formatted(&version.content, subject.context())?);
         Ok(RequestOutcome { records: Vec::new(), answer })
     }
 
@@ -306,7 +309,7 @@ impl RequestContext<'_> {
         &self,
         subject: &Subject,
         number: &str,
-    ) -> Result<RequestOutcome, Refusal> {
+    ) -> Result<RequestOutcome, RegistryError> {
         let (subject, number, _) = self.find_version(subject, number)?;
         let referrers = self.state.referrers(&subject, number).into_iter();
         let referrers = referrers.filter(|(.., found)| !found.is_deleted || self.flag("deleted"));
@@ -317,7 +320,10 @@ impl RequestContext<'_> {
     }
 
     /// The latest version whose metadata has all the properties in the query.
-    pub(super) fn version_by_metadata(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn version_by_metadata(
+        &self,
+        subject: &Subject,
+    ) -> Result<RequestOutcome, RegistryError> {
         let (keys, values) = (self.text("key"), self.text("value"));
         let (subject, versions) = self.find(subject)?;
         let pairs: Vec<(&str, &str)> = keys
@@ -335,19 +341,19 @@ impl RequestContext<'_> {
         let found = visible.into_iter().rev().find(|(_, version)| has_all(&version.content));
         let message = || format!("no version of {subject} has such metadata");
         let (number, version) =
-            found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoSchema, message()))?;
+            found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSchema, message()))?;
         self.shown(&subject, number, version)
     }
 }
 
 /// Parses a version number. `None` means the latest.
-pub(super) fn version_number(text: &str) -> Result<Option<i32>, Refusal> {
+pub(super) fn version_number(text: &str) -> Result<Option<i32>, RegistryError> {
     if matches!(text, "latest" | "-1") {
         return Ok(None);
     }
     let number = text.parse::<i32>().ok().filter(|number| *number > 0);
     let message = || format!("{text} is no version: write a number from 1, or latest");
-    number.map(Some).ok_or_else(|| Refusal::new(RegistryErrorKind::InvalidVersion, message()))
+    number.map(Some).ok_or_else(|| RegistryError::new(RegistryErrorKind::InvalidVersion, message()))
 }
 
 /// Whether the schema has a rule of type `kind`.

@@ -5,7 +5,7 @@ use super::rules::{check_rules, without_rules};
 use super::tags::{change_tags, tag_changes};
 use super::{RequestContext, RequestOutcome, given};
 use crate::content::{Content, Reference};
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::{Key, Record};
 use crate::state::{State, Version, in_context};
 use crate::subject::{DEFAULT_CONTEXT, Subject};
@@ -38,9 +38,9 @@ pub(super) struct SchemaRequest {
 type Resolved = Vec<(String, String)>;
 
 impl RequestContext<'_> {
-    pub(super) fn sent(&self) -> Result<SchemaRequest, Refusal> {
+    pub(super) fn sent(&self) -> Result<SchemaRequest, RegistryError> {
         let body = self.body()?;
-        let invalid = |message: &str| Refusal::new(RegistryErrorKind::InvalidSchema, message);
+        let invalid = |message: &str| RegistryError::new(RegistryErrorKind::InvalidSchema, message);
         let text = match given(&body, "schema") {
             None => String::new(),
             Some(Value::String(text)) => text.clone(),
@@ -62,7 +62,7 @@ impl RequestContext<'_> {
             None => Ok(None),
             Some(Value::Object(members)) if members.values().all(Value::is_null) => Ok(None),
             Some(value @ Value::Object(_)) => Ok(Some(without_nulls(value))),
-            Some(_) => Err(Refusal::new(reason, format!("`{name}` must be an object"))),
+            Some(_) => Err(RegistryError::new(reason, format!("`{name}` must be an object"))),
         };
         let rule_set = object("ruleSet", RegistryErrorKind::InvalidRules)?;
         rule_set.iter().try_for_each(check_rules)?;
@@ -87,7 +87,7 @@ impl RequestContext<'_> {
         references: &[Reference],
         context: &str,
         is_new: bool,
-    ) -> Result<(Vec<Reference>, Resolved), Refusal> {
+    ) -> Result<(Vec<Reference>, Resolved), RegistryError> {
         let mut resolved = Vec::new();
         let mut seen = BTreeSet::new();
         let mut kept = Vec::with_capacity(references.len());
@@ -105,11 +105,11 @@ impl RequestContext<'_> {
         is_new: bool,
         seen: &mut BTreeSet<(String, String)>,
         resolved: &mut Resolved,
-    ) -> Result<i32, Refusal> {
+    ) -> Result<i32, RegistryError> {
         let Reference { name, subject, version } = reference;
         let refused = |why: &str| {
             let message = format!("{name} refers to {subject} version {version}, {why}");
-            Refusal::new(RegistryErrorKind::InvalidSchema, message)
+            RegistryError::new(RegistryErrorKind::InvalidSchema, message)
         };
         let subject = in_context(subject, context);
         let versions = self.state.versions(&subject).into_iter().flatten();
@@ -133,10 +133,16 @@ impl RequestContext<'_> {
     }
 
     /// Parses a registered schema with its references.
-    pub(super) fn parse_stored(&self, content: &Content, context: &str) -> Result<Schema, Refusal> {
+    pub(super) fn parse_stored(
+        &self,
+        content: &Content,
+        context: &str,
+    ) -> Result<Schema, RegistryError> {
         let (_, resolved) = self.resolve(&content.references, context, false)?;
         let schema = Schema::parse_stored(content.format, &content.text, &texts(&resolved));
-        schema.map_err(|error| Refusal::new(RegistryErrorKind::InvalidSchema, error.to_string()))
+        schema.map_err(|error| {
+            RegistryError::new(RegistryErrorKind::InvalidSchema, error.to_string())
+        })
     }
 
     /// Parses the request's schema and builds the content to store.
@@ -145,11 +151,11 @@ impl RequestContext<'_> {
         sent: &SchemaRequest,
         subject: &Subject,
         normalize: bool,
-    ) -> Result<(Schema, Content), Refusal> {
+    ) -> Result<(Schema, Content), RegistryError> {
         let format = sent.format.unwrap_or_default();
         let (mut references, resolved) = self.resolve(&sent.references, subject.context(), true)?;
         let mut schema = Schema::parse(format, &sent.text, &texts(&resolved)).map_err(|error| {
-            Refusal::new(
+            RegistryError::new(
                 RegistryErrorKind::InvalidSchema,
                 format!("this is no {format} schema: {error}"),
             )
@@ -183,7 +189,7 @@ impl RequestContext<'_> {
     }
 
     /// Finds the version under which a subject already has the request's schema.
-    pub(super) fn look_up(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn look_up(&self, subject: &Subject) -> Result<RequestOutcome, RegistryError> {
         let sent = self.sent()?;
         let (subject, versions) = self.find(subject)?;
         let normalize = self.is_normalizing(&EffectiveConfig::of(self.state, &subject));
@@ -193,7 +199,7 @@ impl RequestContext<'_> {
         });
         let message = || format!("{subject} has no such schema");
         let (number, version) =
-            found.ok_or_else(|| Refusal::new(RegistryErrorKind::NoSchema, message()))?;
+            found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSchema, message()))?;
         self.shown(&subject, *number, version)
     }
 
@@ -201,12 +207,16 @@ impl RequestContext<'_> {
         self.text("normalize").map_or(settings.normalize, |text| text.eq_ignore_ascii_case("true"))
     }
 
-    pub(super) fn register(&self, subject: &Subject) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn register(&self, subject: &Subject) -> Result<RequestOutcome, RegistryError> {
         self.register_sent(subject, self.sent()?)
     }
 
     /// Registers a version again with changed tags, metadata or rules.
-    pub(super) fn tag(&self, subject: &Subject, version: &str) -> Result<RequestOutcome, Refusal> {
+    pub(super) fn tag(
+        &self,
+        subject: &Subject,
+        version: &str,
+    ) -> Result<RequestOutcome, RegistryError> {
         let (subject, _, found) = self.find_version(subject, version)?;
         let Content { format, text, references, metadata, rule_set } = &*found.content;
         let body = self.body()?;
@@ -235,7 +245,7 @@ impl RequestContext<'_> {
         &self,
         subject: &Subject,
         mut sent: SchemaRequest,
-    ) -> Result<RequestOutcome, Refusal> {
+    ) -> Result<RequestOutcome, RegistryError> {
         let is_import = self.may_write(subject, sent.id.is_some())?;
         let settings = EffectiveConfig::of(self.state, subject);
         let none = std::collections::BTreeMap::new();
@@ -275,14 +285,14 @@ impl RequestContext<'_> {
                     settings.level.name(),
                     findings.iter().map(describe).collect::<Vec<_>>().join("; ")
                 );
-                return Err(Refusal::new(RegistryErrorKind::Incompatible, message));
+                return Err(RegistryError::new(RegistryErrorKind::Incompatible, message));
             }
         }
         let number = match sent.version {
             Some(number) if is_import => number,
             Some(number) if number != next => {
                 let message = format!("the next version of {subject} is {next}, not {number}");
-                return Err(Refusal::new(RegistryErrorKind::InvalidVersion, message));
+                return Err(RegistryError::new(RegistryErrorKind::InvalidVersion, message));
             }
             _ => next,
         };
@@ -317,11 +327,11 @@ impl RequestContext<'_> {
         sent: &mut SchemaRequest,
         last: Option<&Content>,
         settings: &EffectiveConfig,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RegistryError> {
         if sent.text.trim().is_empty() {
             let last = last.ok_or_else(|| {
                 let message = "the request has no schema, and there is no earlier version of it";
-                Refusal::new(RegistryErrorKind::InvalidSchema, message)
+                RegistryError::new(RegistryErrorKind::InvalidSchema, message)
             })?;
             sent.text.clone_from(&last.text);
             sent.format = Some(last.format);
@@ -344,13 +354,13 @@ impl RequestContext<'_> {
         subject: &Subject,
         content: &Content,
         wanted: Option<i32>,
-    ) -> Result<i32, Refusal> {
+    ) -> Result<i32, RegistryError> {
         let context = subject.context();
         let guid = content.guid();
         let Some(wanted) = wanted else {
             let next = || self.state.last_id(context).checked_add(1);
             return self.state.id_of(context, guid).or_else(next).ok_or_else(|| {
-                Refusal::new(
+                RegistryError::new(
                     RegistryErrorKind::Store,
                     format!("the context {context} has no ids left"),
                 )
@@ -359,7 +369,7 @@ impl RequestContext<'_> {
         match self.state.content(context, wanted) {
             Some(known) if known.guid() != guid => {
                 let message = format!("id {wanted} already means another schema in {context}");
-                Err(Refusal::new(RegistryErrorKind::NotPermitted, message))
+                Err(RegistryError::new(RegistryErrorKind::NotPermitted, message))
             }
             _ => Ok(wanted),
         }

@@ -1,6 +1,6 @@
 //! Data contract rules. Clients execute them, and the registry validates only their structure.
 
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::error::{RegistryError, RegistryErrorKind};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
@@ -13,12 +13,12 @@ const WORDS: [(&str, &[&str]); 2] = [
     ("mode", &["UPGRADE", "DOWNGRADE", "UPDOWN", "WRITE", "READ", "WRITEREAD"]),
 ];
 
-fn refused(message: String) -> Refusal {
-    Refusal::new(RegistryErrorKind::InvalidRules, message)
+fn refused(message: String) -> RegistryError {
+    RegistryError::new(RegistryErrorKind::InvalidRules, message)
 }
 
 /// Rejects a malformed rule set.
-pub(super) fn check_rules(rule_set: &Value) -> Result<(), Refusal> {
+pub(super) fn check_rules(rule_set: &Value) -> Result<(), RegistryError> {
     let sets = rule_set.as_object();
     let sets = sets.ok_or_else(|| refused("a rule set must be an object".to_owned()))?;
     for list in LISTS {
@@ -51,7 +51,7 @@ pub(super) fn check_rules(rule_set: &Value) -> Result<(), Refusal> {
 pub(super) fn without_rules(
     rule_set: Option<Value>,
     names: Option<&Value>,
-) -> Result<Option<Value>, Refusal> {
+) -> Result<Option<Value>, RegistryError> {
     let Some(names) = names else { return Ok(rule_set) };
     let read = |names: &Value| -> Option<BTreeSet<String>> {
         names.as_array()?.iter().map(|name| Some(name.as_str()?.to_owned())).collect()

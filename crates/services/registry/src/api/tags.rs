@@ -2,7 +2,7 @@
 
 use super::{RequestContext, given};
 use crate::content::Content;
-use crate::error::{Refusal, RegistryErrorKind};
+use crate::error::{RegistryError, RegistryErrorKind};
 use keld_schemas::{Schema, SchemaError, TagChange, Tagged};
 use serde_json::{Map, Value, json};
 
@@ -11,7 +11,7 @@ pub(super) fn tag_changes(
     body: &Map<String, Value>,
     added: &str,
     removed: &str,
-) -> Result<Vec<TagChange>, Refusal> {
+) -> Result<Vec<TagChange>, RegistryError> {
     let mut changes = Vec::new();
     for (name, is_added) in [(added, true), (removed, false)] {
         let Some(all) = given(body, name) else { continue };
@@ -24,7 +24,7 @@ pub(super) fn tag_changes(
             let message = format!(
                 "`{name}` must be an array of objects with tags and a schemaEntity: its entityPath, and the entityType sr_record or sr_field"
             );
-            Refusal::new(RegistryErrorKind::BadRequest, message)
+            RegistryError::new(RegistryErrorKind::BadRequest, message)
         })?);
     }
     Ok(changes)
@@ -53,14 +53,14 @@ fn tagged_json(tagged: &Tagged) -> Value {
 }
 
 /// Applies tag changes to a schema. Fails if a path does not exist.
-pub(super) fn change_tags(schema: &mut Schema, changes: &[TagChange]) -> Result<(), Refusal> {
+pub(super) fn change_tags(schema: &mut Schema, changes: &[TagChange]) -> Result<(), RegistryError> {
     let missing = schema.change_tags(changes);
     let Some(TagChange { of: Tagged { path, is_field, .. }, .. }) = missing.first() else {
         return Ok(());
     };
     let what = if *is_field { "field" } else { "record" };
     let message = format!("tags cannot be changed: {path}: the schema has no such {what}");
-    Err(Refusal::new(RegistryErrorKind::InvalidSchema, message))
+    Err(RegistryError::new(RegistryErrorKind::InvalidSchema, message))
 }
 
 impl RequestContext<'_> {
@@ -70,7 +70,7 @@ impl RequestContext<'_> {
         members: &mut Map<String, Value>,
         content: &Content,
         context: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RegistryError> {
         if self.flag("findTags") {
             let tags = self.tags_of(content, context)?;
             if !tags.is_empty() {
@@ -81,9 +81,14 @@ impl RequestContext<'_> {
         Ok(())
     }
 
-    pub(super) fn tags_of(&self, content: &Content, context: &str) -> Result<Vec<Tagged>, Refusal> {
-        let refused =
-            |error: SchemaError| Refusal::new(RegistryErrorKind::InvalidSchema, error.to_string());
+    pub(super) fn tags_of(
+        &self,
+        content: &Content,
+        context: &str,
+    ) -> Result<Vec<Tagged>, RegistryError> {
+        let refused = |error: SchemaError| {
+            RegistryError::new(RegistryErrorKind::InvalidSchema, error.to_string())
+        };
         self.parse_stored(content, context)?.tags().map_err(refused)
     }
 }

@@ -2,7 +2,7 @@
 //! schemas.
 
 use crate::world::{World, call, replayed};
-use keld_registry::{Answer, Guid};
+use keld_registry::{Guid, ResponseBody};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ fn step(world: &mut World, (kind, subject, detail): (u8, usize, usize)) -> Optio
         _ => ("DELETE", at("mode"), Value::Null),
     };
     match world.call(&call(method, &target, &body.to_string())) {
-        Ok(Answer::Json(value)) if method == "POST" => Some(value),
+        Ok(ResponseBody::Json(value)) if method == "POST" => Some(value),
         _ => None,
     }
 }

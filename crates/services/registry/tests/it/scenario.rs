@@ -5,7 +5,7 @@
 //! prints the records, and `restart` reloads the compacted log.
 
 use crate::world::{World, call};
-use keld_registry::Answer;
+use keld_registry::ResponseBody;
 use keld_scenario::{Given, Script, check};
 use serde_json::json;
 use std::path::Path;
@@ -53,9 +53,9 @@ impl Script for Registry {
                     Some(_) => given.words[1..].join(" "),
                 };
                 match world.call(&call(method, given.words[0], &body)) {
-                    Ok(Answer::Json(value)) => format!("{value}\n"),
-                    Ok(Answer::Text(text)) => format!("{text:?}\n"),
-                    Ok(Answer::Empty) => "204\n".to_owned(),
+                    Ok(ResponseBody::Json(value)) => format!("{value}\n"),
+                    Ok(ResponseBody::Text(text)) => format!("{text:?}\n"),
+                    Ok(ResponseBody::Empty) => "204\n".to_owned(),
                     Err(refusal) => format!("{} {}\n", refusal.reason.code(), refusal.message),
                 }
             }

@@ -1,6 +1,6 @@
 //! An in-memory `_schemas` log and its state.
 
-use keld_registry::{About, Answer, Call, Record, Refusal, State, handle};
+use keld_registry::{ApiRequest, Record, RegistryError, ResponseBody, ServerInfo, State, handle};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Default)]
@@ -12,8 +12,8 @@ pub(crate) struct World {
 
 impl World {
     /// Handles a request and appends its records.
-    pub(crate) fn call(&mut self, call: &Call) -> Result<Answer, Refusal> {
-        let about = About { cluster_id: "cluster".to_owned(), version: "1".to_owned() };
+    pub(crate) fn call(&mut self, call: &ApiRequest) -> Result<ResponseBody, RegistryError> {
+        let about = ServerInfo { cluster_id: "cluster".to_owned(), version: "1".to_owned() };
         let plan = handle(&self.state, call, &about)?;
         for record in plan.records {
             self.append(record).unwrap();
@@ -57,11 +57,11 @@ pub(crate) fn replayed(log: &BTreeMap<i64, Record>) -> State {
 }
 
 /// Builds a request, such as `GET /subjects?deleted=true`, with a body.
-pub(crate) fn call(method: &str, target: &str, body: &str) -> Call {
+pub(crate) fn call(method: &str, target: &str, body: &str) -> ApiRequest {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let parts = path.split('/').filter(|part| !part.is_empty());
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    Call {
+    ApiRequest {
         method: method.to_owned(),
         path: parts.map(|part| part.replace("%2F", "/")).collect(),
         query: pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),

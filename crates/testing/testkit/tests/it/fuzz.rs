@@ -10,7 +10,7 @@ use crate::seeded::Seeded;
 use bytes::Bytes;
 use keld_config::{NodeConfig, Properties};
 use keld_coordinator::{
-    CoordinatorConfig, CoordinatorRecord, GroupShard, Machine, Now, TransactionConfig,
+    CoordinatorConfig, CoordinatorMachine, CoordinatorRecord, GroupShard, Now, TransactionConfig,
     TransactionShard,
 };
 use keld_record::{
@@ -20,10 +20,12 @@ use keld_record::{
 use keld_security::certificate::Certificate;
 use keld_security::issuer::{Authority, Request};
 use keld_security::jaas::Login;
-use keld_security::jwt::{ProviderKeys, TokenOwner, TokenRules};
+use keld_security::jwt::{JsonWebKeySet, JwtValidationConfig, TokenOwner};
 use keld_security::mapping::MappingRules;
 use keld_security::sasl::scram::{ITERATIONS_MIN, ScramCredential, ScramHash};
-use keld_security::sasl::{Accounts, ClientExchange, ClientLogin, Exchange, Mechanism, Step};
+use keld_security::sasl::{
+    ClientCredentials, ClientExchange, CredentialStore, Exchange, Mechanism, Step,
+};
 use keld_security::{pem, pkcs12};
 use keld_testkit::to_hex;
 use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
@@ -151,7 +153,7 @@ fn record_batches() {
 /// An account store with one user and one token.
 struct Known(ScramCredential);
 
-impl Accounts for Known {
+impl CredentialStore for Known {
     fn is_password(&self, user: &str, password: &str) -> bool {
         (user, password) == ("anna", "secret")
     }
@@ -181,7 +183,7 @@ fn logins() {
     let salted = hash.salted_password("secret", b"salt", iterations);
     let known = Known(ScramCredential::of_salted(hash, &salted, b"salt".to_vec(), iterations));
     let (user, password) = ("anna".to_owned(), "secret".to_owned());
-    let login = ClientLogin::Scram { hash, user, password, is_token: false };
+    let login = ClientCredentials::Scram { hash, user, password, is_token: false };
     let scram = Mechanism::Scram(hash);
     let (mut client, first) = ClientExchange::begin(login.clone(), "client");
     let mut server = Exchange::new(scram);
@@ -221,7 +223,7 @@ fn keys_and_certificates() {
     let issued = authority.issue(&request).expect("a certificate");
     let der = pem::certificates(&issued.certificate).expect("certificates");
     fuzz("certificates", &der, |bytes| {
-        Certificate::parse(bytes).is_some_and(|it| it.holds_at(5) && !it.subject().is_empty())
+        Certificate::parse(bytes).is_some_and(|it| it.is_valid_at(5) && !it.subject().is_empty())
     });
     let text = format!("{}{}", issued.key, issued.certificate).into_bytes();
     fuzz("key files", &[text], |bytes| {
@@ -230,7 +232,7 @@ fn keys_and_certificates() {
     });
 
     let (keys, token) = crate::security::provider();
-    let rules = TokenRules {
+    let rules = JwtValidationConfig {
         issuer: None,
         audiences: Vec::new(),
         user_claim: "sub".to_owned(),
@@ -238,9 +240,9 @@ fn keys_and_certificates() {
         clock_skew_ms: 0,
     };
     let now_ms = keld_testkit::now_ms();
-    let right = ProviderKeys::parse(&keys).expect("keys");
+    let right = JsonWebKeySet::parse(&keys).expect("keys");
     fuzz("key sets", &[keys.into_bytes()], |bytes| {
-        let keys = ProviderKeys::parse(&String::from_utf8_lossy(bytes));
+        let keys = JsonWebKeySet::parse(&String::from_utf8_lossy(bytes));
         keys.is_ok_and(|keys| keys.check(&token, &rules, now_ms).is_ok())
     });
     fuzz("tokens", &[token.clone().into_bytes()], |bytes| {

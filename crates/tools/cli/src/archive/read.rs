@@ -9,7 +9,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use indicatif::HumanCount;
-use keld_env::os::Passing;
+use keld_env::os::PageCacheEvictor;
 use keld_record::{RecordBatch, crc32c, stored_batches};
 
 use super::{HEAD, Head, Kind, MAGIC, SavedTopic};
@@ -112,7 +112,7 @@ pub(crate) struct Reader {
     head: Option<Head>,
     /// A buffer to reuse for the next payload.
     spare: Vec<u8>,
-    passing: Passing,
+    passing: PageCacheEvictor,
 }
 
 impl Reader {
@@ -120,7 +120,14 @@ impl Reader {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
         let file = BufReader::with_capacity(BUFFER_BYTES, file);
-        Ok(Self { file, at: 0, length, head: None, spare: Vec::new(), passing: Passing::default() })
+        Ok(Self {
+            file,
+            at: 0,
+            length,
+            head: None,
+            spare: Vec::new(),
+            passing: PageCacheEvictor::default(),
+        })
     }
 
     /// Returns the next entry, or `None` at the end. Meant for the final pass: it evicts what has

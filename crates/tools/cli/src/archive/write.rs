@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::path::Path;
 
-use keld_env::os::Passing;
+use keld_env::os::PageCacheEvictor;
 use keld_record::{RecordBatch, crc32c_of_parts};
 
 use super::read::{Contents, survey_heads};
@@ -19,7 +19,7 @@ pub(crate) struct Writer {
     file: BufWriter<File>,
     /// Where the next frame begins.
     at: u64,
-    passing: Passing,
+    passing: PageCacheEvictor,
 }
 
 impl Writer {
@@ -43,7 +43,7 @@ impl Writer {
             file.seek(SeekFrom::Start(contents.whole))?;
         }
         let file = BufWriter::with_capacity(BUFFER_BYTES, file);
-        Ok((Self { file, at: contents.whole, passing: Passing::default() }, contents))
+        Ok((Self { file, at: contents.whole, passing: PageCacheEvictor::default() }, contents))
     }
 
     pub(crate) fn topic(&mut self, topic: &SavedTopic) -> io::Result<()> {

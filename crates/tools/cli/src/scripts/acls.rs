@@ -10,7 +10,7 @@ use keld_security::acl::{
     ResourceType, WILDCARD,
 };
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{admin_by_options, joined, properties};
@@ -135,7 +135,7 @@ impl Resource {
     }
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = check(options)?;
     // Report usage errors before connecting.
     let wanted = if action == "list" { ByResource::new() } else { wanted(options)? };
@@ -359,7 +359,7 @@ fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
     joined(entries.into_iter().map(|entry| format!("\t{entry}")), "\n")
 }
 
-async fn add(console: &mut Console, admin: &Admin, wanted: &ByResource) -> Outcome {
+async fn add(console: &mut Terminal, admin: &Admin, wanted: &ByResource) -> Outcome {
     for (resource, entries) in wanted {
         let PatternFilter::Is(pattern) = resource.pattern else { continue };
         let known = admin.describe_acls(&resource.filter()).await?;
@@ -382,7 +382,7 @@ async fn add(console: &mut Console, admin: &Admin, wanted: &ByResource) -> Outco
 }
 
 async fn remove(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     wanted: &ByResource,
     is_sure: bool,
@@ -436,7 +436,7 @@ fn says_yes(input: &mut Option<Box<dyn BufRead + Send + Sync>>) -> Result<bool, 
     Ok(line.trim().eq_ignore_ascii_case("y"))
 }
 
-async fn list(console: &mut Console, admin: &Admin, options: &Options) -> Outcome {
+async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let resources = resources(options)?;
     let mut filters: Vec<AclFilter> = resources.iter().map(Resource::filter).collect();
     if filters.is_empty() {
@@ -461,7 +461,7 @@ async fn list(console: &mut Console, admin: &Admin, options: &Options) -> Outcom
 }
 
 /// Prints entries by resource, those of one principal or all.
-fn tell(console: &mut Console, known: &ByResource, principal: Option<&str>) {
+fn tell(console: &mut Terminal, known: &ByResource, principal: Option<&str>) {
     for (resource, entries) in known {
         let wanted = |entry: &&Entry| principal.is_none_or(|wanted| entry.principal == wanted);
         let entries: Vec<&Entry> = entries.iter().filter(wanted).collect();

@@ -9,7 +9,7 @@ use keld_wire::ApiKey;
 use keld_wire::messages::api_versions_response::ApiVersion;
 use keld_wire::messages::describe_cluster_response::DescribeClusterBroker;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, value};
 use crate::shared::{admin, client_config, properties};
@@ -21,7 +21,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with settings of the client."),
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     let file = properties(options.get("command-config"))?;
     let admin = admin(env, client_config(bootstrap, &file, "admin-1")?);

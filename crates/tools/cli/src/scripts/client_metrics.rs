@@ -3,7 +3,7 @@
 use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_env::Env;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{admin, client_config, joined, properties, words};
@@ -31,7 +31,7 @@ const ACTIONS: [&str; 4] = ["alter", "delete", "describe", "list"];
 const SETTINGS: [(&str, &str); 3] =
     [("interval", "interval.ms"), ("metrics", "metrics"), ("match", "match")];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = options.exactly_one(
         &ACTIONS,
         "Command must include exactly one action: --alter, --delete, --describe or --list.",
@@ -97,7 +97,7 @@ async fn change(admin: &Admin, name: &str, changes: Vec<(String, ConfigOperation
         .try_for_each(|result| result.map_err(|error| Failure::failed(words(&error))))
 }
 
-async fn alter(console: &mut Console, env: &Env, admin: &Admin, options: &Options) -> Outcome {
+async fn alter(console: &mut Terminal, env: &Env, admin: &Admin, options: &Options) -> Outcome {
     let drawn = env.random.uuid().to_string();
     let name = options.get("name").unwrap_or(&drawn);
     let changes = SETTINGS.into_iter().filter_map(|(option, setting)| {
@@ -132,7 +132,7 @@ async fn entries(admin: &Admin, name: &str) -> Result<Vec<(String, String)>, Fai
     Ok(found)
 }
 
-async fn delete(console: &mut Console, admin: &Admin, name: &str) -> Outcome {
+async fn delete(console: &mut Terminal, admin: &Admin, name: &str) -> Outcome {
     let settings = entries(admin, name).await?.into_iter();
     let changes = settings.map(|(setting, _)| (setting, ConfigOperation::Delete));
     change(admin, name, changes.collect()).await?;
@@ -140,7 +140,7 @@ async fn delete(console: &mut Console, admin: &Admin, name: &str) -> Outcome {
     Ok(())
 }
 
-async fn describe(console: &mut Console, admin: &Admin, only: Option<&str>) -> Outcome {
+async fn describe(console: &mut Terminal, admin: &Admin, only: Option<&str>) -> Outcome {
     let mut names = names(admin).await?;
     if let Some(only) = only {
         names.retain(|name| name == only);

@@ -5,7 +5,7 @@ use keld_env::Env;
 use keld_types::{BrokerId, ErrorCode};
 use keld_wire::messages::describe_cluster_response::DescribeClusterBroker;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{CommandSpec, OptionSpec, Options, Short, flag, value};
 use crate::shared::{admin_by_options, properties, words};
@@ -43,7 +43,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     },
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let id = match options.command {
         "unregister" => {
             options.required("id")?;
@@ -87,7 +87,7 @@ async fn describe(
     }
 }
 
-async fn unregister(console: &mut Console, admin: &Admin, id: BrokerId) -> Outcome {
+async fn unregister(console: &mut Terminal, admin: &Admin, id: BrokerId) -> Outcome {
     match admin.unregister_broker(id).await {
         Ok(()) => {
             console.line(format!("Broker {id} is no longer registered."));
@@ -109,7 +109,7 @@ async fn unregister(console: &mut Console, admin: &Admin, id: BrokerId) -> Outco
     }
 }
 
-fn endpoints(console: &mut Console, nodes: &[DescribeClusterBroker], of_controllers: bool) {
+fn endpoints(console: &mut Terminal, nodes: &[DescribeClusterBroker], of_controllers: bool) {
     let host = nodes.iter().map(|node| node.host.len()).max().unwrap_or(100);
     let racks = nodes.iter().filter_map(|node| node.rack.as_ref());
     let rack = racks.map(|rack| rack.len()).max().unwrap_or(10);
@@ -143,7 +143,7 @@ mod tests {
             ..DescribeClusterBroker::default()
         };
         let shown = |of_controllers| {
-            let (mut console, out, _) = Console::buffers("");
+            let (mut console, out, _) = Terminal::buffers("");
             endpoints(&mut console, &[node(1, false), node(2, true)], of_controllers);
             out.text()
         };

@@ -13,7 +13,7 @@ use keld_env::Env;
 pub(crate) use self::users::OF_CLIENTS as QUOTAS_OF_CLIENTS;
 use self::users::QuotaTarget;
 pub(super) use self::users::in_java;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{
@@ -89,7 +89,7 @@ struct Entity {
     name: Option<String>,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = options.exactly_one(
         &["alter", "describe"],
         "Command must include exactly one action: --describe, --alter",
@@ -245,7 +245,7 @@ impl Entity {
     }
 }
 
-async fn describe(console: &mut Console, admin: &Admin, entity: &Entity, all: bool) -> Outcome {
+async fn describe(console: &mut Terminal, admin: &Admin, entity: &Entity, all: bool) -> Outcome {
     let names = match &entity.name {
         Some(name) => {
             if !all && !exists(admin, entity, name).await? {
@@ -345,7 +345,7 @@ async fn every_name(admin: &Admin, entity: &Entity) -> Result<Vec<String>, Failu
 }
 
 async fn alter(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     entity: &Entity,
     options: &Options,

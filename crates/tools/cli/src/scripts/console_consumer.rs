@@ -10,7 +10,7 @@ use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 
 pub(super) use self::printer::Printer;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::receiving::{self, Receiving};
@@ -61,7 +61,7 @@ const DEPRECATED: [(&str, &str); 3] = [
     ("property", "formatter-property"),
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     options.exactly_one(
         &["topic", "include"],
         "Exactly one of the following arguments is required: [topic], [include]",
@@ -169,7 +169,7 @@ async fn read(
 
 /// Warns about deprecated options. Fails if both the old and the new name are given.
 pub(super) fn tell_deprecated(
-    console: &mut Console,
+    console: &mut Terminal,
     options: &Options,
     renamed: &[(&str, &str)],
 ) -> Outcome {

@@ -11,7 +11,7 @@ use keld_record::{Compression, CompressionWithLevel};
 use keld_types::RequiredAcks;
 
 use self::lines::LineParser;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::input::Pieces;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
@@ -59,7 +59,7 @@ const DEPRECATED: [(&str, &str); 3] = [
     ("property", "reader-property"),
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let topic = topic_name(options.required("topic")?)?;
     let bootstrap = options.required("bootstrap-server")?;
     for (old, new) in DEPRECATED {
@@ -99,7 +99,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
 }
 
 async fn send_all(
-    console: &mut Console,
+    console: &mut Terminal,
     parser: &mut LineParser,
     lines: &mut Pieces,
     sending: &mut Sending,

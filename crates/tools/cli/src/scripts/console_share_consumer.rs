@@ -8,7 +8,7 @@ use keld_env::Env;
 use keld_types::{GroupId, TopicName};
 
 use super::console_consumer::{Printer, printer, tell_deprecated};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{add_pairs, client_config, number, properties};
@@ -50,7 +50,7 @@ const DEPRECATED: [(&str, &str); 3] = [
     ("property", "formatter-property"),
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let Some(topic) = options.get("topic") else {
         return Err(Failure::usage("--topic is a required argument"));
     };

@@ -15,7 +15,7 @@ use super::group_options::{
     with,
 };
 use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, maybe, value};
 use crate::shared::{admin, client_config, exception, number, properties};
@@ -35,7 +35,7 @@ pub(super) const SPECS: &[OptionSpec] = &with::<6, { all(6) }>([
 const ACTIONS: [&str; 6] =
     ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     check(console, options)?;
     let action = options.exactly_one(
         &ACTIONS,
@@ -91,11 +91,11 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-fn print_error(console: &mut Console, message: &str) {
+fn print_error(console: &mut Terminal, message: &str) {
     console.line(format!("\nError: {message}"));
 }
 
-fn check(console: &mut Console, options: &Options) -> Outcome {
+fn check(console: &mut Terminal, options: &Options) -> Outcome {
     if !options.has("validate-regex") {
         options.required("bootstrap-server")?;
     }
@@ -158,7 +158,7 @@ fn check(console: &mut Console, options: &Options) -> Outcome {
 }
 
 struct Command<'a> {
-    console: &'a mut Console,
+    console: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
     options: &'a Options,

@@ -8,7 +8,7 @@ use keld_security::base64;
 use keld_types::Principal;
 
 use super::acls::principal;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use crate::shared::{admin, client_config, joined, properties};
@@ -42,7 +42,7 @@ const LIFETIME: &str = "max-life-time-period";
 const RENEWAL: &str = "renew-time-period";
 const EXPIRY: &str = "expiry-time-period";
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = options.exactly_one(
         &ACTIONS,
         "Command must include exactly one action: --create, --renew, --expire or --describe",
@@ -92,7 +92,7 @@ fn minute(ms: i64) -> String {
     time.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string()
 }
 
-async fn create(console: &mut Console, admin: &Admin, options: &Options) -> Outcome {
+async fn create(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let renewers = principals(options, "renewer-principal")?;
     let lifetime_ms = options.number(LIFETIME)?.unwrap_or(-1);
     console.line(format!(
@@ -106,7 +106,7 @@ async fn create(console: &mut Console, admin: &Admin, options: &Options) -> Outc
     Ok(())
 }
 
-async fn change(console: &mut Console, admin: &Admin, options: &Options, action: &str) -> Outcome {
+async fn change(console: &mut Terminal, admin: &Admin, options: &Options, action: &str) -> Outcome {
     let hmac = options.required("hmac")?;
     let secret = base64::decode(hmac);
     let secret = secret.ok_or_else(|| Failure::failed("--hmac: it is no text in base 64"))?;
@@ -123,7 +123,7 @@ async fn change(console: &mut Console, admin: &Admin, options: &Options, action:
     Ok(())
 }
 
-async fn describe(console: &mut Console, admin: &Admin, options: &Options) -> Outcome {
+async fn describe(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let owners = principals(options, OWNER)?;
     if owners.is_empty() {
         console.line("Calling describe token operation for current user.");
@@ -139,7 +139,7 @@ async fn describe(console: &mut Console, admin: &Admin, options: &Options) -> Ou
     Ok(())
 }
 
-fn table(console: &mut Console, tokens: &[DelegationToken]) {
+fn table(console: &mut Terminal, tokens: &[DelegationToken]) {
     let mut row = |cells: [&str; 8]| {
         let [id, secret, owner, requester, renewers, issued, expires, ends] = cells;
         console.line(format!(

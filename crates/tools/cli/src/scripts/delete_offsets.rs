@@ -6,7 +6,7 @@ use keld_client::{Admin, ApiError};
 use keld_types::{ErrorCode, GroupId, TopicName, TopicPartition};
 
 use super::reset::parse_partitions;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 use crate::shared::{exception, words};
 
@@ -16,7 +16,7 @@ const MISSING: &str = "-";
 /// Deletes a group's offsets for `partitions` and for `named`, whose entries are `topic` or
 /// `topic:0,1`.
 pub(super) async fn delete_offsets(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     group: &GroupId,
     mut partitions: BTreeSet<TopicPartition>,
@@ -83,7 +83,7 @@ pub(super) async fn delete_offsets(
     Ok(())
 }
 
-fn report(console: &mut Console, group: &GroupId, worst: Option<ErrorCode>) {
+fn report(console: &mut Terminal, group: &GroupId, worst: Option<ErrorCode>) {
     match worst {
         None => console.line(format!("Request succeeded for deleting offsets from group {group}.")),
         Some(
@@ -106,6 +106,6 @@ fn report(console: &mut Console, group: &GroupId, worst: Option<ErrorCode>) {
     }
 }
 
-fn error(console: &mut Console, message: &str) {
+fn error(console: &mut Terminal, message: &str) {
     console.line(format!("\nError: {message}"));
 }

@@ -6,7 +6,7 @@ use keld_env::Env;
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::options::{OptionSpec, Options, value};
@@ -26,7 +26,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with settings of the client."),
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     let before = parse(&files::text(options.required("offset-json-file")?)?)?;
     let file = properties(options.get("command-config"))?;

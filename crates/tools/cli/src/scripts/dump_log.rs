@@ -13,7 +13,7 @@ mod log;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use crate::output::Form;
@@ -80,7 +80,7 @@ struct Choice {
     bytes_max: u64,
 }
 
-pub(super) fn run(console: &mut Console, options: &Options) -> Outcome {
+pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
     let files = options.required("files")?;
     let contents =
         options.has("print-data-log") || DECODERS.iter().any(|decoder| options.has(decoder));
@@ -98,7 +98,7 @@ pub(super) fn run(console: &mut Console, options: &Options) -> Outcome {
 
 /// Dumps files with all records, for `keld log dump`.
 pub(crate) fn dump_files(
-    console: &mut Console,
+    console: &mut Terminal,
     files: &[String],
     contents: bool,
     form: Form,
@@ -119,7 +119,7 @@ pub(crate) fn dump_files(
 }
 
 fn dump<'a>(
-    console: &mut Console,
+    console: &mut Terminal,
     files: impl Iterator<Item = &'a str>,
     choice: Choice,
 ) -> Outcome {
@@ -150,7 +150,7 @@ fn dump<'a>(
 }
 
 impl Findings {
-    fn report(&self, console: &mut Console) {
+    fn report(&self, console: &mut Terminal) {
         for (file, pairs) in &self.mismatches {
             console.error(format!("Mismatches in :{}", file.display()));
             for (index, log) in pairs.iter().rev() {

@@ -8,7 +8,7 @@ use keld_metadata::{Feature, MetadataVersion};
 use keld_types::BrokerId;
 use keld_wire::messages::ApiVersionsResponse;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{CommandSpec, OptionSpec, Options, flag, value};
 use crate::shared::{self, admin_by_options, joined, properties, words};
@@ -66,7 +66,7 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     // Kafka's tool requires an address even for subcommands that never connect.
     let file = properties(options.get("command-config"))?;
     let kind = match options.command {
@@ -140,7 +140,7 @@ fn level_text(feature: &str, level: i16) -> String {
         .map_or_else(|_| format!("UNKNOWN [{level}]"), |version| version.to_string())
 }
 
-fn describe(console: &mut Console, versions: &ApiVersionsResponse) {
+fn describe(console: &mut Terminal, versions: &ApiVersionsResponse) {
     let mut supported: Vec<_> = versions.supported_features.iter().collect();
     supported.sort_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
     let epoch = match versions.finalized_features_epoch {
@@ -200,7 +200,7 @@ fn disabled(features: &[String]) -> Result<BTreeMap<String, i16>, Failure> {
 
 /// The target feature levels of an upgrade or downgrade.
 fn levels(
-    console: &mut Console,
+    console: &mut Terminal,
     options: &Options,
     kind: i8,
 ) -> Result<BTreeMap<String, i16>, Failure> {
@@ -234,7 +234,7 @@ fn levels(
 }
 
 async fn update(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     updates: &BTreeMap<String, i16>,
     (command, upgrade_type, is_dry): (&str, i8, bool),
@@ -286,7 +286,7 @@ async fn update(
     }
 }
 
-fn version_mapping(console: &mut Console, text: Option<&str>) -> Outcome {
+fn version_mapping(console: &mut Terminal, text: Option<&str>) -> Outcome {
     let latest = MetadataVersion::LATEST_PRODUCTION.to_string();
     let text = text.unwrap_or(&latest);
     let version = MetadataVersion::from_release(text, true).map_err(|_| {
@@ -303,7 +303,7 @@ fn version_mapping(console: &mut Console, text: Option<&str>) -> Outcome {
     Ok(())
 }
 
-fn dependencies(console: &mut Console, features: &[String]) -> Outcome {
+fn dependencies(console: &mut Terminal, features: &[String]) -> Outcome {
     for text in features {
         let (name, level) = name_and_level(text)?;
         if name == MetadataVersion::FEATURE_NAME {
@@ -353,7 +353,7 @@ mod tests {
 
     #[test]
     fn versions_map_to_levels() {
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         version_mapping(&mut console, Some("4.0-IV3")).expect("known");
         assert!(out.text().starts_with("metadata.version=25 (4.0-IV3)\n"), "{}", out.text());
         let failure = version_mapping(&mut console, Some("9.9")).expect_err("unknown");

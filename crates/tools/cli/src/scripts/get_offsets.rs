@@ -7,7 +7,7 @@ use keld_env::Env;
 use keld_types::{IsolationLevel, TopicName, TopicPartition};
 use regex::Regex;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{admin, client_config, properties, topic_pattern, words};
@@ -33,7 +33,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("exclude-internal-topics", "Leave internal topics out."),
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     offsets(console, env, bootstrap, options).await.map_err(|failure| match failure {
         Failure::Failed { message, hint } => {
@@ -43,7 +43,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     })
 }
 
-async fn offsets(console: &mut Console, env: &Env, bootstrap: &str, options: &Options) -> Outcome {
+async fn offsets(console: &mut Terminal, env: &Env, bootstrap: &str, options: &Options) -> Outcome {
     if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
         return Err(Failure::failed(
             "--topic-partitions cannot be used with --topic or --partitions",

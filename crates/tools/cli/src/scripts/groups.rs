@@ -3,7 +3,7 @@
 use keld_client::GroupListing;
 use keld_env::Env;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{admin, client_config, properties};
@@ -26,7 +26,7 @@ const WIDTH_MIN: usize = 20;
 
 const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     if !options.has("list") {
         return Err(Failure::usage("Command must include exactly one action: --list."));

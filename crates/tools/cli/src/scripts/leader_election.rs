@@ -7,7 +7,7 @@ use keld_env::Env;
 use keld_types::{ErrorCode, PartitionIndex, TopicPartition};
 use serde_json::Value;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::options::{OptionSpec, Options, flag, value};
@@ -31,7 +31,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
 const DEFAULT_TIMEOUTS: [(&str, &str); 2] =
     [("default.api.timeout.ms", "30000"), ("request.timeout.ms", "15000")];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     check(options)?;
     let (election, name) = match options.get("election-type").unwrap_or_default() {
         text if text.eq_ignore_ascii_case("preferred") => (Election::Preferred, "PREFERRED"),
@@ -116,7 +116,7 @@ fn parse(text: &str) -> Result<Vec<TopicPartition>, Failure> {
 }
 
 async fn elect(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     election: Election,
     name: &str,
@@ -141,7 +141,7 @@ async fn elect(
 }
 
 fn tell(
-    console: &mut Console,
+    console: &mut Terminal,
     election: &str,
     elected: &BTreeMap<TopicPartition, Result<(), ApiError>>,
 ) -> Outcome {
@@ -208,7 +208,7 @@ mod tests {
             (partition(1), refused(ErrorCode::ELECTION_NOT_NEEDED)),
             (partition(2), refused(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE)),
         ];
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         let failure = tell(&mut console, "PREFERRED", &elected.into()).expect_err("one failed");
         assert_eq!(failure.message(), "1 replica(s) could not be elected");
         assert_eq!(

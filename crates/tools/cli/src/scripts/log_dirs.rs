@@ -8,7 +8,7 @@ use keld_wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use serde_json::{Map, Value, json};
 
 use super::topics::java_hash_order;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{admin, client_config, joined, properties};
@@ -24,7 +24,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("broker-list", "0,1,2", "The brokers to ask; all when left out."),
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     options.required_flag("describe")?;
     let list = |name| options.get(name).unwrap_or_default().split(',').filter(|t| !t.is_empty());

@@ -10,7 +10,7 @@ use keld_wire::messages::DescribeQuorumResponse;
 use keld_wire::messages::describe_quorum_response::{PartitionData, ReplicaState};
 
 use super::table;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{CommandSpec, OptionSpec, Options, Short, flag, value};
 use crate::shared::{admin_by_options, joined, properties, words};
@@ -58,7 +58,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     },
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let file = properties(options.get("command-config"))?;
     let is_dry = options.has("dry-run");
     match options.command {
@@ -152,7 +152,7 @@ fn partition(
 }
 
 fn print_replication(
-    console: &mut Console,
+    console: &mut Terminal,
     described: &DescribeQuorumResponse,
     now_ms: Option<i64>,
 ) -> Outcome {
@@ -191,7 +191,7 @@ fn print_replication(
 }
 
 fn print_status(
-    console: &mut Console,
+    console: &mut Terminal,
     described: &DescribeQuorumResponse,
     cluster_id: &str,
 ) -> Outcome {
@@ -355,7 +355,7 @@ fn endpoints(file: &Properties) -> Result<Vec<VoterEndpoint>, Failure> {
 }
 
 async fn add_controller(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     is_dry: bool,
     file: &Properties,
@@ -412,7 +412,7 @@ mod tests {
 
     #[test]
     fn the_status_is_that_of_kafka() {
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         print_status(&mut console, &described(), "abc").expect("a leader");
         assert_eq!(
             out.text(),
@@ -429,7 +429,7 @@ mod tests {
 
     #[test]
     fn replication_is_a_table_with_the_leader_first() {
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         print_replication(&mut console, &described(), Some(1_500)).expect("a leader");
         let text = out.text();
         let lines: Vec<&str> = text.lines().collect();

@@ -12,7 +12,7 @@ use regex::Regex;
 
 use self::tree::{Node, tree};
 use super::dump_log::BatchReader;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, value};
 
@@ -59,7 +59,7 @@ pub(super) fn worded(arguments: &[String]) -> Vec<String> {
     words
 }
 
-pub(super) fn run(console: &mut Console, options: &Options) -> Outcome {
+pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
     let Some(path) = options.get("snapshot") else {
         return Err(Failure::usage("argument --snapshot/-s is required"));
     };
@@ -123,7 +123,7 @@ struct Shell {
 }
 
 impl Shell {
-    fn carry_out(&mut self, console: &mut Console, words: &[String]) {
+    fn carry_out(&mut self, console: &mut Terminal, words: &[String]) {
         let Some((command, targets)) = words.split_first() else { return };
         let known = if self.history.is_some() { &COMMANDS[..] } else { &COMMANDS[..FOR_ALL] };
         if !known.iter().any(|(name, _)| name == command) {
@@ -188,7 +188,7 @@ impl Shell {
         found
     }
 
-    fn cat(&self, console: &mut Console, target: &str) {
+    fn cat(&self, console: &mut Terminal, target: &str) {
         let found = self.matching(target);
         if found.is_empty() {
             console.line(format!("cat: {target}: No such file or directory."));
@@ -201,7 +201,7 @@ impl Shell {
         }
     }
 
-    fn tree(&self, console: &mut Console, target: &str) {
+    fn tree(&self, console: &mut Terminal, target: &str) {
         let found = self.matching(target);
         if found.is_empty() {
             console.line(format!("tree: {target}: No such file or directory."));
@@ -209,7 +209,7 @@ impl Shell {
         found.into_iter().for_each(|(_, node)| print(console, node, 0));
     }
 
-    fn find(&self, console: &mut Console, target: &str) {
+    fn find(&self, console: &mut Terminal, target: &str) {
         let found = self.matching(target);
         if found.is_empty() {
             console.line(format!("find: {target}: no such file or directory."));
@@ -217,7 +217,7 @@ impl Shell {
         found.into_iter().for_each(|(_, node)| walk(console, node, target));
     }
 
-    fn list(&self, console: &mut Console, targets: &[String]) {
+    fn list(&self, console: &mut Terminal, targets: &[String]) {
         let (mut files, mut folders) = (Vec::new(), Vec::new());
         for target in targets {
             let found = self.matching(target);
@@ -247,7 +247,7 @@ impl Shell {
         }
     }
 
-    fn go(&mut self, console: &mut Console, target: &str) {
+    fn go(&mut self, console: &mut Terminal, target: &str) {
         let found = self.matching(target).pop();
         match found.map(|(path, node)| (path, matches!(node, Node::Folder(_)))) {
             Some((path, true)) => self.place = path,
@@ -257,7 +257,7 @@ impl Shell {
     }
 }
 
-fn print(console: &mut Console, node: &Node, depth: usize) {
+fn print(console: &mut Terminal, node: &Node, depth: usize) {
     let indent = "  ".repeat(depth);
     match node {
         Node::Text(text) => console.line(format!("{indent}{text}")),
@@ -270,7 +270,7 @@ fn print(console: &mut Console, node: &Node, depth: usize) {
     }
 }
 
-fn walk(console: &mut Console, node: &Node, path: &str) {
+fn walk(console: &mut Terminal, node: &Node, path: &str) {
     console.line(path);
     let Node::Folder(children) = node else { return };
     let between = if path == "/" { "" } else { "/" };
@@ -326,7 +326,7 @@ mod tests {
     }
 
     fn said(shell: &mut Shell, line: &str) -> String {
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         shell.carry_out(&mut console, &words);
         out.text()

@@ -14,7 +14,7 @@ use keld_env::Env;
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::options::{OptionSpec, Options, flag, value};
@@ -83,7 +83,7 @@ const RULES: [(&str, &[&str], &[&str]); 5] = [
 /// Replicas by partition.
 type Replicas = BTreeMap<TopicPartition, Vec<BrokerId>>;
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = check(options)?;
     let outcome = act(console, env, options, action).await;
     match outcome {
@@ -140,7 +140,7 @@ fn check(options: &Options) -> Result<&'static str, Failure> {
     Ok(action)
 }
 
-async fn act(console: &mut Console, env: &Env, options: &Options, action: &str) -> Outcome {
+async fn act(console: &mut Terminal, env: &Env, options: &Options, action: &str) -> Outcome {
     let read = |name: &str| {
         let text = files::text(options.required(name)?);
         text.map_err(|failure| Failure::failed(format!("Error: {}", failure.message())))
@@ -192,7 +192,7 @@ fn rate(options: &Options, name: &str) -> Result<Option<u64>, Failure> {
     Ok(rate.and_then(|rate| u64::try_from(rate).ok()))
 }
 
-async fn list(console: &mut Console, admin: &Admin) -> Outcome {
+async fn list(console: &mut Terminal, admin: &Admin) -> Outcome {
     console.line(listed(&admin.list_reassignments(None).await?));
     Ok(())
 }
@@ -218,7 +218,7 @@ fn listed(reassignments: &BTreeMap<TopicPartition, Reassignment>) -> String {
 }
 
 async fn generate(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     admin: &Admin,
     (topics, brokers): (&[TopicName], &[BrokerId]),
@@ -325,7 +325,7 @@ fn refusals(answers: &BTreeMap<TopicPartition, Result<(), ApiError>>) -> Vec<Str
 }
 
 /// Removes the throttles that could have been set for a plan.
-async fn clear_throttles(console: &mut Console, admin: &Admin, plan: &file::Plan) -> Outcome {
+async fn clear_throttles(console: &mut Terminal, admin: &Admin, plan: &file::Plan) -> Outcome {
     let cluster = admin.describe_cluster(false).await?;
     let living: BTreeSet<BrokerId> =
         cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id)).collect();

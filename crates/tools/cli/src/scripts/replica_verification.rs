@@ -11,7 +11,7 @@ use keld_client::{Admin, OffsetSpec, ReplicaPart};
 use keld_env::Env;
 use keld_types::{BrokerId, IsolationLevel, Offset, TopicName, TopicPartition};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::moment;
 use crate::options::{OptionSpec, Options, value};
@@ -41,7 +41,7 @@ struct Lag {
     offset: Offset,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("broker-list")?;
     let bytes_max: i32 = options.number("fetch-size")?.unwrap_or(1 << 20);
     let wait: u64 = options.number("max-wait-ms")?.unwrap_or(1_000);

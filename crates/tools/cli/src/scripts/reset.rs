@@ -13,7 +13,7 @@ use keld_types::{
     GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition,
 };
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::moment::duration_ms;
@@ -37,7 +37,7 @@ pub(super) const SCENARIOS: [&str; 8] = [
 
 /// Works out new offsets for one group.
 pub(super) struct Resetter<'a> {
-    pub(super) console: &'a mut Console,
+    pub(super) console: &'a mut Terminal,
     pub(super) env: &'a Env,
     pub(super) admin: &'a Admin,
     pub(super) options: &'a Options,

@@ -13,7 +13,7 @@ use super::group_options::{
     ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_places, with,
 };
 use super::reset::{Kind, Plan, Resetter, csv, table};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options};
 use crate::shared::{admin, client_config, exception, number, properties, words};
@@ -31,7 +31,7 @@ const SCENARIOS: [&str; 6] =
 /// The reset scopes. Exactly one must be given.
 const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     check(options)?;
     let action = options.exactly_one(
         &ACTIONS,
@@ -66,7 +66,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-fn print_error(console: &mut Console, message: &str) {
+fn print_error(console: &mut Terminal, message: &str) {
     console.line(format!("\nError: {message}"));
 }
 
@@ -149,7 +149,7 @@ fn check_reset(options: &Options) -> Outcome {
 }
 
 struct Command<'a> {
-    console: &'a mut Console,
+    console: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
     options: &'a Options,

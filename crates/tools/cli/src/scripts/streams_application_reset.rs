@@ -10,7 +10,7 @@ use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicName, TopicPartit
 use regex::Regex;
 
 use super::reset::{Kind, Plan, Resetter, SCENARIOS};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{DEFAULT_BOOTSTRAP, admin, client_config, exception, properties, words};
@@ -42,7 +42,7 @@ const INTERNAL: &str = "(-changelog|-repartition|-subscription-registration-topi
                         -subscription-response-topic|\
                         .-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-[0-9]+-topic)$";
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let id = options
         .get("application-id")
         .ok_or_else(|| Failure::usage("Missing required option(s) [application-id]"))?;
@@ -77,7 +77,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
 }
 
 async fn remove_members(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     group: &GroupId,
     options: &Options,
@@ -126,7 +126,7 @@ fn shown(names: &[TopicName]) -> String {
 }
 
 struct Resetting<'a> {
-    console: &'a mut Console,
+    console: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
     options: &'a Options,
@@ -243,7 +243,7 @@ impl Resetting<'_> {
 }
 
 async fn delete_internal(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     (id, options): (&str, &Options),
     topics: &BTreeSet<TopicName>,

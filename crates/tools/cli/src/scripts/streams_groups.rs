@@ -15,7 +15,7 @@ use self::tables::{Place, listing, member_table, offset_table, plan_table, state
 use super::delete_offsets::delete_offsets;
 use super::group_options::{BY_DURATION, SHIFT_BY, all, check_description, with};
 use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, input_offsets};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{admin, client_config, exception, number, properties, words};
@@ -39,7 +39,7 @@ pub(super) const SPECS: &[OptionSpec] = &with::<6, { all(6) }>([
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
 const STATES: [&str; 6] = ["Empty", "NotReady", "Stable", "Assigning", "Reconciling", "Dead"];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     check(options)?;
     let action = options.exactly_one(
         &ACTIONS,
@@ -73,7 +73,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> 
     }
 }
 
-fn print_error(console: &mut Console, message: &str) {
+fn print_error(console: &mut Terminal, message: &str) {
     console.line(format!("\nError: {message}"));
 }
 
@@ -132,7 +132,7 @@ fn check(options: &Options) -> Outcome {
 }
 
 struct Command<'a> {
-    console: &'a mut Console,
+    console: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
     options: &'a Options,

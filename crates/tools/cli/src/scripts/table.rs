@@ -1,10 +1,10 @@
 //! Tables in the style of Kafka's tools: each cell is padded to its column's width and followed by
 //! a tab.
 
-use crate::console::Console;
+use crate::console::Terminal;
 
 /// Prints rows of equal length, including the header row.
-pub(super) fn print(console: &mut Console, rows: &[Vec<String>]) {
+pub(super) fn print(console: &mut Terminal, rows: &[Vec<String>]) {
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0)
     };

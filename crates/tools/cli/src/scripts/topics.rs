@@ -9,7 +9,7 @@ use keld_client::{
 use keld_env::Env;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::shared::{admin, client_config, meant, properties, topic_name, topic_pattern, words};
@@ -50,7 +50,7 @@ const REPORTS: [&str; 4] = [
     "at-min-isr-partitions",
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = check(console, options)?;
     let file = properties(options.get("command-config"))?;
     let bootstrap = options.get("bootstrap-server").unwrap_or_default();
@@ -97,7 +97,7 @@ pub(super) fn java_hash_order(keys: &[&str]) -> Vec<usize> {
     order
 }
 
-fn check(console: &mut Console, options: &Options) -> Result<&'static str, Failure> {
+fn check(console: &mut Terminal, options: &Options) -> Result<&'static str, Failure> {
     let action = options.exactly_one(
         &ACTIONS,
         "Command must include exactly one action: --list, --describe, --create, --alter or --delete",
@@ -160,7 +160,7 @@ fn check(console: &mut Console, options: &Options) -> Result<&'static str, Failu
     Ok(action)
 }
 
-async fn create(console: &mut Console, admin: &Admin, options: &Options) -> Outcome {
+async fn create(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let name = options.required("topic")?;
     let mut topic = NewTopic::new(topic_name(name)?);
     for setting in options.all("config") {
@@ -271,7 +271,7 @@ async fn existing(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Fa
     }
 }
 
-async fn list(console: &mut Console, admin: &Admin, options: &Options) -> Outcome {
+async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let names = names(admin, options).await?;
     let names: Vec<&str> = names.iter().map(TopicName::as_str).collect();
     console.line(names.join("\n"));
@@ -304,7 +304,7 @@ async fn delete(admin: &Admin, options: &Options) -> Outcome {
     Ok(())
 }
 
-async fn describe(console: &mut Console, admin: &Admin, options: &Options) -> Outcome {
+async fn describe(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let topics = match options.get("topic-id").filter(|id| *id != "AAAAAAAAAAAAAAAAAAAAAA") {
         Some(id) => {
             let all = admin.list_topics(!options.has("exclude-internal")).await?;
@@ -356,7 +356,7 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn topic(&self, console: &mut Console, topic: &TopicDescription, entries: &[ConfigEntry]) {
+    fn topic(&self, console: &mut Terminal, topic: &TopicDescription, entries: &[ConfigEntry]) {
         let filtered = REPORTS.iter().any(|report| self.options.has(report));
         let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
         let own: Vec<String> = java_hash_order(&names)

@@ -11,7 +11,7 @@ use keld_types::{
 };
 
 use super::table;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::hanging;
 use crate::options::{CommandSpec, OptionSpec, Options, Short, value};
@@ -82,7 +82,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     },
 ];
 
-pub(super) async fn run(console: &mut Console, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     let file = properties(options.get("command-config"))?;
     let admin = admin(env, client_config(bootstrap, &file, "adminclient-1")?);
@@ -121,7 +121,7 @@ fn or_none(number: Option<i64>) -> String {
     number.map_or_else(|| "None".to_owned(), |number| number.to_string())
 }
 
-async fn list(console: &mut Console, admin: &Admin, options: &Options) -> Outcome {
+async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let filter = TransactionFilter {
         open_longer_than_ms: options.number("duration-filter")?,
         pattern: options.get("transactional-id-pattern").map(str::to_owned),
@@ -141,7 +141,7 @@ async fn list(console: &mut Console, admin: &Admin, options: &Options) -> Outcom
     Ok(())
 }
 
-async fn describe(console: &mut Console, admin: &Admin, id: &str, now_ms: i64) -> Outcome {
+async fn describe(console: &mut Terminal, admin: &Admin, id: &str, now_ms: i64) -> Outcome {
     let what = format!("Failed to describe transaction state of transactional-id `{id}`");
     let name = TransactionalId::new(id);
     let described = admin.describe_transactions(std::slice::from_ref(&name)).await;
@@ -208,7 +208,7 @@ async fn producers(
     found.unwrap_or(Err(missing)).map_err(|error| failed(what, words(&error)))
 }
 
-async fn describe_producers(console: &mut Console, admin: &Admin, options: &Options) -> Outcome {
+async fn describe_producers(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let (partition, broker) = (partition(options)?, broker(options)?);
     let place = broker.map_or_else(|| "leader".to_owned(), |broker| format!("broker {broker}"));
     let what = format!("Failed to describe producers for partition {partition} on {place}");
@@ -303,7 +303,7 @@ async fn abort(admin: &Admin, options: &Options) -> Outcome {
 }
 
 async fn find_hanging(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     options: &Options,
     now_ms: i64,

@@ -21,10 +21,10 @@ pub(super) use share_consumer::{
     PURPOSE as SHARE_CONSUMER_PURPOSE, SPECS as SHARE_CONSUMER_SPECS, run as run_share_consumer,
 };
 
-use crate::console::Console;
+use crate::console::Terminal;
 
 /// Prints an event with the additional fields in `more`.
-fn tell(console: &mut Console, env: &Env, name: &str, more: Value) {
+fn tell(console: &mut Terminal, env: &Env, name: &str, more: Value) {
     let mut event = Map::new();
     event.insert("timestamp".to_owned(), json!(env.clock.wall_ms()));
     event.insert("name".to_owned(), json!(name));

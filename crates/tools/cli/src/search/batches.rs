@@ -49,10 +49,11 @@ impl Search {
             format!("{partition} at offset {}: {reason}", header.base_offset)
         };
         if self.tests.has_plain_patterns() {
-            let glance = self.tests.glance((header, &payload), scratch, DECOMPRESSED_BYTES_MAX);
-            let glance = glance.map_err(|error| unreadable(&error))?;
-            looked.bytes += glance.bytes as u64;
-            if is_whole && !glance.may_have {
+            let scan_batch =
+                self.tests.scan_batch((header, &payload), scratch, DECOMPRESSED_BYTES_MAX);
+            let scan_batch = scan_batch.map_err(|error| unreadable(&error))?;
+            looked.bytes += scan_batch.bytes as u64;
+            if is_whole && !scan_batch.may_have {
                 looked.records += u64::try_from(header.record_count).unwrap_or(0);
                 return Ok(());
             }

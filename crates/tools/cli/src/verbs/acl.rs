@@ -10,7 +10,7 @@ use keld_security::acl::{
 use serde_json::json;
 
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::scripts::{operation, principal};
@@ -135,7 +135,7 @@ pub(super) fn whom(text: &str) -> Result<String, Failure> {
     if text.contains(':') { principal(text) } else { Ok(format!("User:{text}")) }
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: AclVerb) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: AclVerb) -> Outcome {
     match verb {
         AclVerb::List { principal, resources, connect, shown } => {
             let principal = principal.as_deref().map(whom).transpose()?;

@@ -24,8 +24,8 @@ use self::cluster::Cluster;
 use self::folder::Folder;
 use self::plan::{Plan, PlanOptions, plan};
 use super::{Connect, Shown};
-use crate::Lent;
-use crate::console::Console;
+use crate::CliBackends;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 
@@ -77,7 +77,12 @@ pub(super) struct Apply {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Lent) -> Outcome {
+pub(super) async fn run(
+    console: &mut Terminal,
+    env: &Env,
+    apply: Apply,
+    lent: CliBackends,
+) -> Outcome {
     let Apply { folder, prune, secrets, dry_run, plan: agreed, connect, shown } = apply;
     let wanted = Folder::read(&folder)?;
     let unrecognised = unrecognised::entries(&folder, &wanted)?.join(", ");
@@ -130,7 +135,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, apply: Apply, lent: Le
 
 /// Checks that all passwords are readable and confirms destructive changes.
 async fn prepare(
-    console: &mut Console,
+    console: &mut Terminal,
     cluster: &Cluster,
     (wanted, aim): (&Folder, PlanOptions),
     plan: &Plan,
@@ -155,7 +160,7 @@ async fn prepare(
 }
 
 async fn carry_out(
-    console: &mut Console,
+    console: &mut Terminal,
     cluster: &Cluster,
     plan: &Plan,
     (dry_run, form): (bool, Form),

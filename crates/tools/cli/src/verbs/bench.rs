@@ -17,7 +17,7 @@ use keld_types::{IsolationLevel, PartitionIndex, TopicName, TopicPartition};
 
 use self::report::Measured;
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::measure::{Figures, Letters, Load, Tally, consume, produce};
 use crate::progress::rate;
@@ -133,7 +133,7 @@ impl Subject {
     }
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Bench) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Bench) -> Outcome {
     let (kind, work) = match verb {
         Bench::Produce(work) => (Kind::Produce, work),
         Bench::Consume(work) => (Kind::Consume, work),
@@ -213,7 +213,7 @@ struct Course<'a> {
 }
 
 impl Course<'_> {
-    async fn all(&self, console: &mut Console, subjects: &mut [Subject]) -> Outcome {
+    async fn all(&self, console: &mut Terminal, subjects: &mut [Subject]) -> Outcome {
         let turns = if subjects.len() > 1 { TURNS } else { 1 };
         let time = Duration::from_secs(self.work.seconds.into()) / turns;
         if self.kind == Kind::Consume {
@@ -252,7 +252,7 @@ impl Course<'_> {
     /// Shows live statistics while `work` runs.
     async fn watched(
         &self,
-        console: &mut Console,
+        console: &mut Terminal,
         name: &str,
         tally: &Tally,
         work: impl Future<Output = Outcome>,

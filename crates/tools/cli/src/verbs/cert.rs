@@ -15,7 +15,7 @@ use ring::rand::SystemRandom;
 use serde_json::json;
 
 use super::Shown;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;
 
@@ -48,7 +48,7 @@ pub(super) struct Cert {
     shown: Shown,
 }
 
-pub(super) fn run(console: &mut Console, env: &Env, verb: Cert) -> Outcome {
+pub(super) fn run(console: &mut Terminal, env: &Env, verb: Cert) -> Outcome {
     const KEYSTORE: &str = "its ssl.keystore.location";
     let Cert { dir, mut host, client, days, shown } = verb;
     fs::create_dir_all(&dir).map_err(|error| failed(&dir, &error))?;

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::watch::Watch;
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 use crate::output::{Form, Rows};
 use crate::scripts::{of_all_brokers, usable};
@@ -124,7 +124,7 @@ pub(super) enum Cluster {
     },
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Cluster) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Outcome {
     let (rows, shown) = match verb {
         Cluster::Health { free_min, connect, shown, watch } => {
             let admin = connect.admin_with(env, &HEALTH_TIMEOUTS)?;

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::confirm::deletes;
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows, beside};
 use crate::shared::{meant, settings, words};
@@ -74,7 +74,7 @@ pub(super) enum Config {
     },
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Config) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Config) -> Outcome {
     match verb {
         Config::Get { resource, all, connect, shown } => {
             let resource = parse_resource(&resource)?;
@@ -120,7 +120,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Config) -> Outco
 }
 
 async fn alter(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     connect: &Connect,
     (resource, operations): (&str, Vec<(String, ConfigOperation)>),
@@ -194,7 +194,7 @@ fn parse_setting(text: &str) -> Result<(String, ConfigOperation), Failure> {
     )
 }
 
-fn explain(console: &mut Console, name: &str, form: Form) -> Outcome {
+fn explain(console: &mut Terminal, name: &str, form: Form) -> Outcome {
     let scopes = [Scope::Topic, Scope::Broker, Scope::Group, Scope::ClientMetrics, Scope::Link];
     let mut found = false;
     let mut rows = Rows::new(&["name", "scope", "type", "default", "valid", "support", "what"]);

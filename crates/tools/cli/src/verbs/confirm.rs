@@ -3,7 +3,7 @@
 use std::io::BufRead as _;
 
 use super::Connect;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::profiles;
 
@@ -19,7 +19,7 @@ pub(super) fn deletes(name: &str) -> bool {
 impl Connect {
     /// Succeeds if the cluster is not marked as production, or if its profile name is confirmed
     /// with `--yes` or at the prompt.
-    pub(super) fn confirm(&self, console: &mut Console, what: &str) -> Outcome {
+    pub(super) fn confirm(&self, console: &mut Terminal, what: &str) -> Outcome {
         let settings = self.settings()?;
         let servers = self.servers(&settings)?;
         // Without a home directory there are no profiles.

@@ -26,11 +26,11 @@ use keld_types::{GroupId, IsolationLevel, TopicPartition};
 pub use self::pages::Records;
 pub(super) use self::positions::{Start, bounds, within};
 use self::positions::{at_time, offsets, partitions, position};
-pub use self::query::{Piece, Wanted};
+pub use self::query::{RecordChunk, RecordQuery};
 pub use self::tail::Tail;
 pub use self::write::write_record;
 use super::{Connect, Topics};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::format::Format;
 use crate::json_record::{self, Binary};
@@ -165,7 +165,7 @@ impl Consume {
 
     fn stretch(
         &self,
-        console: &mut Console,
+        console: &mut Terminal,
         env: &Env,
         settings: &Properties,
     ) -> Result<Stretch, Failure> {
@@ -244,7 +244,7 @@ impl Consume {
     }
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Consume) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Consume) -> Outcome {
     let format = Format::parse(verb.format.as_deref().unwrap_or("%s\\n"))?;
     let search = Search::new(&verb.grep, verb.ignore_case, &verb.conditions)?;
     let settings = verb.connect.settings()?;

@@ -23,7 +23,7 @@ use self::kinds::{Offsets, committed, set};
 use super::consume::{Start, within};
 use super::watch::Watch;
 use super::{Connect, Shown, Topics};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::moment::duration_ms;
 use crate::output::{Form, Rows};
@@ -147,7 +147,7 @@ pub(super) struct Reset {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Group) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Group) -> Outcome {
     match verb {
         Group::List { groups, lag, measure, connect, shown } => {
             let measure = lag.then_some(&measure);
@@ -209,7 +209,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Group) -> Outcom
 
 /// Lists all or the `wanted` groups. With `measure`, includes the lag of groups that have offsets.
 async fn list(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     wanted: &[String],
     measure: Option<&Measure>,
@@ -261,7 +261,7 @@ async fn listed(
         .collect())
 }
 
-async fn lag(console: &mut Console, admin: &Admin, group: &GroupId, shown: &Shown) -> Outcome {
+async fn lag(console: &mut Terminal, admin: &Admin, group: &GroupId, shown: &Shown) -> Outcome {
     let described = described(admin, group).await?;
     let committed = committed(admin, group, &described).await?;
     let members = described.as_ref().ok();
@@ -306,7 +306,7 @@ fn lag_rows(committed: &Offsets, starts: &Offsets, ends: &Offsets) -> Rows {
     rows
 }
 
-async fn members(console: &mut Console, admin: &Admin, group: &GroupId, shown: &Shown) -> Outcome {
+async fn members(console: &mut Terminal, admin: &Admin, group: &GroupId, shown: &Shown) -> Outcome {
     let mut rows = Rows::new(&["member", "instance", "client", "host", "partitions", "assignment"]);
     let description = described(admin, group).await?.map_err(|error| {
         Failure::failed(words(&error)).with_hint(error.advice().unwrap_or("see `keld group list`"))
@@ -327,7 +327,7 @@ async fn members(console: &mut Console, admin: &Admin, group: &GroupId, shown: &
     Ok(())
 }
 
-async fn run_reset(console: &mut Console, env: &Env, admin: &Admin, reset: &Reset) -> Outcome {
+async fn run_reset(console: &mut Terminal, env: &Env, admin: &Admin, reset: &Reset) -> Outcome {
     let group = GroupId::new(reset.group.as_str());
     let described = described(admin, &group).await?;
     let current = committed(admin, &group, &described).await?;
@@ -461,7 +461,7 @@ mod tests {
         // Partition 2 was deleted after the group had committed.
         let committed = offsets(&[(0, 5), (2, 7)]);
         let rows = lag_rows(&committed, &offsets(&[(1, 100)]), &offsets(&[(0, 9), (1, 600)]));
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         rows.print(&mut console, Form::Table);
         assert_eq!(
             out.text(),

@@ -14,7 +14,7 @@ use keld_env::Env;
 use self::create::Create;
 use super::watch::Watch;
 use super::{Connect, Shown, Topics};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 
 pub(super) const EXAMPLES: &str = "\
@@ -110,7 +110,7 @@ pub(super) struct LinkTopics {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Link) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Link) -> Outcome {
     match verb {
         Link::Create(create) => create::run(console, env, create).await,
         Link::List { connect, shown } => {

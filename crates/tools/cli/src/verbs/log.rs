@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use super::Shown;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 use crate::scripts::dump_files;
 
@@ -28,7 +28,7 @@ pub(super) enum Log {
     },
 }
 
-pub(super) fn run(console: &mut Console, verb: Log) -> Outcome {
+pub(super) fn run(console: &mut Terminal, verb: Log) -> Outcome {
     match verb {
         Log::Dump { files, print, shown } => dump_files(console, &files, print, shown.form()),
     }

@@ -14,7 +14,7 @@ use keld_pipes::{Change, Classes, Pipe};
 use serde_json::json;
 
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::{Form, Rows};
@@ -178,7 +178,7 @@ fn read(
 }
 
 pub(super) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     verb: PipeVerb,
     open: OpenPipes,
@@ -237,7 +237,7 @@ pub(super) async fn run(
 }
 
 async fn change(
-    console: &mut Console,
+    console: &mut Terminal,
     pipes: &dyn Pipes,
     change: Change,
     shown: &Shown,
@@ -248,7 +248,7 @@ async fn change(
     Ok(())
 }
 
-fn classes(console: &mut Console, classes: &Classes, form: Form) {
+fn classes(console: &mut Terminal, classes: &Classes, form: Form) {
     let settings = classes.settings();
     let mut rows = Rows::new(&[
         "class",
@@ -280,7 +280,7 @@ fn classes(console: &mut Console, classes: &Classes, form: Form) {
     rows.print(console, form);
 }
 
-async fn create(console: &mut Console, env: &Env, pipes: &dyn Pipes, create: Create) -> Outcome {
+async fn create(console: &mut Terminal, env: &Env, pipes: &dyn Pipes, create: Create) -> Outcome {
     let (name, settings) = declared(&create.pipe, &create.settings, !create.named)?;
     let change = Change::Declare { name: name.clone(), settings, is_replaced: create.replace };
     let is_new = pipes.change(change).await.map_err(|refusal| {
@@ -326,7 +326,7 @@ async fn create(console: &mut Console, env: &Env, pipes: &dyn Pipes, create: Cre
     Ok(())
 }
 
-async fn run_here(console: &mut Console, env: &Env, pipes: Arc<dyn Pipes>, run: Run) -> Outcome {
+async fn run_here(console: &mut Terminal, env: &Env, pipes: Arc<dyn Pipes>, run: Run) -> Outcome {
     let mut stop = Stop::on_signals(env)?;
     let classes = pipes.state().await?.classes;
     let files = run.files.iter();

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use self::records::Records;
 use super::{Connect, Topics};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::format::unescape;
 use crate::input::Pieces;
@@ -94,7 +94,7 @@ pub(super) struct Produce {
     connect: Connect,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Produce) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Produce) -> Outcome {
     let topic = verb.topics.one()?;
     let mut template = ProducerRecord::new(topic.clone(), Bytes::new());
     template.partition = verb.partition.map(PartitionIndex::new);
@@ -163,7 +163,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, verb: Produce) -> Outc
 }
 
 async fn send_all(
-    console: &mut Console,
+    console: &mut Terminal,
     pieces: &mut Pieces,
     records: &mut Records<'_>,
     sending: &mut Sending,

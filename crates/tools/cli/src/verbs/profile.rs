@@ -5,7 +5,7 @@ use keld_config::Properties;
 use serde_json::json;
 
 use super::Shown;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files::properties;
 use crate::output::Rows;
@@ -71,7 +71,7 @@ pub(super) enum Profile {
     },
 }
 
-pub(super) fn run(console: &mut Console, verb: Profile) -> Outcome {
+pub(super) fn run(console: &mut Terminal, verb: Profile) -> Outcome {
     let folder = profiles::folder()?;
     match verb {
         Profile::Add { name, bootstrap_server, setting, from, production, replace, shown } => {

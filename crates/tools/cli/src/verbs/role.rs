@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::acl::{Resources, entries, removal, remove, whom};
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 
@@ -112,7 +112,7 @@ struct Role {
     rights: BTreeSet<String>,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: RoleVerb) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: RoleVerb) -> Outcome {
     match verb {
         RoleVerb::List { role, connect, shown } => {
             let all = connect.admin(env)?.describe_acls(&AclFilter::ALL).await?;
@@ -191,7 +191,7 @@ fn given(role: &str) -> Result<AclFilter, Failure> {
     })
 }
 
-async fn create(console: &mut Console, admin: &Admin, shown: &Shown, acls: &[Acl]) -> Outcome {
+async fn create(console: &mut Terminal, admin: &Admin, shown: &Shown, acls: &[Acl]) -> Outcome {
     for result in admin.create_acls(acls).await? {
         result?;
     }
@@ -200,7 +200,7 @@ async fn create(console: &mut Console, admin: &Admin, shown: &Shown, acls: &[Acl
 }
 
 async fn delete(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     shown: &Shown,
     filters: &[AclFilter],
@@ -214,7 +214,7 @@ async fn delete(
     Ok(())
 }
 
-fn told(console: &mut Console, shown: &Shown, acls: &[Acl], before: &str) {
+fn told(console: &mut Terminal, shown: &Shown, acls: &[Acl], before: &str) {
     match shown.form() {
         Form::Table => acls.iter().for_each(|acl| console.line(format!("{before}{acl}"))),
         Form::Json => super::acl::rows(acls).print(console, Form::Json),

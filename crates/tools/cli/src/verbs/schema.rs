@@ -10,7 +10,7 @@ use keld_env::Env;
 use serde_json::{Value, json};
 
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::{Form, Rows};
@@ -142,7 +142,7 @@ struct Sent {
 }
 
 impl Sent {
-    fn body(&self, console: &mut Console) -> Result<Value, Failure> {
+    fn body(&self, console: &mut Terminal) -> Result<Value, Failure> {
         let name = self.file.display().to_string();
         let text = if name == "-" {
             let mut bytes = Vec::new();
@@ -174,7 +174,7 @@ impl Sent {
 }
 
 pub(super) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     schema: Schema,
     open: OpenRegistry,
@@ -189,7 +189,7 @@ pub(super) async fn run(
 }
 
 async fn carry_out(
-    console: &mut Console,
+    console: &mut Terminal,
     registry: &dyn SchemaRegistry,
     verb: Verb,
     form: Form,
@@ -310,7 +310,7 @@ pub(super) async fn may_follow(
     ask(registry, "POST", &path, &[("verbose", "true")], body).await
 }
 
-fn print_reasons(console: &mut Console, reasons: &Value) {
+fn print_reasons(console: &mut Terminal, reasons: &Value) {
     let reasons = reasons.as_array().map(Vec::as_slice).unwrap_or_default();
     if reasons.is_empty() {
         console.line("each reads what the other writes");

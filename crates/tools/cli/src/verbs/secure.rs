@@ -17,7 +17,7 @@ use keld_types::ErrorCode;
 use serde_json::{Value, json};
 
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, beside};
 use crate::shared::properties;
@@ -41,7 +41,7 @@ pub(super) struct Secure {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Secure) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Secure) -> Outcome {
     let (what, findings) = match &verb.file {
         Some(file) => (file.clone(), of_file(file)?),
         None => of_cluster(&verb.connect.admin(env)?).await?,
@@ -115,7 +115,7 @@ async fn of_cluster(admin: &Admin) -> Result<(String, Findings), Failure> {
     Ok((format!("cluster {}", cluster.cluster_id), findings))
 }
 
-fn print(console: &mut Console, what: &str, findings: &Findings) {
+fn print(console: &mut Terminal, what: &str, findings: &Findings) {
     let count = |level| findings.keys().filter(|finding| finding.level == level).count();
     let verdict = match (count(Level::Critical), count(Level::Warning)) {
         (0, 0) => "nothing is open that should not be".to_owned(),

@@ -9,9 +9,10 @@ fn call(words: &[&str]) -> (i32, String, String) {
     let runtime = OsRuntime::start(1, 2).expect("threads");
     let env: Env = runtime.env();
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-    let (mut console, out, err) = Console::buffers("");
+    let (mut console, out, err) = Terminal::buffers("");
     let code = runtime.block_on(async move {
-        let lent = Lent { registry: |_, _| panic!("no schemas"), pipes: |_, _| panic!("no pipes") };
+        let lent =
+            CliBackends { registry: |_, _| panic!("no schemas"), pipes: |_, _| panic!("no pipes") };
         run(&mut console, &env, &words, lent).await
     });
     (code.expect("no panic"), out.text(), err.text())

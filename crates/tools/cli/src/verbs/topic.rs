@@ -16,7 +16,7 @@ use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition}
 use serde_json::{Value, json};
 
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::shared::{meant, topic_name, words};
@@ -120,7 +120,7 @@ pub(super) enum Topic {
     Load(load::Load),
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Topic) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Topic) -> Outcome {
     match verb {
         Topic::Save(save) => save::run(console, env, save).await,
         Topic::Load(load) => load::run(console, env, load).await,
@@ -201,7 +201,7 @@ fn parse(names: &[String]) -> Result<Vec<TopicName>, Failure> {
 }
 
 async fn create(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     (topics, if_not_exists): (&[NewTopic], bool),
     form: Form,
@@ -241,7 +241,7 @@ async fn create(
 }
 
 async fn describe(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     topics: &[TopicName],
     shown: &Shown,
@@ -291,7 +291,7 @@ async fn describe(
 }
 
 /// Prints the topic-level config overrides below the table.
-async fn print_settings(console: &mut Console, admin: &Admin, topics: &[TopicName]) -> Outcome {
+async fn print_settings(console: &mut Terminal, admin: &Admin, topics: &[TopicName]) -> Outcome {
     let resources: Vec<ConfigResource> = topics
         .iter()
         .map(|topic| ConfigResource::new(ConfigResourceType::Topic, topic.as_str()))

@@ -7,7 +7,7 @@ use keld_types::{ErrorCode, Offset, PartitionIndex, TopicPartition, Transactiona
 use serde_json::json;
 
 use super::{Connect, Shown, Topics};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::hanging;
 use crate::output::Rows;
@@ -83,7 +83,7 @@ pub(super) struct Abort {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Transaction) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Transaction) -> Outcome {
     let now_ms = env.clock.wall_ms();
     match verb {
         Transaction::List { state, connect, shown } => {

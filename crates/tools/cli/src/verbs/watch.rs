@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use keld_env::{Clock, Env};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::moment;
 use crate::stop::Stop;
@@ -38,7 +38,7 @@ pub(super) struct Watching {
 
 impl Watch {
     /// Starts the loop and prints the first header.
-    pub(super) fn start(&self, console: &mut Console, env: &Env) -> Result<Watching, Failure> {
+    pub(super) fn start(&self, console: &mut Terminal, env: &Env) -> Result<Watching, Failure> {
         let seconds = self.watch.map(Duration::from_secs);
         let again = seconds.map(|every| Ok((every, Stop::on_signals(env)?)));
         let again = again.transpose().map_err(|error: io::Error| Failure::from(error))?;
@@ -49,7 +49,7 @@ impl Watch {
 }
 
 impl Watching {
-    fn head(&self, console: &mut Console) {
+    fn head(&self, console: &mut Terminal) {
         let Some((every, _)) = &self.again else { return };
         let wall_ms = self.clock.wall_ms();
         let time = moment::shown(wall_ms, &moment::now(wall_ms));
@@ -58,7 +58,7 @@ impl Watching {
     }
 
     /// Call after each run. Returns the command's outcome, or `None` when it is time to run again.
-    pub(super) async fn end(&mut self, console: &mut Console, answer: Outcome) -> Option<Outcome> {
+    pub(super) async fn end(&mut self, console: &mut Terminal, answer: Outcome) -> Option<Outcome> {
         let Some((every, stop)) = &mut self.again else { return Some(answer) };
         match answer {
             Ok(()) | Err(Failure::Silent) => {}

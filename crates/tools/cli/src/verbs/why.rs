@@ -27,7 +27,7 @@ use self::history::Histories;
 use self::samples::Samples;
 use super::group::{self, Measure};
 use super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::moment;
 use crate::output::{Form, beside};
@@ -95,7 +95,7 @@ struct Answer {
     slow: Vec<Value>,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, why: Why) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, why: Why) -> Outcome {
     // Use short timeouts, so that a stalled node does not stall the diagnosis.
     let patience = ((why.watch + TIMEOUT_MARGIN_S) * 1_000).to_string();
     let patience = ["default.api.timeout.ms", "request.timeout.ms"].map(|name| (name, &*patience));
@@ -300,7 +300,7 @@ impl Answer {
         })
     }
 
-    fn print(&self, console: &mut Console, wall_ms: i64) {
+    fn print(&self, console: &mut Terminal, wall_ms: i64) {
         let (kind, name) = self.name();
         let now = moment::now(wall_ms);
         let columns = console.columns;

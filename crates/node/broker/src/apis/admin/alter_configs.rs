@@ -1,10 +1,10 @@
 //! AlterConfigs: submitted to the controller.
 
 use super::AdminApi;
+use crate::authorization::links::may_manage_links;
 use crate::context::RequestContext;
-use crate::guards::links::may_manage_links;
 use crate::reply::Reply;
-use keld_controller::{ApiError, Command, Reply as Decided};
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
 use keld_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
@@ -26,8 +26,8 @@ pub(crate) fn handle(
     });
     Reply::later(async move {
         let error = match decided.await {
-            Decided::AlterConfigs(response) => return response,
-            Decided::Refused(error) => error,
+            ControllerReply::AlterConfigs(response) => return response,
+            ControllerReply::Refused(error) => error,
             _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
         let responses = resources.into_iter().map(|(resource_type, resource_name)| {

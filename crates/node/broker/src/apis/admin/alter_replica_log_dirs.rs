@@ -3,7 +3,7 @@
 use super::AdminApi;
 use super::describe_log_dirs::absolute;
 use crate::context::RequestContext;
-use crate::refusal::absent_code;
+use crate::error_codes::missing_partition_code;
 use crate::reply::Reply;
 use keld_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::Str;
@@ -80,7 +80,7 @@ fn alter(api: &Arc<AdminApi>, topic: &str, index: i32, path: &str) -> Result<(),
         if let Ok(topic) = topic.parse::<TopicName>() {
             api.logs.prefer(TopicPartition::new(topic, index), target.path.clone());
         }
-        return Err(match absent_code(&api.facts.image_now(), topic, index) {
+        return Err(match missing_partition_code(&api.node_context.image_now(), topic, index) {
             ErrorCode::NOT_LEADER_OR_FOLLOWER => ErrorCode::REPLICA_NOT_AVAILABLE,
             other => other,
         });

@@ -3,7 +3,7 @@
 use super::AdminApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{ApiError, Command, Reply as Decided};
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use keld_wire::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
@@ -21,8 +21,8 @@ pub(crate) fn handle(
     let decided = api.quorum.submit(Command::AlterUserScramCredentials(request));
     Reply::later(async move {
         let error = match decided.await {
-            Decided::AlterUserScramCredentials(response) => return response,
-            Decided::Refused(error) => error,
+            ControllerReply::AlterUserScramCredentials(response) => return response,
+            ControllerReply::Refused(error) => error,
             _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
         let results = users.into_iter().map(|user| AlterUserScramCredentialsResult {

@@ -3,7 +3,7 @@
 use super::AdminApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{ApiError, Command, Reply as Decided};
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::messages::create_acls_response::AclCreationResult;
 use keld_wire::messages::{CreateAclsRequest, CreateAclsResponse};
@@ -30,8 +30,8 @@ pub(crate) fn handle(
     let decided = api.quorum.submit(Command::CreateAcls(request));
     Reply::later(async move {
         match decided.await {
-            Decided::CreateAcls(response) => response,
-            Decided::Refused(error) => refused(&error),
+            ControllerReply::CreateAcls(response) => response,
+            ControllerReply::Refused(error) => refused(&error),
             _ => refused(&ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR)),
         }
     })

@@ -3,7 +3,7 @@
 use super::{AdminApi, QUOTA_EXCEEDED};
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{ApiError, Command, Reply as Decided};
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::Response;
 use keld_wire::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -15,8 +15,8 @@ pub(crate) fn handle(
     context: &RequestContext,
     mut request: CreatePartitionsRequest,
 ) -> Reply {
-    let image = api.facts.image();
-    let held = api.hold_back(
+    let image = api.node_context.image();
+    let held = api.enforce_mutation_quota(
         context,
         &mut request.topics,
         3,
@@ -32,8 +32,8 @@ pub(crate) fn handle(
     let decided = api.quorum.submit(Command::CreatePartitions(request));
     let reply = Reply::later(async move {
         let error = match decided.await {
-            Decided::CreatePartitions(response) => return response,
-            Decided::Refused(error) => error,
+            ControllerReply::CreatePartitions(response) => return response,
+            ControllerReply::Refused(error) => error,
             _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
         let results = names.into_iter().map(|name| CreatePartitionsTopicResult {
@@ -47,7 +47,7 @@ pub(crate) fn handle(
             ..CreatePartitionsResponse::default()
         }
     });
-    if held.is_nothing() {
+    if held.is_unthrottled() {
         return reply;
     }
     reply.amended(Box::new(move |response| {

@@ -3,7 +3,7 @@
 use super::{AdminApi, QUOTA_EXCEEDED};
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{ApiError, Command, Reply as Decided};
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::Response;
 use keld_wire::messages::create_topics_response::CreatableTopicResult;
@@ -15,8 +15,8 @@ pub(crate) fn handle(
     context: &RequestContext,
     mut request: CreateTopicsRequest,
 ) -> Reply {
-    let image = api.facts.image();
-    let held = api.hold_back(
+    let image = api.node_context.image();
+    let held = api.enforce_mutation_quota(
         context,
         &mut request.topics,
         6,
@@ -26,7 +26,7 @@ pub(crate) fn handle(
                 return 0;
             }
             let count = match topic.num_partitions {
-                ..0 => api.facts.config().topics.num_partitions,
+                ..0 => api.node_context.config().topics.num_partitions,
                 count => count,
             };
             usize::try_from(count).unwrap_or(0).max(topic.assignments.len())
@@ -36,8 +36,8 @@ pub(crate) fn handle(
     let decided = api.quorum.submit(Command::CreateTopics(request));
     let reply = Reply::later(async move {
         let error = match decided.await {
-            Decided::CreateTopics(response) => return response,
-            Decided::Refused(error) => error,
+            ControllerReply::CreateTopics(response) => return response,
+            ControllerReply::Refused(error) => error,
             _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
         let topics = names.into_iter().map(|name| CreatableTopicResult {
@@ -48,7 +48,7 @@ pub(crate) fn handle(
         });
         CreateTopicsResponse { topics: topics.collect(), ..CreateTopicsResponse::default() }
     });
-    if held.is_nothing() {
+    if held.is_unthrottled() {
         return reply;
     }
     reply.amended(Box::new(move |response| {

@@ -7,10 +7,10 @@ use crate::context::RequestContext;
 use crate::reply::Reply;
 use bytes::Bytes;
 use keld_config::Secret;
-use keld_controller::{Command, Reply as Decided, Token, TokenCommand};
+use keld_controller::{Command, Reply as ControllerReply, Token, TokenCommand};
 use keld_security::acl::{AclOperation, ResourceType};
 use keld_security::delegation::TokenKey;
-use keld_types::{ErrorCode, Principal, Proof};
+use keld_types::{AuthMethod, ErrorCode, Principal};
 use keld_wire::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
@@ -40,7 +40,7 @@ pub(crate) fn is_refused(context: &RequestContext) -> bool {
             | ApiKey::ExpireDelegationToken
             | ApiKey::DescribeDelegationToken
     );
-    is_about_tokens && context.proof != Proof::Own
+    is_about_tokens && context.proof != AuthMethod::Own
 }
 
 /// The requester's principal type and name, or empty strings before `REQUESTER_VERSION`.
@@ -60,10 +60,10 @@ fn principal(kind: &str, name: &str) -> Principal {
     Principal::new(kind, name)
 }
 
-async fn changed(decided: impl Future<Output = Decided>) -> Result<Box<Token>, ErrorCode> {
+async fn changed(decided: impl Future<Output = ControllerReply>) -> Result<Box<Token>, ErrorCode> {
     match decided.await {
-        Decided::Token(changed) => changed,
-        Decided::Refused(error) => Err(error.code),
+        ControllerReply::Token(changed) => changed,
+        ControllerReply::Refused(error) => Err(error.code),
         _other => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
     }
 }
@@ -93,7 +93,7 @@ pub(crate) fn create(
     };
     let is_for_another = owner != requester;
     let may_for =
-        || context.may(AclOperation::CreateTokens, ResourceType::User, &owner.to_string());
+        || context.authorize(AclOperation::CreateTokens, ResourceType::User, &owner.to_string());
     let error_code = if is_refused(context) {
         ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
     } else if is_for_another && !may_for() {
@@ -195,7 +195,7 @@ pub(crate) fn describe(
     if is_refused(context) {
         return refused(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     }
-    let config = api.facts.config();
+    let config = api.node_context.config();
     let Some(key) = config.delegation.secret.as_ref().map(Secret::reveal).map(TokenKey::new) else {
         return refused(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED);
     };
@@ -206,19 +206,19 @@ pub(crate) fn describe(
             .collect::<Vec<_>>()
     });
     let own = context.principal.to_string();
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let is_shown = |token: &&DelegationTokenRecord| {
         let belongs_to = |who: &str| {
             *token.owner == *who || token.renewers.iter().any(|renewer| **renewer == *who)
         };
         owners.as_ref().is_none_or(|asked| asked.iter().any(|owner| belongs_to(owner)))
             && (belongs_to(&own)
-                || context.might(
+                || context.permits(
                     AclOperation::Describe,
                     ResourceType::DelegationToken,
                     &token.token_id,
                 )
-                || context.might(AclOperation::DescribeTokens, ResourceType::User, &token.owner))
+                || context.permits(AclOperation::DescribeTokens, ResourceType::User, &token.owner))
     };
     let tokens = image.delegation_tokens.values().filter(is_shown);
     DescribeDelegationTokenResponse {

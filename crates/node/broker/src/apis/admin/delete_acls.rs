@@ -3,7 +3,7 @@
 use super::AdminApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{ApiError, Command, Reply as Decided};
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::messages::delete_acls_response::DeleteAclsFilterResult;
 use keld_wire::messages::{DeleteAclsRequest, DeleteAclsResponse};
@@ -30,8 +30,8 @@ pub(crate) fn handle(
     let decided = api.quorum.submit(Command::DeleteAcls(request));
     Reply::later(async move {
         match decided.await {
-            Decided::DeleteAcls(response) => response,
-            Decided::Refused(error) => refused(&error),
+            ControllerReply::DeleteAcls(response) => response,
+            ControllerReply::Refused(error) => refused(&error),
             _ => refused(&ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR)),
         }
     })

@@ -3,7 +3,7 @@
 use super::{AdminApi, QUOTA_EXCEEDED};
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{Command, Reply as Decided};
+use keld_controller::{Command, Reply as ControllerReply};
 use keld_types::{ErrorCode, TopicId, Uuid};
 use keld_wire::Response;
 use keld_wire::messages::delete_topics_response::DeletableTopicResult;
@@ -15,14 +15,15 @@ pub(crate) fn handle(
     context: &RequestContext,
     mut request: DeleteTopicsRequest,
 ) -> Reply {
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let partitions = |id: Option<&TopicId>| {
         id.and_then(|id| image.topic_by_id(*id)).map_or(0, |topic| topic.partitions.len())
     };
-    let named = api.hold_back(context, &mut request.topic_names, 5, Clone::clone, |name| {
-        partitions(image.topic_ids.get(name.as_str()))
-    });
-    let stated = api.hold_back(
+    let named =
+        api.enforce_mutation_quota(context, &mut request.topic_names, 5, Clone::clone, |name| {
+            partitions(image.topic_ids.get(name.as_str()))
+        });
+    let stated = api.enforce_mutation_quota(
         context,
         &mut request.topics,
         5,
@@ -38,8 +39,8 @@ pub(crate) fn handle(
     let decided = api.quorum.submit(Command::DeleteTopics(request, context.version));
     let reply = Reply::later(async move {
         let error_code = match decided.await {
-            Decided::DeleteTopics(response) => return response,
-            Decided::Refused(error) => error.code,
+            ControllerReply::DeleteTopics(response) => return response,
+            ControllerReply::Refused(error) => error.code,
             _ => ErrorCode::UNKNOWN_SERVER_ERROR,
         };
         let responses = asked.into_iter().map(|(name, topic_id)| DeletableTopicResult {
@@ -51,7 +52,7 @@ pub(crate) fn handle(
         });
         DeleteTopicsResponse { responses: responses.collect(), ..DeleteTopicsResponse::default() }
     });
-    if named.is_nothing() && stated.is_nothing() {
+    if named.is_unthrottled() && stated.is_unthrottled() {
         return reply;
     }
     let held = named.items.into_iter().map(|name| (Some(name), Uuid::ZERO));

@@ -31,7 +31,7 @@ pub(crate) fn handle(
         };
         return response.into();
     };
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let mut resources: BTreeMap<(i8, String, i8), Vec<Acl>> = BTreeMap::new();
     for acl in image.acls.values().filter_map(Acl::from_record).filter(|acl| filter.matches(acl)) {
         let key = (acl.resource_type.code(), acl.name.clone(), acl.pattern.code());

@@ -16,7 +16,7 @@ const IP: &str = "ip";
 
 /// The filter for one component of a quota entity.
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Wanted {
+enum ComponentFilter {
     Exactly(String),
     Default,
     Any,
@@ -39,7 +39,7 @@ pub(crate) fn handle(
             return response.into();
         }
     };
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let chosen = image.client_quotas.iter().filter(|(entity, _)| {
         // An empty strict filter matches nothing.
         let has_all = if request.strict {
@@ -77,16 +77,18 @@ pub(crate) fn handle(
     .into()
 }
 
-fn fits(entity: &QuotaEntity, kind: &str, wanted: &Wanted) -> bool {
+fn fits(entity: &QuotaEntity, kind: &str, wanted: &ComponentFilter) -> bool {
     let part = entity.pairs().iter().find(|(known, _)| known == kind);
     part.is_some_and(|(_, name)| match wanted {
-        Wanted::Any => true,
-        Wanted::Default => name.is_none(),
-        Wanted::Exactly(wanted) => name.as_ref() == Some(wanted),
+        ComponentFilter::Any => true,
+        ComponentFilter::Default => name.is_none(),
+        ComponentFilter::Exactly(wanted) => name.as_ref() == Some(wanted),
     })
 }
 
-fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, Wanted>, (ErrorCode, String)> {
+fn filter(
+    components: &[ComponentData],
+) -> Result<BTreeMap<&str, ComponentFilter>, (ErrorCode, String)> {
     let invalid = |why: String| (ErrorCode::INVALID_REQUEST, why);
     let mut wanted = BTreeMap::new();
     for component in components {
@@ -109,15 +111,15 @@ fn filter(components: &[ComponentData]) -> Result<BTreeMap<&str, Wanted>, (Error
             invalid(format!("Request specified {matching}, but also specified a match string."))
         };
         let one = match (component.match_type, &component.r#match) {
-            (0, Some(name)) => Wanted::Exactly(name.to_string()),
+            (0, Some(name)) => ComponentFilter::Exactly(name.to_string()),
             (0, None) => {
                 return Err(invalid(
                     "Request specified MATCH_TYPE_EXACT, but set match string to null.".to_owned(),
                 ));
             }
-            (1, None) => Wanted::Default,
+            (1, None) => ComponentFilter::Default,
             (1, Some(_)) => return Err(superfluous("MATCH_TYPE_DEFAULT")),
-            (2, None) => Wanted::Any,
+            (2, None) => ComponentFilter::Any,
             (2, Some(_)) => return Err(superfluous("MATCH_TYPE_SPECIFIED")),
             (other, _) => return Err(invalid(format!("Unknown match type {other}"))),
         };

@@ -2,10 +2,10 @@
 
 use super::AdminApi;
 use crate::context::RequestContext;
-use crate::refusal::INVALID_REQUEST;
+use crate::error_codes::INVALID_REQUEST;
 use crate::reply::Reply;
 use keld_config::describe::{self, ConfigEntry};
-use keld_diagnostics::Question;
+use keld_diagnostics::DiagnosticsQuery;
 use keld_links::{DigestQuery, link_of_status, parse_history_option};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_types::{ErrorCode, TopicName};
@@ -18,7 +18,7 @@ use keld_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use std::sync::Arc;
 
 /// The error code and message for one resource.
-type Refusal = (ErrorCode, String);
+type ResourceError = (ErrorCode, String);
 
 pub(crate) fn handle(
     api: &Arc<AdminApi>,
@@ -34,11 +34,11 @@ pub(crate) fn handle(
         let (name, link, topic) = (name.to_owned(), link.to_owned(), TopicName::new(topic));
         let api = Arc::clone(api);
         return Reply::later(async move {
-            say(&request, lines(&name, api.links.history(&link, &topic).await.into_iter()))
+            respond(&request, lines(&name, api.links.history(&link, &topic).await.into_iter()))
         });
     }
-    if let Some(question) = own_name(api, &request).and_then(Question::parse) {
-        return figures(Arc::clone(api), question, request);
+    if let Some(question) = own_name(api, &request).and_then(DiagnosticsQuery::parse) {
+        return diagnostics(Arc::clone(api), question, request);
     }
     let unexpected = request.resources.iter().find(|resource| {
         matches!(
@@ -47,9 +47,10 @@ pub(crate) fn handle(
         )
     });
     // As in Kafka, one unknown resource type fails the whole request with the generic message.
-    let spoiled = unexpected.map(|_| (ErrorCode::INVALID_REQUEST, INVALID_REQUEST.to_owned()));
+    let request_error =
+        unexpected.map(|_| (ErrorCode::INVALID_REQUEST, INVALID_REQUEST.to_owned()));
     let results = request.resources.iter().map(|resource| {
-        let described = match &spoiled {
+        let described = match &request_error {
             Some(refusal) => Err(refusal.clone()),
             None => describe_resource(api, resource),
         };
@@ -63,20 +64,24 @@ pub(crate) fn handle(
 fn digest(api: Arc<AdminApi>, query: DigestQuery, request: DescribeConfigsRequest) -> Reply {
     Reply::later(async move {
         let name = query.to_string();
-        say(&request, lines(&name, api.links.digest(query).await.into_iter()))
+        respond(&request, lines(&name, api.links.digest(query).await.into_iter()))
     })
 }
 
 /// Runs a diagnostics query, which may sample for a duration that the client chooses.
-fn figures(api: Arc<AdminApi>, question: Question, request: DescribeConfigsRequest) -> Reply {
+fn diagnostics(
+    api: Arc<AdminApi>,
+    question: DiagnosticsQuery,
+    request: DescribeConfigsRequest,
+) -> Reply {
     Reply::later(async move {
         let name = question.to_string();
-        let told = Arc::clone(&api.figures).answer(question).await;
-        say(&request, lines(&name, told.into_iter()))
+        let told = Arc::clone(&api.diagnostics).answer(question).await;
+        respond(&request, lines(&name, told.into_iter()))
     })
 }
 
-fn say(request: &DescribeConfigsRequest, found: Vec<ConfigEntry>) -> DescribeConfigsResponse {
+fn respond(request: &DescribeConfigsRequest, found: Vec<ConfigEntry>) -> DescribeConfigsResponse {
     let results = request.resources.iter();
     let results = results.map(|resource| result(resource, Ok(found.clone()), false, false));
     DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() }
@@ -85,16 +90,16 @@ fn say(request: &DescribeConfigsRequest, found: Vec<ConfigEntry>) -> DescribeCon
 fn describe_resource(
     api: &AdminApi,
     resource: &DescribeConfigsResource,
-) -> Result<Vec<ConfigEntry>, Refusal> {
+) -> Result<Vec<ConfigEntry>, ResourceError> {
     let name = resource.resource_name.as_str();
     let resource_type = ConfigResourceType::from_id(resource.resource_type);
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let overrides = || -> ConfigMap {
         let key = ConfigResource::new(resource_type, name);
         image.config(&key).map(|map| ConfigMap::clone(map)).unwrap_or_default()
     };
-    let layers = api.facts.layers();
-    let config = api.facts.config();
+    let layers = api.node_context.layers();
+    let config = api.node_context.config();
     match resource_type {
         ConfigResourceType::Topic => {
             let topic = name
@@ -176,12 +181,12 @@ fn lines(name: &str, lines: impl Iterator<Item = String>) -> Vec<ConfigEntry> {
     lines.map(entry).collect()
 }
 
-fn invalid(message: String) -> Refusal {
+fn invalid(message: String) -> ResourceError {
     (ErrorCode::INVALID_REQUEST, message)
 }
 
-fn check_own_id(api: &AdminApi, name: &str, or_else: &str) -> Result<(), Refusal> {
-    let own = api.facts.config().node_id;
+fn check_own_id(api: &AdminApi, name: &str, or_else: &str) -> Result<(), ResourceError> {
+    let own = api.node_context.config().node_id;
     match name.parse::<i32>() {
         Err(_) => Err(invalid(format!("Broker id must be an integer, but it is: {name}"))),
         Ok(id) if id != own.get() => Err(invalid(format!(
@@ -207,7 +212,7 @@ fn root_logger(level: &str) -> ConfigEntry {
 
 fn result(
     resource: &DescribeConfigsResource,
-    described: Result<Vec<ConfigEntry>, Refusal>,
+    described: Result<Vec<ConfigEntry>, ResourceError>,
     include_synonyms: bool,
     include_documentation: bool,
 ) -> DescribeConfigsResult {

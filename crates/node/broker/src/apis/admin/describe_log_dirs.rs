@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The requested partitions, or `None` for all.
-type Wanted = Option<BTreeSet<(String, i32)>>;
+type PartitionFilter = Option<BTreeSet<(String, i32)>>;
 
 /// A partition's log, or its future replica in another directory.
-struct Held {
+struct StoredReplica {
     log_dir: PathBuf,
     partition: TopicPartition,
     size_bytes: u64,
@@ -32,7 +32,7 @@ pub(crate) fn handle(
     _context: &RequestContext,
     request: DescribeLogDirsRequest,
 ) -> Reply {
-    let wanted: Wanted = request.topics.map(|topics| {
+    let wanted: PartitionFilter = request.topics.map(|topics| {
         let pairs = topics.into_iter().flat_map(|topic| {
             let name = topic.topic.to_string();
             topic.partitions.into_iter().map(move |index| (name.clone(), index))
@@ -43,7 +43,8 @@ pub(crate) fn handle(
     Reply::later(async move {
         // Querying the size of a network volume can block.
         let this = Arc::clone(&api);
-        let results = api.facts.env.block("describe log dirs", move || describe(&this, &wanted));
+        let results =
+            api.node_context.env.block("describe log dirs", move || describe(&this, &wanted));
         match results.await {
             Some(results) => DescribeLogDirsResponse { results, ..Default::default() },
             None => DescribeLogDirsResponse {
@@ -54,9 +55,10 @@ pub(crate) fn handle(
     })
 }
 
-fn describe(api: &AdminApi, wanted: &Wanted) -> Vec<DescribeLogDirsResult> {
+fn describe(api: &AdminApi, wanted: &PartitionFilter) -> Vec<DescribeLogDirsResult> {
     let held = held(api, wanted);
-    let supports_cordons = api.facts.image().features.metadata_version().has_cordoned_directories();
+    let supports_cordons =
+        api.node_context.image().features.metadata_version().has_cordoned_directories();
     let dirs = api.logs.dirs.iter().filter(|dir| dir.holds_partitions);
     let results = dirs.map(|dir| {
         let space = match &dir.directory {
@@ -79,7 +81,7 @@ fn describe(api: &AdminApi, wanted: &Wanted) -> Vec<DescribeLogDirsResult> {
     results
 }
 
-fn held(api: &AdminApi, wanted: &Wanted) -> Vec<Held> {
+fn held(api: &AdminApi, wanted: &PartitionFilter) -> Vec<StoredReplica> {
     let is_wanted = |partition: &TopicPartition| {
         wanted.as_ref().is_none_or(|wanted| {
             // Copy the name only if there is a filter.
@@ -94,7 +96,7 @@ fn held(api: &AdminApi, wanted: &Wanted) -> Vec<Held> {
         }
         let current = partition.with_log(|log| {
             let lag = log.high_watermark() - log.log_end_offset();
-            let current = Held {
+            let current = StoredReplica {
                 log_dir: log.log_dir().to_owned(),
                 partition: name.clone(),
                 size_bytes: log.size_bytes(),
@@ -108,7 +110,7 @@ fn held(api: &AdminApi, wanted: &Wanted) -> Vec<Held> {
         let copy = api.moves.copy_of(name).filter(|copy| copy.log_dir != current.log_dir);
         held.push(current);
         if let Some(copy) = copy {
-            held.push(Held {
+            held.push(StoredReplica {
                 log_dir: copy.log_dir,
                 partition: name.clone(),
                 size_bytes: copy.size_bytes,
@@ -120,7 +122,7 @@ fn held(api: &AdminApi, wanted: &Wanted) -> Vec<Held> {
     held
 }
 
-fn topics<'a>(held: impl Iterator<Item = &'a Held>) -> Vec<DescribeLogDirsTopic> {
+fn topics<'a>(held: impl Iterator<Item = &'a StoredReplica>) -> Vec<DescribeLogDirsTopic> {
     let mut by_topic: BTreeMap<&TopicName, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for held in held {
         by_topic.entry(&held.partition.topic).or_default().push(DescribeLogDirsPartition {
@@ -202,7 +204,7 @@ mod tests {
 
     #[test]
     fn logs_and_copies_are_listed_by_topic() {
-        let held = |topic: &str, index, offset_lag, is_future| Held {
+        let held = |topic: &str, index, offset_lag, is_future| StoredReplica {
             log_dir: PathBuf::from("/data/a"),
             partition: TopicPartition::new(TopicName::new(topic), PartitionIndex::new(index)),
             size_bytes: 10,

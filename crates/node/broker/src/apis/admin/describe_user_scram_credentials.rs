@@ -19,7 +19,7 @@ pub(crate) fn handle(
     _context: &RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> Reply {
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let mut known: BTreeMap<Str, Vec<CredentialInfo>> = BTreeMap::new();
     for record in image.scram.values() {
         known.entry(record.name.clone()).or_default().push(CredentialInfo {

@@ -3,7 +3,7 @@
 use super::AdminApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{ApiError, Command, Reply as Decided};
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use keld_wire::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
@@ -22,8 +22,8 @@ pub(crate) fn handle(
     let decided = api.quorum.submit(Command::IncrementalAlterConfigs(request));
     Reply::later(async move {
         let error = match decided.await {
-            Decided::IncrementalAlterConfigs(response) => return response,
-            Decided::Refused(error) => error,
+            ControllerReply::IncrementalAlterConfigs(response) => return response,
+            ControllerReply::Refused(error) => error,
             _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
         let responses = resources.into_iter().map(|(resource_type, resource_name)| {

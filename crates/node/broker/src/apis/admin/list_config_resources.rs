@@ -36,7 +36,7 @@ pub(crate) fn handle(
         }
         .into();
     }
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let config_resources = supported
         .iter()
         .filter(|kind| asked.is_empty() || asked.contains(kind))

@@ -3,7 +3,7 @@
 use super::AdminApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{ApiError, Command, Reply as Decided};
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
 use keld_wire::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use std::sync::Arc;
@@ -16,8 +16,8 @@ pub(crate) fn handle(
     let decided = api.quorum.submit(Command::UpdateFeatures(request, context.version));
     Reply::later(async move {
         let error = match decided.await {
-            Decided::UpdateFeatures(response) => return response,
-            Decided::Refused(error) => error,
+            ControllerReply::UpdateFeatures(response) => return response,
+            ControllerReply::Refused(error) => error,
             _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
         };
         UpdateFeaturesResponse {

@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// mismatch the client bootstraps again.
 const CLUSTER_VERSION: i16 = 5;
 /// The node id sent by a client that expects no particular node.
-const NOBODY: i32 = -1;
+const NO_NODE: i32 = -1;
 
 /// Serves any version. An unknown version gets a version 0 response (KIP-511). Stores the client
 /// software name in the session.
@@ -60,12 +60,12 @@ pub(crate) fn handle(
     }
     if context.version >= CLUSTER_VERSION {
         match (request.cluster_id.as_deref(), request.node_id) {
-            (None, NOBODY) => {}
-            (None, _) | (Some(_), NOBODY) => return refused(ErrorCode::INVALID_REQUEST),
+            (None, NO_NODE) => {}
+            (None, _) | (Some(_), NO_NODE) => return refused(ErrorCode::INVALID_REQUEST),
             (Some(cluster_id), node_id) => {
-                let config = api.facts.config();
-                let is_meant =
-                    cluster_id == api.facts.cluster_id.as_str() && node_id == config.node_id.get();
+                let config = api.node_context.config();
+                let is_meant = cluster_id == api.node_context.cluster_id.as_str()
+                    && node_id == config.node_id.get();
                 // Kafka's controllers skip this check.
                 if !is_meant && !context.is_controller_listener {
                     return refused(ErrorCode::REBOOTSTRAP_REQUIRED);
@@ -73,7 +73,7 @@ pub(crate) fn handle(
             }
         }
     }
-    let image = api.facts.image_now();
+    let image = api.node_context.image_now();
     // Before version 3 the client software is unknown, so no subscription can be ruled out.
     let pushes_metrics = context.version < 3 || is_offered(&image, client(context, Uuid::ZERO));
     let mut api_keys = Vec::new();
@@ -87,7 +87,7 @@ pub(crate) fn handle(
         if !is_served || (is_telemetry && !pushes_metrics) {
             continue;
         }
-        let mut range = api.facts.versions_of(key);
+        let mut range = api.node_context.versions_of(key);
         if key == ApiKey::Produce && !context.is_controller_listener {
             // Kafka advertises versions it refuses: librdkafka before 2.0 needs Produce 0 to be
             // there (KAFKA-18659).

@@ -1,9 +1,9 @@
 //! DescribeCluster: lists the brokers, or the controllers on a controller listener.
 
 use super::ClusterApi;
+use crate::cluster_view::{CLUSTER_OPERATIONS, ClusterView};
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use crate::view::{CLUSTER_OPERATIONS, ClusterView};
 use keld_types::{BrokerId, ErrorCode};
 use keld_wire::Str;
 use keld_wire::messages::describe_cluster_response::DescribeClusterBroker;
@@ -22,21 +22,21 @@ pub(crate) fn handle(
     if let Some(refused) = wrong_endpoint(&request, served, context.version) {
         return refused.into();
     }
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let view = ClusterView { image: &image, listener: &context.listener };
     let (nodes, controller) = if served == CONTROLLERS {
         let leader = api.quorum.status().and_then(|status| status.leader);
         (controllers(view), leader)
     } else {
         let alive = view.alive_ids();
-        let drawn = api.facts.env.random.below(alive.len() as u64);
+        let drawn = api.node_context.env.random.below(alive.len() as u64);
         let drawn = usize::try_from(drawn).ok().and_then(|index| alive.get(index).copied());
         (brokers(view, request.include_fenced_brokers), drawn)
     };
     let listed = controller.filter(|id| nodes.iter().any(|listed| listed.broker_id == id.get()));
     let mut response = DescribeClusterResponse {
         endpoint_type: served,
-        cluster_id: Str::from(api.facts.cluster_id.as_str()),
+        cluster_id: Str::from(api.node_context.cluster_id.as_str()),
         controller_id: listed.unwrap_or(BrokerId::NONE).get(),
         brokers: nodes,
         ..DescribeClusterResponse::default()
@@ -108,7 +108,7 @@ fn controllers(view: ClusterView<'_>) -> Vec<DescribeClusterBroker> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::fixture;
+    use crate::cluster_view::fixture;
 
     #[test]
     fn fenced_brokers_are_listed_on_request() {

@@ -1,9 +1,9 @@
 //! DescribeTopicPartitions (KIP-966): paginated topic metadata with eligible leader replicas.
 
 use super::ClusterApi;
+use crate::cluster_view::{ClusterView, TOPIC_OPERATIONS, plain_ids};
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use crate::view::{ClusterView, TOPIC_OPERATIONS, plain_ids};
 use keld_metadata::TopicImage;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 use keld_wire::Str;
@@ -19,9 +19,9 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> Reply {
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let view = ClusterView { image: &image, listener: &context.listener };
-    let limit = api.facts.config().limits.max_request_partition_size_limit;
+    let limit = api.node_context.config().limits.max_request_partition_size_limit;
     respond(view, &request, limit).into()
 }
 
@@ -141,7 +141,7 @@ fn describe(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::fixture;
+    use crate::cluster_view::fixture;
     use keld_metadata::ClusterImage;
     use keld_wire::messages::describe_topic_partitions_request as asked;
 

@@ -4,8 +4,8 @@
 //! The topics and the rest of the response are cached per image, version and listener. A new image
 //! clears the cache.
 
-use super::described::{NO_CONTROLLER, describe};
-use crate::view::{ClusterView, plain_ids};
+use super::metadata_entries::{NO_CONTROLLER, describe};
+use crate::cluster_view::{ClusterView, plain_ids};
 use bytes::{BufMut as _, Bytes, BytesMut};
 use keld_env::Random;
 use keld_metadata::ClusterImage;
@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 /// Maximum number of cached (version, listener) pairs.
-const KINDS_MAX: usize = 4;
+const ENTRIES_MAX: usize = 4;
 
 /// First version with compact lengths and tagged fields.
 const FLEXIBLE_SINCE: i16 = 9;
@@ -29,23 +29,23 @@ const COUNT_MAX: usize = 5;
 /// The node's cache of encoded topic metadata.
 #[derive(Debug, Default)]
 pub(crate) struct EncodedTopics {
-    kinds: Mutex<Vec<Arc<Kind>>>,
+    kinds: Mutex<Vec<Arc<CacheEntry>>>,
 }
 
 /// Encoded topics of one image, version and listener.
 #[derive(Debug)]
-struct Kind {
+struct CacheEntry {
     image: Arc<ClusterImage>,
     version: i16,
     listener: Arc<str>,
     topics: RwLock<HashMap<Box<str>, Encoded>>,
     /// The rest of the response. The second entry includes the cluster's authorized operations.
-    frames: [OnceLock<Frame>; 2],
+    frames: [OnceLock<ResponseTemplate>; 2],
 }
 
 /// A Metadata request that the cache may be able to serve.
 #[derive(Debug)]
-pub(super) struct Asking<'a> {
+pub(super) struct CacheQuery<'a> {
     pub(super) image: &'a Arc<ClusterImage>,
     pub(super) listener: &'a Arc<str>,
     pub(super) topics: &'a [MetadataRequestTopic],
@@ -55,7 +55,7 @@ pub(super) struct Asking<'a> {
 
 /// An encoded response without its topics.
 #[derive(Debug)]
-struct Frame {
+struct ResponseTemplate {
     /// The bytes before the controller id, which the topics follow.
     before: Bytes,
     after: Bytes,
@@ -71,21 +71,26 @@ struct Encoded {
 }
 
 impl EncodedTopics {
-    fn kind(&self, image: &Arc<ClusterImage>, version: i16, listener: &Arc<str>) -> Arc<Kind> {
+    fn kind(
+        &self,
+        image: &Arc<ClusterImage>,
+        version: i16,
+        listener: &Arc<str>,
+    ) -> Arc<CacheEntry> {
         let mut kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
         kinds.retain(|kind| Arc::ptr_eq(&kind.image, image));
         let found = kinds.iter().find(|kind| kind.version == version && kind.listener == *listener);
         if let Some(found) = found {
             return Arc::clone(found);
         }
-        let kind = Arc::new(Kind {
+        let kind = Arc::new(CacheEntry {
             image: Arc::clone(image),
             version,
             listener: Arc::clone(listener),
             topics: RwLock::default(),
             frames: Default::default(),
         });
-        if kinds.len() >= KINDS_MAX {
+        if kinds.len() >= ENTRIES_MAX {
             kinds.remove(0);
         }
         kinds.push(Arc::clone(&kind));
@@ -96,11 +101,11 @@ impl EncodedTopics {
     /// or requested by id. `without_topics` builds the rest of the response, once per image.
     pub(super) fn answer(
         &self,
-        asking: &Asking<'_>,
+        asking: &CacheQuery<'_>,
         random: &(dyn Random + 'static),
         without_topics: impl FnOnce() -> MetadataResponse,
     ) -> Option<Bytes> {
-        let Asking { image, listener, topics, cluster_operations, version } = *asking;
+        let CacheQuery { image, listener, topics, cluster_operations, version } = *asking;
         let kind = self.kind(image, version, listener);
         let topics = kind.encoded(topics)?;
         let slot = kind.frames.get(usize::from(cluster_operations))?;
@@ -108,7 +113,8 @@ impl EncodedTopics {
             Some(frame) => frame,
             None => {
                 let alive = ClusterView { image, listener }.alive_ids();
-                let made = Frame::of(&without_topics(), plain_ids(&alive), version).ok()?;
+                let made =
+                    ResponseTemplate::of(&without_topics(), plain_ids(&alive), version).ok()?;
                 slot.get_or_init(|| made)
             }
         };
@@ -116,7 +122,7 @@ impl EncodedTopics {
     }
 }
 
-impl Kind {
+impl CacheEntry {
     /// The encoded topics, in order of first occurrence in the request.
     fn encoded(&self, asked: &[MetadataRequestTopic]) -> Option<Vec<Bytes>> {
         let mut found = Vec::with_capacity(asked.len());
@@ -168,7 +174,7 @@ fn take(known: &Encoded, seen: &mut Vec<bool>, found: &mut Vec<Bytes>) {
     }
 }
 
-impl Frame {
+impl ResponseTemplate {
     /// Encodes a response without topics and splits it where they belong.
     fn of(response: &MetadataResponse, alive: Vec<i32>, version: i16) -> Result<Self, EncodeError> {
         let flexible = version >= FLEXIBLE_SINCE;
@@ -223,7 +229,7 @@ impl Frame {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::fixture;
+    use crate::cluster_view::fixture;
     use keld_env::os::OsRandom;
     use keld_types::TopicName;
     use keld_wire::Rpc as _;
@@ -252,13 +258,13 @@ mod tests {
         let versions = MetadataRequest::API_KEY.versions();
         for version in versions.min.max(1)..=versions.max {
             let mut response = MetadataResponse {
-                brokers: crate::apis::cluster::described::brokers(view, &Default::default()),
+                brokers: crate::apis::cluster::metadata_entries::brokers(view, &Default::default()),
                 cluster_id: Some("cluster".into()),
                 controller_id: 1,
                 ..MetadataResponse::default()
             };
             for names in [&["b", "a", "b"][..], &["b"], &["a", "a"]] {
-                let asking = Asking {
+                let asking = CacheQuery {
                     image: &image,
                     listener: &listener,
                     topics: &asked(names),
@@ -284,7 +290,7 @@ mod tests {
                 response.topics.clear();
             }
         }
-        assert!(kept.kinds.lock().unwrap().len() <= KINDS_MAX);
+        assert!(kept.kinds.lock().unwrap().len() <= ENTRIES_MAX);
     }
 
     #[test]
@@ -293,7 +299,7 @@ mod tests {
         let kept = EncodedTopics::default();
         let response = MetadataResponse::default();
         let answer = |image: &Arc<ClusterImage>, names: &[&str]| {
-            let asking = Asking {
+            let asking = CacheQuery {
                 image,
                 listener: &listener,
                 topics: &asked(names),

@@ -15,18 +15,19 @@ pub(crate) fn handle(
     request: GetTelemetrySubscriptionsRequest,
 ) -> Reply {
     let instance = match request.client_instance_id {
-        id if id.is_zero() => api.facts.env.random.uuid(),
+        id if id.is_zero() => api.node_context.env.random.uuid(),
         id => id,
     };
-    let now_ms = api.facts.env.clock.wall_ms();
-    let asked = api.telemetry.subscribe(&api.facts.image(), client(context, instance), now_ms);
+    let now_ms = api.node_context.env.clock.wall_ms();
+    let asked =
+        api.telemetry.subscribe(&api.node_context.image(), client(context, instance), now_ms);
     match asked {
         Ok(subscription) => GetTelemetrySubscriptionsResponse {
             client_instance_id: instance,
             subscription_id: subscription.id,
             accepted_compression_types: ACCEPTED_COMPRESSION.to_vec(),
             push_interval_ms: subscription.interval_ms,
-            telemetry_max_bytes: api.facts.config().limits.telemetry_max_bytes,
+            telemetry_max_bytes: api.node_context.config().limits.telemetry_max_bytes,
             delta_temporality: true,
             requested_metrics: subscription.metrics.into_iter().map(Str::from).collect(),
             ..GetTelemetrySubscriptionsResponse::default()

@@ -1,11 +1,11 @@
 //! Metadata: brokers, topics and partition leaders.
 
 use super::ClusterApi;
-use super::described::{NO_CONTROLLER, brokers, describe};
-use super::encoded_topics::Asking;
+use super::encoded_topics::CacheQuery;
+use super::metadata_entries::{NO_CONTROLLER, brokers, describe};
+use crate::cluster_view::{CLUSTER_OPERATIONS, ClusterView, TOPIC_OPERATIONS};
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use crate::view::{CLUSTER_OPERATIONS, ClusterView, TOPIC_OPERATIONS};
 use bytes::Bytes;
 use keld_metadata::{ClusterImage, TopicImage};
 use keld_types::{BrokerId, ErrorCode, TopicId, TopicName, Uuid};
@@ -24,22 +24,22 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: MetadataRequest,
 ) -> Reply {
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let view = ClusterView { image: &image, listener: &context.listener };
     let unreachable = api.fetchers.unreachable_leaders(&image);
-    let departed = api.departures.departed();
+    let fenced_ids = api.recently_fenced.fenced_ids();
     if unreachable.is_empty()
-        && departed.is_empty()
+        && fenced_ids.is_empty()
         && let Some(body) = encoded_answer(api, context, &image, &request)
     {
         return Reply::Encoded(body);
     }
-    let asked = match Asked::of(&request, &image, context.version) {
+    let asked = match RequestedTopics::of(&request, &image, context.version) {
         Ok(asked) => asked,
         Err(error_code) => return refused(&request, error_code).into(),
     };
-    let may_create =
-        request.allow_auto_topic_creation && api.facts.config().topics.auto_create_topics_enable;
+    let may_create = request.allow_auto_topic_creation
+        && api.node_context.config().topics.auto_create_topics_enable;
     let mut topics = asked.unknown_ids.iter().map(|id| unknown_id(*id)).collect::<Vec<_>>();
     let mut named: Vec<_> =
         asked.known.iter().map(|topic| describe(view, topic, context.version)).collect();
@@ -57,7 +57,7 @@ pub(crate) fn handle(
         }
     }
     topics.append(&mut named);
-    MetadataResponse { topics, ..without_topics(api, view, &departed, &request) }.into()
+    MetadataResponse { topics, ..without_topics(api, view, &fenced_ids, &request) }.into()
 }
 
 /// Fast path for the common request, which lists existing topics by name.
@@ -74,14 +74,14 @@ fn encoded_answer(
     {
         return None;
     }
-    let asking = Asking {
+    let asking = CacheQuery {
         image,
         listener,
         topics: asked,
         cluster_operations: request.include_cluster_authorized_operations,
         version,
     };
-    api.encoded_topics.answer(&asking, api.facts.env.random.as_ref(), || {
+    api.encoded_topics.answer(&asking, api.node_context.env.random.as_ref(), || {
         without_topics(api, ClusterView { image, listener }, &BTreeSet::new(), request)
     })
 }
@@ -90,15 +90,15 @@ fn encoded_answer(
 fn without_topics(
     api: &ClusterApi,
     view: ClusterView<'_>,
-    departed: &BTreeSet<BrokerId>,
+    fenced_ids: &BTreeSet<BrokerId>,
     request: &MetadataRequest,
 ) -> MetadataResponse {
     let alive = view.alive_ids();
-    let drawn = api.facts.env.random.below(alive.len() as u64);
+    let drawn = api.node_context.env.random.below(alive.len() as u64);
     let controller = usize::try_from(drawn).ok().and_then(|index| alive.get(index));
     let mut response = MetadataResponse {
-        brokers: brokers(view, departed),
-        cluster_id: Some(Str::from(api.facts.cluster_id.as_str())),
+        brokers: brokers(view, fenced_ids),
+        cluster_id: Some(Str::from(api.node_context.cluster_id.as_str())),
         controller_id: controller.map_or(NO_CONTROLLER, |id| id.get()),
         ..MetadataResponse::default()
     };
@@ -109,13 +109,13 @@ fn without_topics(
 }
 
 /// The requested topics, resolved against the metadata.
-struct Asked {
+struct RequestedTopics {
     known: Vec<Arc<TopicImage>>,
     unknown_ids: Vec<TopicId>,
     unknown_names: Vec<String>,
 }
 
-impl Asked {
+impl RequestedTopics {
     fn of(
         request: &MetadataRequest,
         image: &ClusterImage,
@@ -214,8 +214,8 @@ fn leave_out_leaders(topic: &mut MetadataResponseTopic, unreachable: &BTreeSet<B
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::apis::cluster::described::describe_partition;
-    use crate::view::fixture;
+    use crate::apis::cluster::metadata_entries::describe_partition;
+    use crate::cluster_view::fixture;
     use keld_metadata::PartitionRegistration;
     use keld_types::PartitionIndex;
 
@@ -243,7 +243,7 @@ mod tests {
         let empty = named(&[]);
         let all = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let known = |request: &MetadataRequest, version| {
-            let asked = Asked::of(request, &image, version).unwrap();
+            let asked = RequestedTopics::of(request, &image, version).unwrap();
             names(&asked.known).into_iter().map(str::to_owned).collect::<Vec<_>>()
         };
         assert_eq!(known(&empty, 0), ["__consumer_offsets", "b"]);
@@ -254,7 +254,8 @@ mod tests {
     #[test]
     fn names_are_looked_up_once_each() {
         let image = two_topics();
-        let asked = Asked::of(&named(&["b", "no", "b", "no", "a b"]), &image, 12).unwrap();
+        let asked =
+            RequestedTopics::of(&named(&["b", "no", "b", "no", "a b"]), &image, 12).unwrap();
         assert_eq!(names(&asked.known), ["b"]);
         assert_eq!(asked.unknown_names, ["no", "a b"]);
         assert_eq!(unknown_name("no", true).error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -273,12 +274,12 @@ mod tests {
                 ..MetadataRequestTopic::default()
             });
         }
-        let asked = Asked::of(&request, &image, 12).unwrap();
+        let asked = RequestedTopics::of(&request, &image, 12).unwrap();
         assert_eq!(names(&asked.known), ["__consumer_offsets"]);
         assert_eq!(asked.unknown_ids, [fixture::topic_id(99)]);
         assert!(asked.unknown_names.is_empty());
         // Before version 12 ids and null names are refused.
-        let error = Asked::of(&request, &image, 11).err().unwrap();
+        let error = RequestedTopics::of(&request, &image, 11).err().unwrap();
         assert_eq!(error, ErrorCode::INVALID_REQUEST);
         let refused = refused(&request, error);
         assert_eq!(refused.topics.len(), 3);
@@ -293,7 +294,7 @@ mod tests {
             .as_mut()
             .unwrap()
             .push(MetadataRequestTopic { name: None, ..MetadataRequestTopic::default() });
-        let error = Asked::of(&request, &two_topics(), 13).err().unwrap();
+        let error = RequestedTopics::of(&request, &two_topics(), 13).err().unwrap();
         assert_eq!(error, ErrorCode::UNKNOWN_SERVER_ERROR);
     }
 
@@ -356,8 +357,8 @@ mod tests {
         };
         assert_eq!(at("A"), [(1, "host1".into(), 9000), (2, "host2".into(), 9000)]);
         assert_eq!(at("B"), [(1, "host1".into(), 9001)]);
-        let departed = BTreeSet::from([BrokerId::new(3)]);
-        let found = brokers(ClusterView { image: &image, listener: "B" }, &departed);
+        let fenced_ids = BTreeSet::from([BrokerId::new(3)]);
+        let found = brokers(ClusterView { image: &image, listener: "B" }, &fenced_ids);
         assert_eq!(found.iter().map(|b| b.node_id).collect::<Vec<_>>(), [1, 3]);
     }
 }

@@ -19,14 +19,15 @@ pub(crate) fn handle(
         compression: request.compression_type,
         metrics: request.metrics,
     };
-    let bytes_max = usize::try_from(api.facts.config().limits.telemetry_max_bytes).unwrap_or(0);
+    let bytes_max =
+        usize::try_from(api.node_context.config().limits.telemetry_max_bytes).unwrap_or(0);
     let client = client(context, request.client_instance_id);
     let taken = api.telemetry.push(
-        &api.facts.image(),
+        &api.node_context.image(),
         client,
         push,
         bytes_max,
-        api.facts.env.clock.wall_ms(),
+        api.node_context.env.clock.wall_ms(),
     );
     let error_code = match taken {
         Ok(()) => Default::default(),

@@ -1,5 +1,5 @@
 //! Rejects SaslHandshake and SaslAuthenticate on connections that are already authenticated or need
-//! no authentication. The actual SASL exchange is in `crate::gates`.
+//! no authentication. The actual SASL exchange is in `crate::authentication`.
 
 use super::ClusterApi;
 use crate::context::RequestContext;

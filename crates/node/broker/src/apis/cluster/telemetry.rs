@@ -47,19 +47,19 @@ pub(crate) struct Client<'a> {
 /// A rejected request: the error code and Kafka's message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{message}")]
-pub(crate) struct Refusal {
+pub(crate) struct TelemetryError {
     pub(crate) code: ErrorCode,
     pub(crate) message: String,
 }
 
 /// Java clients check once and never push if telemetry was not offered (KIP-714). They are always
 /// offered it, so that subscriptions created later reach them.
-const ASKS_ONCE: &str = "apache-kafka-java";
+const JAVA_CLIENT: &str = "apache-kafka-java";
 
 /// Whether ApiVersions advertises the telemetry APIs to a client. librdkafka then logs a line that
 /// users mistake for an error, so the APIs are offered only if a subscription may match.
 pub(crate) fn is_offered(image: &ClusterImage, client: Client<'_>) -> bool {
-    client.software_name == ASKS_ONCE
+    client.software_name == JAVA_CLIENT
         || subscriptions(image, client).any(|config| !config.metrics.is_empty())
 }
 
@@ -104,7 +104,7 @@ impl Telemetry {
         image: &ClusterImage,
         client: Client<'_>,
         now_ms: i64,
-    ) -> Result<Subscription, Refusal> {
+    ) -> Result<Subscription, TelemetryError> {
         let subscription = subscription(image, client);
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let instance = state.instance(client.instance, &subscription, now_ms);
@@ -131,7 +131,7 @@ impl Telemetry {
         push: Push,
         bytes_max: usize,
         now_ms: i64,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), TelemetryError> {
         if client.instance.is_zero() || client.instance == Uuid::ONE {
             return Err(refusal(
                 ErrorCode::INVALID_REQUEST,
@@ -208,8 +208,8 @@ impl State {
     /// Evicts expired instances, or the least recently seen one if none has expired.
     fn make_room(&mut self, now_ms: i64) {
         let overdue = |instance: &Instance| {
-            let patience = EXPIRY_MS.max(i64::from(instance.interval_ms) * 3);
-            now_ms - instance.last_seen_ms > patience
+            let expiry_ms = EXPIRY_MS.max(i64::from(instance.interval_ms) * 3);
+            now_ms - instance.last_seen_ms > expiry_ms
         };
         self.instances.retain(|_, instance| !overdue(instance));
         if self.instances.len() >= INSTANCES_MAX {
@@ -241,7 +241,7 @@ impl Instance {
         push: &Push,
         bytes_max: usize,
         now_ms: i64,
-    ) -> Result<Compression, Refusal> {
+    ) -> Result<Compression, TelemetryError> {
         if self.is_terminating {
             return Err(refusal(
                 ErrorCode::INVALID_REQUEST,
@@ -286,11 +286,11 @@ impl Instance {
     }
 }
 
-fn refusal(code: ErrorCode, message: String) -> Refusal {
-    Refusal { code, message }
+fn refusal(code: ErrorCode, message: String) -> TelemetryError {
+    TelemetryError { code, message }
 }
 
-fn too_early(id: Uuid) -> Refusal {
+fn too_early(id: Uuid) -> TelemetryError {
     refusal(
         ErrorCode::THROTTLING_QUOTA_EXCEEDED,
         format!("Request from the client [{id}] arrived before the next push interval time"),
@@ -425,7 +425,7 @@ mod tests {
         let image = image(&[("a", &[("metrics", "*"), ("interval.ms", "1000")])]);
         let telemetry = Telemetry::default();
         let asked = telemetry.subscribe(&image, client(2), 10_000).expect("first request");
-        let code = |result: Result<(), Refusal>| result.map_err(|refusal| refusal.code);
+        let code = |result: Result<(), TelemetryError>| result.map_err(|refusal| refusal.code);
         let at = |now, push| code(telemetry.push(&image, client(2), push, 4, now));
         assert_eq!(at(10_001, push(asked.id, b"m1")), Ok(()));
         assert_eq!(at(10_002, push(asked.id, b"m2")), Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED));

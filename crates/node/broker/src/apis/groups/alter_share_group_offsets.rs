@@ -1,10 +1,10 @@
 //! AlterShareGroupOffsets: resets the start offsets of an empty share group.
 
 use super::GroupsApi;
-use super::share_states::{begin, confirmed, decide, to_its_end};
+use super::share_states::{begin, confirmed, decide, run_detached};
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_coordinator::ShareAnswer;
+use keld_coordinator::ShareGroupResponse;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
 use keld_wire::Str;
 use keld_wire::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
@@ -21,7 +21,7 @@ pub(crate) fn handle(
     let api = Arc::clone(api);
     Reply::later(async move {
         let work = alter(Arc::clone(&api), request);
-        let altered = to_its_end(&api, "alter share group offsets", work).await;
+        let altered = run_detached(&api, "alter share group offsets", work).await;
         altered.and_then(|altered| altered).unwrap_or_else(error)
     })
 }
@@ -33,7 +33,7 @@ async fn alter(
     let decided = decide(&api, &request.group_id, |shard, token, now| {
         shard.alter_share_offsets(&request, token, now)
     });
-    let (asked, ShareAnswer { mut response, request }) = decided?;
+    let (asked, ShareGroupResponse { mut response, request }) = decided?;
     confirmed(&asked.reply().await)?;
     let Some(request) = request else { return Ok(response) };
     let results = begin(&api, request).await;

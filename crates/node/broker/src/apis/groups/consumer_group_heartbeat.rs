@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::context::RequestContext;
-use crate::coordination::{Asked, context_of};
+use crate::coordination::{ShardReply, context_of};
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::ErrorCode;
@@ -17,13 +17,13 @@ pub(crate) fn handle(
     if !api.groups.serve_consumer_groups() {
         return error(ErrorCode::UNSUPPORTED_VERSION).into();
     }
-    let group_context = context_of(&api.facts, context);
+    let group_context = context_of(&api.node_context, context);
     let asked = api.groups.ask(&request.group_id, |shard, token, now| {
         shard.consumer_group_heartbeat(&request, &group_context, token, now)
     });
     match asked {
-        Asked::Now(reply) => response(reply).into(),
-        later @ Asked::Later(_) => Reply::later(async move { response(later.reply().await) }),
+        ShardReply::Now(reply) => response(reply).into(),
+        later @ ShardReply::Later(_) => Reply::later(async move { response(later.reply().await) }),
     }
 }
 

@@ -1,9 +1,9 @@
 //! DeleteGroups: deletes empty groups and their offsets.
 
 use super::GroupsApi;
-use super::share_states::{delete_group, to_its_end};
+use super::share_states::{delete_group, run_detached};
 use crate::context::RequestContext;
-use crate::coordination::Asked;
+use crate::coordination::ShardReply;
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::{ErrorCode, PartitionIndex};
@@ -19,7 +19,7 @@ pub(crate) fn handle(
     mut request: DeleteGroupsRequest,
 ) -> Reply {
     let is_shared = |group: &Str| {
-        api.groups.look_at(group, |shard| shard.has_share_group(group)).unwrap_or(false)
+        api.groups.read_shard(group, |shard| shard.has_share_group(group)).unwrap_or(false)
     };
     let groups = std::mem::take(&mut request.groups_names);
     let (shared, others): (Vec<Str>, Vec<Str>) = groups.into_iter().partition(is_shared);
@@ -29,7 +29,7 @@ pub(crate) fn handle(
     let api = Arc::clone(api);
     Reply::later(async move {
         let work = delete_with_state(Arc::clone(&api), shared, others);
-        to_its_end(&api, "delete share groups", work).await.unwrap_or_default()
+        run_detached(&api, "delete share groups", work).await.unwrap_or_default()
     })
 }
 
@@ -66,7 +66,7 @@ fn delete(
             groups.push(group);
         }
     }
-    let asked: Vec<(Asked, Vec<Str>)> = by_shard
+    let asked: Vec<(ShardReply, Vec<Str>)> = by_shard
         .into_iter()
         .map(|(index, groups)| {
             let asked = api

@@ -1,10 +1,10 @@
 //! DeleteShareGroupOffsets: deletes an empty share group's state for some topics.
 
 use super::GroupsApi;
-use super::share_states::{confirmed, decide, delete, to_its_end};
+use super::share_states::{confirmed, decide, delete, run_detached};
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_coordinator::ShareAnswer;
+use keld_coordinator::ShareGroupResponse;
 use keld_types::ErrorCode;
 use keld_wire::Str;
 use keld_wire::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
@@ -21,7 +21,7 @@ pub(crate) fn handle(
     let api = Arc::clone(api);
     Reply::later(async move {
         let work = forget(Arc::clone(&api), request);
-        let deleted = to_its_end(&api, "delete share group offsets", work).await;
+        let deleted = run_detached(&api, "delete share group offsets", work).await;
         deleted.and_then(|deleted| deleted).unwrap_or_else(error)
     })
 }
@@ -34,7 +34,7 @@ async fn forget(
     let decided = decide(&api, &request.group_id, |shard, token, now| {
         shard.delete_share_offsets(&request.group_id, &topics, token, now)
     });
-    let (asked, ShareAnswer { mut response, request }) = decided?;
+    let (asked, ShareGroupResponse { mut response, request }) = decided?;
     confirmed(&asked.reply().await)?;
     let Some(request) = request else { return Ok(response) };
     let results = delete(&api, request).await;

@@ -17,8 +17,9 @@ pub(crate) fn handle(
     request: DescribeGroupsRequest,
 ) -> Reply {
     let groups = request.groups.iter().map(|group_id| {
-        let described =
-            api.groups.look_at(group_id, |shard| shard.describe_group(group_id, context.version));
+        let described = api
+            .groups
+            .read_shard(group_id, |shard| shard.describe_group(group_id, context.version));
         let mut group = described.unwrap_or_else(|error_code| DescribedGroup {
             group_id: group_id.clone(),
             error_code,

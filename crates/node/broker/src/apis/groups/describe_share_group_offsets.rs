@@ -5,7 +5,7 @@ use crate::context::RequestContext;
 use crate::reply::Reply;
 use crate::share_state::StateApi;
 use futures_util::future::join_all;
-use keld_coordinator::StateAnswer;
+use keld_coordinator::ShareStateResult;
 use keld_types::{
     BrokerId, ErrorCode, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName,
 };
@@ -54,7 +54,8 @@ async fn describe(
         group.error_code = ErrorCode::UNSUPPORTED_VERSION;
         return group;
     }
-    let found = api.groups.look_at(&group.group_id, |shard| shard.shared_topics(&group.group_id));
+    let found =
+        api.groups.read_shard(&group.group_id, |shard| shard.shared_topics(&group.group_id));
     let shared = match found {
         Ok(shared) => shared,
         Err(code) => {
@@ -62,7 +63,7 @@ async fn describe(
             return group;
         }
     };
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let mut topics: Vec<(Str, Option<TopicId>, Vec<i32>)> = Vec::new();
     match asked.topics {
         Some(named) => topics.extend(named.into_iter().map(|topic| {
@@ -111,7 +112,7 @@ async fn describe(
 
 fn described(
     partition_index: i32,
-    summary: Option<&StateAnswer>,
+    summary: Option<&ShareStateResult>,
     end: Option<Offset>,
 ) -> DescribeShareGroupOffsetsResponsePartition {
     let none = DescribeShareGroupOffsetsResponsePartition {
@@ -140,7 +141,7 @@ async fn summaries(
     api: &GroupsApi,
     group: &Str,
     partitions: &[TopicIdPartition],
-) -> BTreeMap<TopicIdPartition, StateAnswer> {
+) -> BTreeMap<TopicIdPartition, ShareStateResult> {
     if partitions.is_empty() {
         return BTreeMap::new();
     }
@@ -148,7 +149,7 @@ async fn summaries(
         let partition = id.partition.get();
         (*id, PartitionData { partition, ..PartitionData::default() })
     });
-    let request = ReadShareGroupStateSummaryRequest::put_together(group, asked.collect());
+    let request = ReadShareGroupStateSummaryRequest::from_partitions(group, asked.collect());
     let response = api.persister.read_summary(request).await;
     ReadShareGroupStateSummaryRequest::answers(response).into_iter().collect()
 }
@@ -159,8 +160,8 @@ async fn latest(
     partitions: &[TopicIdPartition],
 ) -> BTreeMap<TopicIdPartition, Offset> {
     let mut ends = BTreeMap::new();
-    let image = api.facts.image();
-    let local = api.facts.config().node_id;
+    let image = api.node_context.image();
+    let local = api.node_context.config().node_id;
     let mut elsewhere: BTreeMap<BrokerId, BTreeMap<TopicId, Vec<i32>>> = BTreeMap::new();
     for id in partitions {
         let Some(topic) = image.topic_by_id(id.topic_id) else { continue };

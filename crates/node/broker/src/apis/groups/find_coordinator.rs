@@ -5,7 +5,7 @@
 use super::GroupsApi;
 use crate::context::RequestContext;
 use crate::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
-use crate::refusal::INVALID_REQUEST;
+use crate::error_codes::INVALID_REQUEST;
 use crate::reply::Reply;
 use keld_types::{ErrorCode, TopicName, Uuid};
 use keld_wire::Str;
@@ -69,7 +69,7 @@ fn find(api: &Arc<GroupsApi>, context: &RequestContext, key_type: i8, key: &Str)
     };
     let not_available =
         Coordinator { error_code: ErrorCode::COORDINATOR_NOT_AVAILABLE, ..none.clone() };
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let topic_name = TopicName::new(topic_name);
     let Some(topic) = image.topic(&topic_name) else {
         api.topics.create(topic_name);

@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::context::RequestContext;
-use crate::coordination::{Asked, context_of};
+use crate::coordination::{ShardReply, context_of};
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::ErrorCode;
@@ -23,13 +23,13 @@ pub(crate) fn handle(
         // Version 0 has a single timeout for both.
         request.rebalance_timeout_ms = request.session_timeout_ms;
     }
-    let group_context = context_of(&api.facts, context);
+    let group_context = context_of(&api.node_context, context);
     let asked = api.groups.ask(&request.group_id, |shard, token, now| {
         shard.join_group(&request, &group_context, token, now)
     });
     match asked {
-        Asked::Now(reply) => response(reply, version).into(),
-        later @ Asked::Later(_) => {
+        ShardReply::Now(reply) => response(reply, version).into(),
+        later @ ShardReply::Later(_) => {
             Reply::later(async move { response(later.reply().await, version) })
         }
     }

@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::context::RequestContext;
-use crate::coordination::Asked;
+use crate::coordination::ShardReply;
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::ErrorCode;
@@ -27,8 +27,8 @@ pub(crate) fn handle(
         shard.leave_group(&request.group_id, &request.members, token, now)
     });
     match asked {
-        Asked::Now(reply) => response(reply, version).into(),
-        later @ Asked::Later(_) => {
+        ShardReply::Now(reply) => response(reply, version).into(),
+        later @ ShardReply::Later(_) => {
             Reply::later(async move { response(later.reply().await, version) })
         }
     }

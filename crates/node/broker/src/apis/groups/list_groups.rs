@@ -13,7 +13,7 @@ pub(crate) fn handle(
 ) -> Reply {
     let listed = api
         .groups
-        .look_at_all(|shard| shard.list_groups(&request.states_filter, &request.types_filter));
+        .read_all_shards(|shard| shard.list_groups(&request.states_filter, &request.types_filter));
     match listed {
         Ok(groups) => ListGroupsResponse {
             groups: groups.into_iter().flatten().collect(),

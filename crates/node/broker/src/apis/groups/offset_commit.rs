@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::context::RequestContext;
-use crate::coordination::{Asked, context_of};
+use crate::coordination::{ShardReply, context_of};
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_metadata::ClusterImage;
@@ -23,8 +23,8 @@ pub(crate) fn handle(
     mut request: OffsetCommitRequest,
 ) -> Reply {
     let by_id = context.version >= TOPIC_ID_VERSION;
-    let mut refused = Answer { by_id, topics: Vec::new() };
-    let image = api.facts.image();
+    let mut refused = ResponseBuilder { by_id, topics: Vec::new() };
+    let image = api.node_context.image();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in std::mem::take(&mut request.topics) {
         if let Some(known) = resolve(&image, topic, &mut refused) {
@@ -35,13 +35,13 @@ pub(crate) fn handle(
         return refused.into_response().into();
     }
     request.topics = topics;
-    let group_context = context_of(&api.facts, context);
+    let group_context = context_of(&api.node_context, context);
     let asked = api.groups.ask(&request.group_id, |shard, token, now| {
         shard.commit_offsets(&request, &group_context, token, now)
     });
     match asked {
-        Asked::Now(reply) => refused.merge(reply, &request.topics).into(),
-        later @ Asked::Later(_) => {
+        ShardReply::Now(reply) => refused.merge(reply, &request.topics).into(),
+        later @ ShardReply::Later(_) => {
             let topics = request.topics;
             Reply::later(async move { refused.merge(later.reply().await, &topics) })
         }
@@ -52,7 +52,7 @@ pub(crate) fn handle(
 fn resolve(
     image: &ClusterImage,
     mut topic: OffsetCommitRequestTopic,
-    refused: &mut Answer,
+    refused: &mut ResponseBuilder,
 ) -> Option<OffsetCommitRequestTopic> {
     let known = if refused.by_id {
         image.topic_by_id(TopicId::new(topic.topic_id))
@@ -82,12 +82,12 @@ fn resolve(
 }
 
 /// Builds the response with one entry per topic, in order of first occurrence.
-struct Answer {
+struct ResponseBuilder {
     by_id: bool,
     topics: Vec<OffsetCommitResponseTopic>,
 }
 
-impl Answer {
+impl ResponseBuilder {
     fn put_all(&mut self, topic: &OffsetCommitRequestTopic, error_code: ErrorCode) {
         let partitions = topic.partitions.iter().map(|partition| OffsetCommitResponsePartition {
             partition_index: partition.partition_index,

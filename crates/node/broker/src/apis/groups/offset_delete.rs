@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::context::RequestContext;
-use crate::coordination::Asked;
+use crate::coordination::ShardReply;
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::{ErrorCode, PartitionIndex, TopicName};
@@ -18,7 +18,7 @@ pub(crate) fn handle(
     _context: &RequestContext,
     mut request: OffsetDeleteRequest,
 ) -> Reply {
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let mut refused = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for mut topic in std::mem::take(&mut request.topics) {
@@ -42,8 +42,8 @@ pub(crate) fn handle(
         .groups
         .ask(&request.group_id, |shard, token, now| shard.delete_offsets(&request, token, now));
     match asked {
-        Asked::Now(reply) => response(reply, refused).into(),
-        later @ Asked::Later(_) => {
+        ShardReply::Now(reply) => response(reply, refused).into(),
+        later @ ShardReply::Later(_) => {
             Reply::later(async move { response(later.reply().await, refused) })
         }
     }

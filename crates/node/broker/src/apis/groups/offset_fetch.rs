@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::context::RequestContext;
-use crate::coordination::Asked;
+use crate::coordination::ShardReply;
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::{ErrorCode, TopicId, TopicName};
@@ -26,7 +26,7 @@ const TOPIC_ID_VERSION: i16 = 10;
 
 /// A pending offset fetch for one group.
 struct GroupFetch {
-    asked: Asked,
+    asked: ShardReply,
     request: OffsetFetchRequestGroup,
     /// Topics rejected before calling the coordinator.
     refused: Vec<OffsetFetchResponseTopics>,
@@ -43,10 +43,10 @@ pub(crate) fn handle(
         .into_iter()
         .map(|group| ask(api, group, version, require_stable))
         .collect();
-    if fetches.iter().all(|fetch| matches!(fetch.asked, Asked::Now(_))) {
+    if fetches.iter().all(|fetch| matches!(fetch.asked, ShardReply::Now(_))) {
         let groups = fetches.into_iter().map(|fetch| match fetch.asked {
-            Asked::Now(reply) => answer(api, reply, &fetch.request, fetch.refused, version),
-            Asked::Later(_) => error(&fetch.request, ErrorCode::UNKNOWN_SERVER_ERROR, version),
+            ShardReply::Now(reply) => answer(api, reply, &fetch.request, fetch.refused, version),
+            ShardReply::Later(_) => error(&fetch.request, ErrorCode::UNKNOWN_SERVER_ERROR, version),
         });
         return response(groups.collect(), version).into();
     }
@@ -91,7 +91,7 @@ fn ask(
     if version >= TOPIC_ID_VERSION
         && let Some(topics) = &mut request.topics
     {
-        let image = api.facts.image();
+        let image = api.node_context.image();
         let mut known = Vec::with_capacity(topics.len());
         for mut topic in std::mem::take(topics) {
             match image.topic_by_id(TopicId::new(topic.topic_id)) {
@@ -148,7 +148,7 @@ fn answer(
 
 /// Adds topic ids. Deleted topics have no id and are omitted.
 fn add_topic_ids(api: &GroupsApi, group: &mut OffsetFetchResponseGroup) {
-    let image = api.facts.image();
+    let image = api.node_context.image();
     group.topics.retain_mut(|topic| match image.topic(&TopicName::new(&*topic.name)) {
         Some(found) => {
             topic.topic_id = found.id.uuid();

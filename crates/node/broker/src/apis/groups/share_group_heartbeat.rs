@@ -1,11 +1,11 @@
 //! ShareGroupHeartbeat: members of share groups join, report and leave (KIP-932).
 
 use super::GroupsApi;
-use super::share_states::{begin, confirmed, decide, to_its_end};
+use super::share_states::{begin, confirmed, decide, run_detached};
 use crate::context::RequestContext;
-use crate::coordination::{Asked, context_of};
+use crate::coordination::{ShardReply, context_of};
 use crate::reply::Reply;
-use keld_coordinator::{Reply as GroupReply, ShareAnswer};
+use keld_coordinator::{Reply as GroupReply, ShareGroupResponse};
 use keld_types::ErrorCode;
 use keld_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(crate) fn handle(
     if !api.groups.serve_share_groups() {
         return error(ErrorCode::UNSUPPORTED_VERSION).into();
     }
-    let group_context = context_of(&api.facts, context);
+    let group_context = context_of(&api.node_context, context);
     let decided = decide(api, &request.group_id, |shard, token, now| {
         shard.share_group_heartbeat(&request, &group_context, token, now)
     });
@@ -26,24 +26,24 @@ pub(crate) fn handle(
         Ok(decided) => decided,
         Err(code) => return error(code).into(),
     };
-    let ShareAnswer { response, request: initialize } = answer;
+    let ShareGroupResponse { response, request: initialize } = answer;
     let Some(initialize) = initialize else {
         return match asked {
-            Asked::Now(reply) => answered(&reply, response).into(),
-            later @ Asked::Later(_) => {
+            ShardReply::Now(reply) => answered(&reply, response).into(),
+            later @ ShardReply::Later(_) => {
                 Reply::later(async move { answered(&later.reply().await, response) })
             }
         };
     };
     let api = Arc::clone(api);
     Reply::later(async move {
-        let committed = to_its_end(&api, "share group heartbeat", {
+        let committed = run_detached(&api, "share group heartbeat", {
             let api = Arc::clone(&api);
             async move {
                 let reply = asked.reply().await;
                 if confirmed(&reply).is_ok() {
                     // Runs in the background. The member gets the partitions in a later heartbeat.
-                    let spawn = Arc::clone(&api.facts.env.spawn);
+                    let spawn = Arc::clone(&api.node_context.env.spawn);
                     let work = async move { drop(begin(&api, initialize).await) };
                     spawn.spawn("begin share state", Box::pin(work));
                 }

@@ -3,9 +3,9 @@
 //! Each operation runs as its own task, so it completes even if the client disconnects.
 
 use super::GroupsApi;
-use crate::coordination::Asked;
+use crate::coordination::ShardReply;
 use crate::share_state::StateApi;
-use keld_coordinator::{Reply as GroupReply, ShareAnswer, Step};
+use keld_coordinator::{Reply as GroupReply, ShareGroupResponse, Step};
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
 use keld_wire::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, InitializeShareGroupStateRequest,
@@ -26,8 +26,8 @@ pub(super) fn decide<R, Q>(
         &mut keld_coordinator::GroupShard,
         keld_coordinator::ReplyToken,
         keld_coordinator::Now,
-    ) -> (Step, ShareAnswer<R, Q>),
-) -> Result<(Asked, ShareAnswer<R, Q>), ErrorCode> {
+    ) -> (Step, ShareGroupResponse<R, Q>),
+) -> Result<(ShardReply, ShareGroupResponse<R, Q>), ErrorCode> {
     let mut decided = None;
     let asked = api.groups.ask(group, |shard, token, now| {
         let (step, answer) = request(shard, token, now);
@@ -36,7 +36,7 @@ pub(super) fn decide<R, Q>(
     });
     match (decided, asked) {
         (Some(answer), asked) => Ok((asked, answer)),
-        (None, Asked::Now(GroupReply::Error(code))) => Err(code),
+        (None, ShardReply::Now(GroupReply::Error(code))) => Err(code),
         (None, _) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
     }
 }
@@ -51,7 +51,7 @@ pub(super) fn confirmed(reply: &GroupReply) -> Result<(), ErrorCode> {
 }
 
 /// Runs `work` as its own task, so that dropping the caller does not cancel it.
-pub(super) async fn to_its_end<T: Send + 'static>(
+pub(super) async fn run_detached<T: Send + 'static>(
     api: &GroupsApi,
     name: &'static str,
     work: impl Future<Output = T> + Send + 'static,
@@ -61,7 +61,7 @@ pub(super) async fn to_its_end<T: Send + 'static>(
         // The client may have disconnected.
         drop(sender.send(work.await));
     };
-    api.facts.env.spawn.spawn(name, Box::pin(task));
+    api.node_context.env.spawn.spawn(name, Box::pin(task));
     receiver.await.map_err(|_| ErrorCode::NOT_COORDINATOR)
 }
 
@@ -78,7 +78,7 @@ pub(super) async fn begin(
     };
     let (done, failed) = (with(true), with(false));
     let asked = api.groups.ask(&group, |shard, token, now| {
-        shard.share_states_begun(&group, &done, &failed, token, now)
+        shard.share_states_initialized(&group, &done, &failed, token, now)
     });
     if let GroupReply::Error(code) = asked.reply().await {
         tracing::debug!(
@@ -120,7 +120,7 @@ pub(super) async fn delete(api: &Arc<GroupsApi>, request: DeleteShareGroupStateR
 pub(super) async fn delete_group(api: &Arc<GroupsApi>, group: &str) -> Result<(), ErrorCode> {
     let decided =
         decide(api, group, |shard, token, now| shard.delete_share_group_state(group, token, now));
-    let (asked, ShareAnswer { response, request }) = decided?;
+    let (asked, ShareGroupResponse { response, request }) = decided?;
     confirmed(&asked.reply().await)?;
     if !response.error_code.is_none() {
         return Err(response.error_code);
@@ -143,5 +143,5 @@ fn deletion(group: &str, partitions: &[TopicIdPartition]) -> DeleteShareGroupSta
         let partition: PartitionIndex = id.partition;
         (*id, PartitionData { partition: partition.get(), ..PartitionData::default() })
     });
-    StateApi::put_together(&group.into(), partitions.collect())
+    StateApi::from_partitions(&group.into(), partitions.collect())
 }

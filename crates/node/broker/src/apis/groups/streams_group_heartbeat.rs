@@ -3,7 +3,7 @@
 
 use super::GroupsApi;
 use crate::context::RequestContext;
-use crate::coordination::{Asked, context_of};
+use crate::coordination::{ShardReply, context_of};
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_links::sets_mark;
@@ -35,13 +35,13 @@ pub(crate) fn handle(
         }
         .into();
     }
-    let group_context = context_of(&api.facts, context);
+    let group_context = context_of(&api.node_context, context);
     let asked = api.groups.ask(&request.group_id, |shard, token, now| {
         shard.streams_group_heartbeat(&request, &group_context, token, now)
     });
     match asked {
-        Asked::Now(reply) => response(api, context, reply).into(),
-        later @ Asked::Later(_) => {
+        ShardReply::Now(reply) => response(api, context, reply).into(),
+        later @ ShardReply::Later(_) => {
             let (api, context) = (Arc::clone(api), context.clone());
             Reply::later(async move { response(&api, &context, later.reply().await) })
         }
@@ -63,7 +63,7 @@ fn response(
                         told.status_detail = format!("{}; {detail}", told.status_detail).into();
                     }
                 }
-                None => api.topics.create_as(topics),
+                None => api.topics.create_topics_from(topics),
             }
             response
         }
@@ -75,12 +75,12 @@ fn response(
 /// The topics that the member is not authorized to create, if any.
 fn not_allowed(context: &RequestContext, topics: &[CreatableTopic]) -> Option<String> {
     let create = AclOperation::Create;
-    if topics.is_empty() || context.might(create, ResourceType::Cluster, CLUSTER_NAME) {
+    if topics.is_empty() || context.permits(create, ResourceType::Cluster, CLUSTER_NAME) {
         return None;
     }
     let names = topics.iter().map(|topic| &*topic.name);
     let refused: Vec<&str> =
-        names.filter(|name| !context.may(create, ResourceType::Topic, name)).collect();
+        names.filter(|name| !context.authorize(create, ResourceType::Topic, name)).collect();
     (!refused.is_empty()).then(|| refused.join(", "))
 }
 

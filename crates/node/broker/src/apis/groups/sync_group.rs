@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use crate::context::RequestContext;
-use crate::coordination::Asked;
+use crate::coordination::ShardReply;
 use crate::reply::Reply;
 use keld_coordinator::Reply as GroupReply;
 use keld_types::ErrorCode;
@@ -26,8 +26,8 @@ pub(crate) fn handle(
         .groups
         .ask(&request.group_id, |shard, token, now| shard.sync_group(&request, token, now));
     match asked {
-        Asked::Now(reply) => response(reply).into(),
-        later @ Asked::Later(_) => Reply::later(async move { response(later.reply().await) }),
+        ShardReply::Now(reply) => response(reply).into(),
+        later @ ShardReply::Later(_) => Reply::later(async move { response(later.reply().await) }),
     }
 }
 

@@ -5,7 +5,7 @@
 use super::QuorumApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_controller::{BrokerRef, Command, Reply as Decided};
+use keld_controller::{BrokerRef, Command, Reply as ControllerReply};
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode};
 use keld_wire::messages as wire;
 use keld_wire::metadata_records::RegisterControllerRecord;
@@ -13,9 +13,9 @@ use keld_wire::metadata_records::register_controller_record as record;
 use std::sync::Arc;
 
 /// The error code for an unexpected controller reply.
-fn code_of(reply: &Decided) -> ErrorCode {
+fn code_of(reply: &ControllerReply) -> ErrorCode {
     match reply {
-        Decided::Refused(error) => error.code,
+        ControllerReply::Refused(error) => error.code,
         _ => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }
@@ -28,7 +28,7 @@ pub(crate) fn register_broker(
     let decided = api.quorum.submit(Command::RegisterBroker(request));
     Reply::later(async move {
         match decided.await {
-            Decided::Registered(epoch) => wire::BrokerRegistrationResponse {
+            ControllerReply::Registered(epoch) => wire::BrokerRegistrationResponse {
                 broker_epoch: epoch.get(),
                 ..wire::BrokerRegistrationResponse::default()
             },
@@ -75,7 +75,7 @@ pub(crate) fn register_controller(
     let decided = api.quorum.submit(Command::RegisterController(record));
     Reply::later(async move {
         let error_code = match decided.await {
-            Decided::Done => ErrorCode::NONE,
+            ControllerReply::Done => ErrorCode::NONE,
             other => code_of(&other),
         };
         wire::ControllerRegistrationResponse {
@@ -98,11 +98,11 @@ pub(crate) fn heartbeat(
     let (api, connection_id) = (Arc::clone(api), context.connection_id);
     Reply::later(async move {
         match decided.await {
-            Decided::Heartbeat(response) => {
+            ControllerReply::Heartbeat(response) => {
                 if response.should_shut_down {
-                    api.liveness.let_go(broker);
+                    api.liveness.forget_broker(broker);
                 } else {
-                    api.liveness.heard(broker, connection_id);
+                    api.liveness.record_heartbeat(broker, connection_id);
                 }
                 response
             }
@@ -122,7 +122,7 @@ pub(crate) fn alter_partition(
     let decided = api.quorum.submit(Command::AlterPartition(request, context.version));
     Reply::later(async move {
         match decided.await {
-            Decided::AlterPartition(response) => response,
+            ControllerReply::AlterPartition(response) => response,
             other => wire::AlterPartitionResponse {
                 error_code: code_of(&other),
                 ..wire::AlterPartitionResponse::default()
@@ -143,7 +143,7 @@ pub(crate) fn allocate_producer_ids(
     let decided = api.quorum.submit(Command::AllocateProducerIds(broker));
     Reply::later(async move {
         match decided.await {
-            Decided::ProducerIds(block) => wire::AllocateProducerIdsResponse {
+            ControllerReply::ProducerIds(block) => wire::AllocateProducerIdsResponse {
                 producer_id_start: block.first.get(),
                 producer_id_len: block.count,
                 ..wire::AllocateProducerIdsResponse::default()
@@ -164,7 +164,7 @@ pub(crate) fn assign_replicas(
     let decided = api.quorum.submit(Command::AssignReplicasToDirs(request));
     Reply::later(async move {
         match decided.await {
-            Decided::AssignReplicasToDirs(response) => response,
+            ControllerReply::AssignReplicasToDirs(response) => response,
             other => wire::AssignReplicasToDirsResponse {
                 error_code: code_of(&other),
                 ..wire::AssignReplicasToDirsResponse::default()

@@ -114,7 +114,7 @@ fn voter_node(api: &QuorumApi, status: &QuorumStatus, id: BrokerId) -> VoterNode
             ..Listener::default()
         })
         .collect();
-    let config = api.facts.config();
+    let config = api.node_context.config();
     if listeners.is_empty()
         && let (Some(voter), Some(name)) =
             (config.quorum.voters.get(&id), config.controller_listener_names.first())

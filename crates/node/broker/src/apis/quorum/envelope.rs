@@ -2,12 +2,12 @@
 //! (`crate::controller`).
 
 use super::QuorumApi;
-use crate::audit::Account;
+use crate::audit::AuditReport;
 use crate::context::RequestContext;
 use crate::reply::Reply;
 use bytes::Bytes;
 use keld_net::{Answer, Outcome};
-use keld_types::{ErrorCode, Principal, Proof};
+use keld_types::{AuthMethod, ErrorCode, Principal};
 use keld_wire::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
 use keld_wire::{Decode as _, DecodeError, Decoder};
 use std::net::{IpAddr, SocketAddr};
@@ -39,8 +39,8 @@ pub(crate) fn handle(
         software: None,
         ..context.clone()
     };
-    let account = match request.asks_account() {
-        true => Account::begin(&api.facts.image(), request.request_data.clone()),
+    let account = match request.wants_audit_report() {
+        true => AuditReport::begin(&api.node_context.image(), request.request_data.clone()),
         false => None,
     };
     let answer = match serve(outer, request.request_data) {
@@ -65,7 +65,7 @@ pub(crate) fn handle(
                 Some(bytes) => {
                     let account = account.and_then(|account| account.end(&bytes));
                     let mut response = response(ErrorCode::NONE, Some(bytes));
-                    account.into_iter().for_each(|account| response.set_account(account));
+                    account.into_iter().for_each(|account| response.set_audit_report(account));
                     response
                 }
                 None => response(ErrorCode::UNKNOWN_SERVER_ERROR, None),
@@ -77,12 +77,12 @@ pub(crate) fn handle(
     })
 }
 
-fn parse_principal(bytes: Bytes) -> Result<(Principal, Proof), DecodeError> {
+fn parse_principal(bytes: Bytes) -> Result<(Principal, AuthMethod), DecodeError> {
     let mut input = Decoder::new(bytes);
     let version = input.i16()?;
     let data = DefaultPrincipalData::decode(&mut input, version)?;
     // The forwarding broker has already rejected unauthenticated token requests.
-    let proof = if data.token_authenticated { Proof::Token } else { Proof::Own };
+    let proof = if data.token_authenticated { AuthMethod::Token } else { AuthMethod::Own };
     let principal = Principal::new(data.r#type.as_str(), data.name.as_str());
     Ok((principal.in_groups(data.groups()?), proof))
 }
@@ -119,7 +119,7 @@ mod tests {
         };
         data.encode(&mut out, 0).unwrap();
         let bytes = out.finish_bytes().unwrap();
-        let anna = (Principal::new("User", "anna"), Proof::Token);
+        let anna = (Principal::new("User", "anna"), AuthMethod::Token);
         assert_eq!(parse_principal(bytes.clone()).unwrap(), anna);
         for length in 0..bytes.len() {
             assert!(parse_principal(bytes.slice(..length)).is_err(), "{length}");

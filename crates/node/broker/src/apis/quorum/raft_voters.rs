@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 /// Kafka's error if the cluster id does not match.
 fn foreign(api: &QuorumApi, cluster_id: Option<&Str>) -> Option<ApiError> {
-    let given = cluster_id.filter(|id| id.as_str() != api.facts.cluster_id.as_str())?;
-    let own = &api.facts.cluster_id;
+    let given = cluster_id.filter(|id| id.as_str() != api.node_context.cluster_id.as_str())?;
+    let own = &api.node_context.cluster_id;
     let text = format!("The given id \"{given}\" doesn't match the cluster id \"{own}\"");
     Some(ApiError::new(ErrorCode::INCONSISTENT_CLUSTER_ID, text))
 }
@@ -26,7 +26,7 @@ fn invalid(text: &str) -> ApiError {
 
 /// Whether `names` includes the listener that controllers use among themselves.
 fn has_listener<'a>(api: &QuorumApi, mut names: impl Iterator<Item = &'a str>) -> bool {
-    let config = api.facts.config();
+    let config = api.node_context.config();
     let listener = config.controller_listener_names.first();
     listener.is_some_and(|listener| names.any(|name| name == listener.as_str()))
 }
@@ -83,7 +83,7 @@ async fn add_checked(api: &QuorumApi, request: wire::AddRaftVoterRequest) -> Res
 
 /// Asks a node for its supported `kraft.version` range.
 async fn supported_by(api: &QuorumApi, voter: &Voter) -> Result<KRaftVersionFeature, ApiError> {
-    let config = api.facts.config();
+    let config = api.node_context.config();
     let listener = config.controller_listener_names.first();
     let named = |at: &&Endpoint| listener.is_some_and(|name| name.as_str() == &*at.name);
     let endpoint = voter.endpoints.iter().find(named);
@@ -92,13 +92,13 @@ async fn supported_by(api: &QuorumApi, voter: &Voter) -> Result<KRaftVersionFeat
     let address =
         keld_env::Address { host: endpoint.host.as_str().to_owned(), port: endpoint.port };
     let client_id = format!("raft-client-{}", config.node_id);
-    let peer = keld_transport::Peer::new(&api.facts.to_controllers, &client_id, address);
+    let peer = keld_transport::Peer::new(&api.node_context.to_controllers, &client_id, address);
     let timeout = u64::try_from(config.quorum.request_timeout_ms).unwrap_or(0);
-    let until = api.facts.env.clock.monotonic() + std::time::Duration::from_millis(timeout);
+    let until = api.node_context.env.clock.monotonic() + std::time::Duration::from_millis(timeout);
     let asked = tokio::select! {
         biased;
         asked = peer.supported_feature("kraft.version") => asked.map_err(|error| error.to_string()),
-        () = api.facts.env.clock.sleep_until(until) => Err("it does not answer".to_owned()),
+        () = api.node_context.env.clock.sleep_until(until) => Err("it does not answer".to_owned()),
     };
     let range = asked.map_err(|error| {
         let text =

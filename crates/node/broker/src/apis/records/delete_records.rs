@@ -3,7 +3,7 @@
 
 use super::RecordsApi;
 use crate::context::RequestContext;
-use crate::refusal::{absent_code, error_code};
+use crate::error_codes::{error_code, missing_partition_code};
 use crate::reply::Reply;
 use keld_replication::{Deleted, Partition};
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName};
@@ -76,7 +76,7 @@ async fn wait(
     waiting: Vec<Waiting>,
     timeout: Duration,
 ) -> DeleteRecordsResponse {
-    let clock = &api.facts.env.clock;
+    let clock = &api.node_context.env.clock;
     let mut timer = clock.sleep_until(clock.monotonic() + timeout);
     let mut is_late = false;
     for Waiting { topic, partition, replica, deleted } in waiting {
@@ -114,8 +114,9 @@ fn delete(
     offset: i64,
 ) -> Result<(Arc<Partition>, Deleted), ErrorCode> {
     let partition = api.partitions.partition(topic.as_str(), index);
-    let partition =
-        partition.ok_or_else(|| absent_code(&api.facts.image_now(), topic.as_str(), index))?;
+    let partition = partition.ok_or_else(|| {
+        missing_partition_code(&api.node_context.image_now(), topic.as_str(), index)
+    })?;
     if topic.is_internal() {
         return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }

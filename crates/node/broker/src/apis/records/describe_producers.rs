@@ -2,7 +2,7 @@
 
 use super::RecordsApi;
 use crate::context::RequestContext;
-use crate::refusal::absent_code;
+use crate::error_codes::missing_partition_code;
 use crate::reply::Reply;
 use keld_types::{ErrorCode, Offset, PartitionIndex, TopicName};
 use keld_wire::Str;
@@ -17,7 +17,7 @@ pub(crate) fn handle(
     _context: &RequestContext,
     request: DescribeProducersRequest,
 ) -> Reply {
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let topics = request.topics.into_iter().map(|topic| {
         let refused = match topic.name.parse::<TopicName>() {
             Err(error) => Some((ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())),
@@ -48,7 +48,7 @@ pub(crate) fn handle(
 
 fn describe(api: &RecordsApi, topic: &str, index: PartitionIndex) -> PartitionResponse {
     let found = match api.partitions.partition(topic, index) {
-        None => Err(absent_code(&api.facts.image_now(), topic, index)),
+        None => Err(missing_partition_code(&api.node_context.image_now(), topic, index)),
         Some(partition) if !partition.is_online() => Err(ErrorCode::KAFKA_STORAGE_ERROR),
         Some(partition) => {
             partition.with_log(|log| log.producers()).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)

@@ -6,19 +6,19 @@
 
 mod round;
 
-use self::round::{Found, Outcome, Room, Round};
+use self::round::{PartitionResult, ReadLimits, ReadResult, Round};
 use super::RecordsApi;
-use super::fetch_sessions::{FetchContext, Forgotten, Interest, SessionRequest};
+use super::fetch_sessions::{FetchContext, FetchParams, Forgotten, SessionRequest};
 use super::leader_hint::{LeaderEndpoints, LeaderHint};
-use crate::answered::Waited;
 use crate::context::RequestContext;
-use crate::refusal::{absent_code, error_code};
-use crate::reply::{FileRange, Ranged, Reply};
+use crate::error_codes::{error_code, missing_partition_code};
+use crate::reply::{FileBackedResponse, FileRange, Reply};
+use crate::request_metrics::WaitKind;
 use keld_env::Monotonic;
-use keld_log::{ColdSpot, LogError};
+use keld_log::{CacheMiss, LogError};
 use keld_replication::{
-    Alarm, Allowance, Changes, FollowerFetch, NearerReplica, Partition, PartitionError, ReadFrom,
-    ReadRequest, ServedBy, Waiter, Waiting,
+    Allowance, Changes, FollowerFetch, Partition, PartitionError, PreferredReplica, ReadFrom,
+    ReadRequest, ServedBy, SessionNotifier, Waiter, Waiting,
 };
 use keld_security::acl::{AclOperation, ResourceType};
 use keld_types::{
@@ -55,14 +55,14 @@ struct Fetch {
     /// Set if a follower is fetching.
     follower: Option<FollowerFetch>,
     /// Notified when an idle partition of the session changes. `None` if none can be idle.
-    alarm: Option<Arc<Alarm>>,
+    alarm: Option<Arc<SessionNotifier>>,
     bytes_min: usize,
     bytes_max: usize,
     /// When reading began.
     since: Monotonic,
     deadline: Monotonic,
     may_wait: bool,
-    waited: Waited,
+    waited: WaitKind,
 }
 
 pub(crate) fn handle(
@@ -84,24 +84,24 @@ pub(crate) fn handle(
         epoch: request.session_epoch,
         uses_topic_ids: version >= 13,
         is_follower: replica_id >= 0,
-        now_ms: api.facts.env.clock.wall_ms(),
+        now_ms: api.node_context.env.clock.wall_ms(),
     };
-    let (interests, forgotten) = parse(api, version, &request);
-    let session = match api.fetch_sessions.open(session_request, interests, &forgotten) {
+    let (fetch_params, forgotten) = parse(api, version, &request);
+    let session = match api.fetch_sessions.open(session_request, fetch_params, &forgotten) {
         Ok(session) => session,
         Err(error_code) => {
             return FetchResponse { error_code, ..FetchResponse::default() }.into();
         }
     };
     let bound = |value: i32| usize::try_from(value).unwrap_or(0);
-    let config = api.facts.config();
+    let config = api.node_context.config();
     let bytes_max = bound(request.max_bytes.min(config.limits.fetch_max_bytes));
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     // Replica ids below -1 belong to tools that compare replicas.
     let only_leader =
         replica_id >= 0 || (replica_id == CONSUMER && version < FOLLOWERS_SERVE_SINCE);
     let is_sent_to_its_rack = !only_leader && config.replication.selects_replica_by_rack;
-    let since = api.facts.env.clock.monotonic();
+    let since = api.node_context.env.clock.monotonic();
     let lag_max_ms = u64::try_from(config.replication.replica_lag_time_max_ms).unwrap_or(0);
     let sweep = || session.sweep(since, Duration::from_millis(lag_max_ms) / SWEEPS);
     let mut fetch = Fetch {
@@ -124,21 +124,21 @@ pub(crate) fn handle(
                 -1
             }),
             log_start: Offset::NONE,
-            arrived_ms: i64::try_from(api.facts.env.clock.monotonic().as_millis()).ok(),
+            arrived_ms: i64::try_from(api.node_context.env.clock.monotonic().as_millis()).ok(),
         }),
         bytes_min: bound(request.min_bytes).min(bytes_max),
         bytes_max,
         since,
         deadline: since + max_wait,
         may_wait: request.max_wait_ms > 0,
-        waited: Waited::Nothing,
+        waited: WaitKind::Nothing,
     };
-    let interests = fetch.take_interests();
-    let round = fetch.read(interests);
+    let fetch_params = fetch.take_fetch_params();
+    let round = fetch.read(fetch_params);
     if round.cold.is_empty() && fetch.is_enough(&round) {
-        return Reply::Ranged(fetch.answer(round));
+        return Reply::FileBackedResponse(fetch.answer(round));
     }
-    Reply::Eventually(Box::pin(async move { Reply::Ranged(fetch.wait(round).await) }))
+    Reply::Eventually(Box::pin(async move { Reply::FileBackedResponse(fetch.wait(round).await) }))
 }
 
 /// The response to an invalid request. Before version 13 each partition carries the error.
@@ -173,8 +173,8 @@ fn parse(
     api: &RecordsApi,
     version: i16,
     request: &FetchRequest,
-) -> (Vec<Interest>, Vec<Forgotten>) {
-    let image = api.facts.image_now();
+) -> (Vec<FetchParams>, Vec<Forgotten>) {
+    let image = api.node_context.image_now();
     let name_of = |topic: &Str, id: TopicId| -> Option<TopicName> {
         if version >= 13 {
             image.topic_by_id(id).map(|topic| topic.name.clone())
@@ -185,11 +185,11 @@ fn parse(
         }
     };
     let epoch = |raw: i32| (raw >= 0).then(|| LeaderEpoch::new(raw));
-    let mut interests = Vec::new();
+    let mut fetch_params = Vec::new();
     for topic in &request.topics {
         let topic_id = TopicId::new(topic.topic_id);
         let name = name_of(&topic.topic, topic_id);
-        interests.extend(topic.partitions.iter().map(|partition| Interest {
+        fetch_params.extend(topic.partitions.iter().map(|partition| FetchParams {
             topic: name.clone(),
             topic_id,
             partition: PartitionIndex::new(partition.partition),
@@ -210,38 +210,44 @@ fn parse(
             partition: PartitionIndex::new(*partition),
         }));
     }
-    (interests, forgotten)
+    (fetch_params, forgotten)
 }
 
 impl Fetch {
-    fn take_interests(&mut self) -> Vec<Interest> {
+    fn take_fetch_params(&mut self) -> Vec<FetchParams> {
         let api = &self.api;
-        let name_of = |id| api.facts.image_now().topic_by_id(id).map(|topic| topic.name.clone());
-        self.session.take_interests(name_of)
+        let name_of =
+            |id| api.node_context.image_now().topic_by_id(id).map(|topic| topic.name.clone());
+        self.session.take_fetch_params(name_of)
     }
 
     /// Reads all partitions in order, until the bytes of the request are used up. Partitions that
     /// do not exist come last, as in Kafka.
-    fn read(&self, interests: Vec<Interest>) -> Round {
+    fn read(&self, fetch_params: Vec<FetchParams>) -> Round {
         let mut round = Round { allowance: self.allowance(), ..Round::default() };
-        self.read_more(&mut round, interests);
+        self.read_more(&mut round, fetch_params);
         round
     }
 
-    fn read_more(&self, round: &mut Round, interests: Vec<Interest>) {
-        round.results.reserve(interests.len());
+    fn read_more(&self, round: &mut Round, fetch_params: Vec<FetchParams>) {
+        round.results.reserve(fetch_params.len());
         let mut missing = Vec::new();
-        for interest in interests {
-            let found = match self.find(&interest) {
+        for params in fetch_params {
+            let found = match self.find(&params) {
                 Ok(found) => found,
                 Err(code) => {
                     let read = Err(code);
-                    missing.push(Outcome { interest, partition: None, read, nearer: None });
+                    missing.push(PartitionResult {
+                        params,
+                        partition: None,
+                        read,
+                        preferred: None,
+                    });
                     continue;
                 }
             };
             let read = Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
-            round.results.push(Outcome { interest, partition: found, read, nearer: None });
+            round.results.push(PartitionResult { params, partition: found, read, preferred: None });
             let place = round.results.len() - 1;
             self.read_place(round, place, Waiting::Refused);
         }
@@ -255,7 +261,7 @@ impl Fetch {
         let room = round.room(place, self.bytes_max);
         let Some(outcome) = round.results.get(place) else { return };
         let found = match &outcome.partition {
-            Some(partition) => self.read_one(partition, &outcome.interest, room, waiting),
+            Some(partition) => self.read_one(partition, &outcome.params, room, waiting),
             // The partition exists but has no replica on this broker.
             None => Ok((Err(ErrorCode::NOT_LEADER_OR_FOLLOWER), None)),
         };
@@ -268,12 +274,12 @@ impl Fetch {
         while !round.cold.is_empty() {
             tries += 1;
             for (place, spot) in std::mem::take(&mut round.cold) {
-                let ColdSpot { file, position, length } = spot;
+                let CacheMiss { file, position, length } = spot;
                 // The retry reports any I/O error.
                 self.api.cold_reads.warm(file, position, length).await.ok();
                 // Under memory pressure, pages can be evicted before the retry reads them.
-                let is_hopeless = tries > WARM_TRIES_MAX;
-                let waiting = if is_hopeless { Waiting::Allowed } else { Waiting::Refused };
+                let must_block = tries > WARM_TRIES_MAX;
+                let waiting = if must_block { Waiting::Allowed } else { Waiting::Refused };
                 self.read_place(round, place, waiting);
             }
         }
@@ -282,8 +288,8 @@ impl Fetch {
     /// Rereads only the partitions that changed.
     fn read_changed(&self, round: Round, changes: Changes) -> Round {
         if changes.all {
-            let interests = round.results.into_iter().map(|outcome| outcome.interest).collect();
-            return self.read(interests);
+            let fetch_params = round.results.into_iter().map(|outcome| outcome.params).collect();
+            return self.read(fetch_params);
         }
         let mut round = round;
         round.allowance = self.allowance();
@@ -294,15 +300,19 @@ impl Fetch {
     }
 
     /// The partition; `None` when it exists but has no replica here.
-    fn find(&self, interest: &Interest) -> Result<Option<Arc<Partition>>, ErrorCode> {
-        let Some(topic) = &interest.topic else { return Err(ErrorCode::UNKNOWN_TOPIC_ID) };
+    fn find(&self, params: &FetchParams) -> Result<Option<Arc<Partition>>, ErrorCode> {
+        let Some(topic) = &params.topic else { return Err(ErrorCode::UNKNOWN_TOPIC_ID) };
         if self.context.access.is_some() && !self.may_read(topic) {
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         }
-        match self.api.partitions.partition(topic.as_str(), interest.partition) {
+        match self.api.partitions.partition(topic.as_str(), params.partition) {
             Some(partition) => Ok(Some(partition)),
             None => {
-                match absent_code(&self.api.facts.image_now(), topic.as_str(), interest.partition) {
+                match missing_partition_code(
+                    &self.api.node_context.image_now(),
+                    topic.as_str(),
+                    params.partition,
+                ) {
                     ErrorCode::NOT_LEADER_OR_FOLLOWER => Ok(None),
                     code => Err(code),
                 }
@@ -314,29 +324,29 @@ impl Fetch {
     #[cold]
     fn may_read(&self, topic: &TopicName) -> bool {
         if self.follower.is_some() {
-            return self.context.may_to_cluster(AclOperation::ClusterAction);
+            return self.context.authorize_cluster(AclOperation::ClusterAction);
         }
-        self.context.may(AclOperation::Read, ResourceType::Topic, topic.as_str())
+        self.context.authorize(AclOperation::Read, ResourceType::Topic, topic.as_str())
     }
 
     fn read_one(
         &self,
         partition: &Arc<Partition>,
-        interest: &Interest,
-        room: Room,
+        params: &FetchParams,
+        room: ReadLimits,
         waiting: Waiting,
-    ) -> Result<Found, ColdSpot> {
-        if interest.topic_id != TopicId::ZERO && interest.topic_id != partition.topic_id() {
+    ) -> Result<ReadResult, CacheMiss> {
+        if params.topic_id != TopicId::ZERO && params.topic_id != partition.topic_id() {
             return Ok((Err(ErrorCode::INCONSISTENT_TOPIC_ID), None));
         }
-        let wanted = usize::try_from(interest.bytes_max).unwrap_or(0);
+        let wanted = usize::try_from(params.bytes_max).unwrap_or(0);
         let request = ReadRequest {
-            offset: interest.fetch_offset,
+            offset: params.fetch_offset,
             bytes_max: wanted.min(room.left),
             min_one_batch: room.is_first,
             from: self.from,
-            current_leader_epoch: interest.current_leader_epoch,
-            last_fetched_epoch: interest.last_fetched_epoch,
+            current_leader_epoch: params.current_leader_epoch,
+            last_fetched_epoch: params.last_fetched_epoch,
         };
         let refused = |error: &PartitionError| {
             tracing::debug!(partition = %partition.topic_partition(), %error, "fetch refused");
@@ -344,15 +354,15 @@ impl Fetch {
         };
         if let Some(rack) = &self.rack {
             let is_near = |id| self.is_in_rack(id, rack);
-            match partition.nearer_replica(&request, is_near) {
+            match partition.select_read_replica(&request, is_near) {
                 Ok(None) => {}
-                Ok(Some(NearerReplica { id, read })) => return Ok((Ok(read), Some(id))),
+                Ok(Some(PreferredReplica { id, read })) => return Ok((Ok(read), Some(id))),
                 Err(error) => return Ok(refused(&error)),
             }
         }
         let read = match (self.follower, self.served_by) {
             (Some(fetch), _) => {
-                let fetch = FollowerFetch { log_start: interest.fetcher_log_start, ..fetch };
+                let fetch = FollowerFetch { log_start: params.fetcher_log_start, ..fetch };
                 partition.read_as_follower(&request, &fetch, room.allowance, waiting)
             }
             (None, ServedBy::AnyReplica) => partition.read_anywhere(&request, waiting),
@@ -377,12 +387,12 @@ impl Fetch {
     /// The replication throttle's remaining budget, if a follower is fetching.
     fn allowance(&self) -> Option<Allowance> {
         self.follower?;
-        Some(self.api.throttles.leader.allowance(self.api.facts.env.clock.monotonic()))
+        Some(self.api.throttles.leader.allowance(self.api.node_context.env.clock.monotonic()))
     }
 
     /// Whether a broker is in `rack` and reachable on this client's listener.
     fn is_in_rack(&self, id: BrokerId, rack: &Str) -> bool {
-        let image = self.api.facts.image_now();
+        let image = self.api.node_context.image_now();
         image.broker(id).is_some_and(|broker| {
             !broker.fenced
                 && broker.rack.as_deref() == Some(rack.as_str())
@@ -400,8 +410,8 @@ impl Fetch {
     }
 
     /// Waits until there is enough data or the deadline passes.
-    async fn wait(mut self, round: Round) -> Ranged {
-        let clock = Arc::clone(&self.api.facts.env.clock);
+    async fn wait(mut self, round: Round) -> FileBackedResponse {
+        let clock = Arc::clone(&self.api.node_context.env.clock);
         let mut timer = clock.sleep_until(self.deadline);
         let mut round = round;
         let (since, mut read) = (self.since, self.since);
@@ -409,7 +419,7 @@ impl Fetch {
             self.warm_up(&mut round).await;
             read = clock.monotonic();
         }
-        self.waited = Waited::Records { since, read, until: read };
+        self.waited = WaitKind::Records { since, read, until: read };
         if let Some(follower) = &mut self.follower {
             // The follower's position has been recorded. Rereads must not record it again.
             follower.arrived_ms = None;
@@ -424,13 +434,13 @@ impl Fetch {
                 tokio::select! {
                     biased;
                     () = &*waiter => {}
-                    () = self.until_rung() => {}
+                    () = self.until_notified() => {}
                     () = &mut timer => {}
                     () = self.until_allowed(&held_back) => {}
                 }
             }
             let until = clock.monotonic();
-            self.waited = Waited::Records { since, read, until };
+            self.waited = WaitKind::Records { since, read, until };
             let is_late = until >= self.deadline;
             let mut changes = waiter.take_changes();
             changes.places.extend(held_back);
@@ -444,13 +454,13 @@ impl Fetch {
                 }
             }
             self.warm_up(&mut round).await;
-            if is_late || self.api.facts.is_stopping() || self.is_enough(&round) {
+            if is_late || self.api.node_context.is_stopping() || self.is_enough(&round) {
                 return self.answer(round);
             }
         }
     }
 
-    async fn until_rung(&self) {
+    async fn until_notified(&self) {
         match &self.alarm {
             Some(alarm) => (&**alarm).await,
             None => std::future::pending().await,
@@ -458,23 +468,23 @@ impl Fetch {
     }
 
     /// Marks the partitions on which the follower is fully caught up as idle.
-    fn let_rest(&self, round: &Round) {
+    fn mark_idle(&self, round: &Round) {
         let Some(follower) = self.follower.filter(|_| self.alarm.is_some()) else { return };
-        self.session.let_rest(round.results.iter().filter_map(|outcome| {
+        self.session.mark_idle(round.results.iter().filter_map(|outcome| {
             let (partition, read) = (outcome.partition.as_ref()?, outcome.read.as_ref().ok()?);
-            let leave = move |alarm: &Arc<Alarm>, place| {
-                partition.leave_with(alarm, place, follower.id, read.seen)
+            let leave = move |alarm: &Arc<SessionNotifier>, place| {
+                partition.watch_idle(alarm, place, follower.id, read.seen)
             };
             let has_all = read.data.is_some()
-                && outcome.interest.fetch_offset == read.seen.end
+                && outcome.params.fetch_offset == read.seen.end
                 && read.offsets.high_watermark == read.seen.end;
-            has_all.then_some((&outcome.interest, leave))
+            has_all.then_some((&outcome.params, leave))
         }));
     }
 
     /// Waits until the throttle allows sending. Never completes if nothing is throttled.
     async fn until_allowed(&self, held_back: &[u32]) {
-        let clock = self.api.facts.env.clock.as_ref();
+        let clock = self.api.node_context.env.clock.as_ref();
         let throttle = &self.api.throttles.leader;
         match throttle.allowance(clock.monotonic()).pause() {
             _ if held_back.is_empty() => std::future::pending().await,
@@ -503,26 +513,26 @@ impl Fetch {
         })
     }
 
-    fn answer(self, round: Round) -> Ranged {
+    fn answer(self, round: Round) -> FileBackedResponse {
         if round.throttled_bytes > 0 {
-            let now = self.api.facts.env.clock.monotonic();
+            let now = self.api.node_context.env.clock.monotonic();
             self.api.throttles.leader.record(round.throttled_bytes, now);
         }
-        self.let_rest(&round);
+        self.mark_idle(&round);
         let mut ranges = Vec::new();
         let mut endpoints = LeaderEndpoints::default();
         let mut results = Vec::with_capacity(round.results.len());
         for outcome in round.results {
             let data = self.partition_data(&outcome, &mut ranges, &mut endpoints);
-            results.push((outcome.interest, data));
+            results.push((outcome.params, data));
         }
         let (api, waited) = (Arc::clone(&self.api), self.waited);
-        let mut draw = || api.facts.env.random.next_u64();
+        let mut draw = || api.node_context.env.random.next_u64();
         let answer = api.fetch_sessions.finish(self.session, results, &mut draw);
         let mut responses: Vec<FetchableTopicResponse> = Vec::new();
         let mut last: Option<(Option<TopicName>, TopicId)> = None;
-        for (interest, data) in answer.partitions {
-            let topic = (interest.topic, interest.topic_id);
+        for (params, data) in answer.partitions {
+            let topic = (params.topic, params.topic_id);
             match responses.last_mut() {
                 Some(response) if last.as_ref() == Some(&topic) => response.partitions.push(data),
                 _ => {
@@ -544,17 +554,17 @@ impl Fetch {
             node_endpoints: endpoints.named(),
             ..FetchResponse::default()
         };
-        api.facts.traffic.fetched(&response, self.follower.is_some());
-        Ranged { response: response.into(), ranges, waited }
+        api.node_context.traffic.fetched(&response, self.follower.is_some());
+        FileBackedResponse { response: response.into(), ranges, waited }
     }
 
     fn partition_data(
         &self,
-        outcome: &Outcome,
+        outcome: &PartitionResult,
         ranges: &mut Vec<FileRange>,
         endpoints: &mut LeaderEndpoints,
     ) -> PartitionData {
-        let partition_index = outcome.interest.partition.get();
+        let partition_index = outcome.params.partition.get();
         let read = match &outcome.read {
             Ok(read) => read,
             Err(code) => return self.refused(outcome, *code, endpoints),
@@ -566,7 +576,7 @@ impl Fetch {
             log_start_offset: read.offsets.log_start.get(),
             aborted_transactions: None,
             records: Some(Records::new()),
-            preferred_read_replica: outcome.nearer.unwrap_or(BrokerId::NONE).get(),
+            preferred_read_replica: outcome.preferred.unwrap_or(BrokerId::NONE).get(),
             ..PartitionData::default()
         };
         if let Some(diverging) = &read.diverging {
@@ -608,7 +618,7 @@ impl Fetch {
 
     fn refused(
         &self,
-        outcome: &Outcome,
+        outcome: &PartitionResult,
         code: ErrorCode,
         endpoints: &mut LeaderEndpoints,
     ) -> PartitionData {
@@ -619,7 +629,7 @@ impl Fetch {
         } else {
             code
         };
-        let partition = outcome.interest.partition;
+        let partition = outcome.params.partition;
         let mut data = PartitionData {
             partition_index: partition.get(),
             error_code: code,
@@ -640,10 +650,10 @@ impl Fetch {
             matches!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH);
         if version >= 16
             && wants_hint
-            && let Some(topic) = &outcome.interest.topic
+            && let Some(topic) = &outcome.params.topic
         {
             let hint = LeaderHint::of(&self.api, &self.context.listener, topic, partition);
-            data.current_leader = endpoints.tell(hint);
+            data.current_leader = endpoints.add_hint(hint);
         }
         data
     }

@@ -6,11 +6,11 @@
 //! moves to the end of the order, so that none starves. At most `slots` sessions exist. A new
 //! session may evict one that was unused for two minutes, or an older and smaller one.
 
-mod rest;
+mod idle_partitions;
 
-use self::rest::Rest;
+use self::idle_partitions::IdlePartitions;
 use keld_env::Monotonic;
-use keld_replication::Alarm;
+use keld_replication::SessionNotifier;
 use keld_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -25,7 +25,7 @@ const EVICTION_MS: i64 = 120_000;
 
 /// The fetch parameters of one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Interest {
+pub(crate) struct FetchParams {
     /// The topic's name; `None` while its id is not known here.
     pub(crate) topic: Option<TopicName>,
     /// The topic's id; zero before version 13.
@@ -68,20 +68,20 @@ pub(crate) struct SessionRequest {
 #[derive(Debug)]
 pub(crate) enum FetchContext {
     /// No session is kept.
-    Sessionless(Vec<Interest>),
+    Sessionless(Vec<FetchParams>),
     /// A full fetch. The response opens a session if the cache has space.
-    Full { request: SessionRequest, interests: Vec<Interest> },
+    Full { request: SessionRequest, fetch_params: Vec<FetchParams> },
     /// An incremental fetch of the session's partitions.
     Incremental { request: SessionRequest, session: Arc<Mutex<Session>> },
 }
 
 /// The session fields of a response.
 #[derive(Debug)]
-pub(crate) struct SessionAnswer {
+pub(crate) struct SessionResponse {
     pub(crate) error_code: ErrorCode,
     pub(crate) session_id: i32,
     /// The partitions to include, in order.
-    pub(crate) partitions: Vec<(Interest, PartitionData)>,
+    pub(crate) partitions: Vec<(FetchParams, PartitionData)>,
 }
 
 /// The node's fetch session cache.
@@ -119,12 +119,12 @@ pub(crate) struct Session {
     places: HashMap<Key, u64>,
     next_place: u64,
     /// Idle partition tracking. `None` if every fetch reads all partitions.
-    rest: Option<Rest>,
+    rest: Option<IdlePartitions>,
 }
 
 #[derive(Debug)]
 struct Cached {
-    interest: Interest,
+    params: FetchParams,
     high_watermark: i64,
     log_start: i64,
 }
@@ -137,7 +137,7 @@ fn key_of(topic_id: TopicId, topic: Option<&TopicName>, partition: PartitionInde
     }
 }
 
-impl Interest {
+impl FetchParams {
     fn key(&self) -> Key {
         key_of(self.topic_id, self.topic.as_ref(), self.partition)
     }
@@ -169,18 +169,18 @@ impl FetchSessions {
     pub(crate) fn open(
         &self,
         request: SessionRequest,
-        interests: Vec<Interest>,
+        fetch_params: Vec<FetchParams>,
         forgotten: &[Forgotten],
     ) -> Result<FetchContext, ErrorCode> {
-        let interests = without_duplicates(interests);
+        let fetch_params = without_duplicates(fetch_params);
         if request.epoch == INITIAL_EPOCH || request.epoch == FINAL_EPOCH {
             if request.session_id != NO_SESSION {
                 self.cache().remove(request.session_id);
             }
             return Ok(if request.epoch == FINAL_EPOCH {
-                FetchContext::Sessionless(interests)
+                FetchContext::Sessionless(fetch_params)
             } else {
-                FetchContext::Full { request, interests }
+                FetchContext::Full { request, fetch_params }
             });
         }
         let mut cache = self.cache();
@@ -193,8 +193,8 @@ impl FetchSessions {
         if held.uses_topic_ids != request.uses_topic_ids {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
-        for interest in &interests {
-            held.update(interest);
+        for params in &fetch_params {
+            held.update(params);
         }
         for gone in forgotten {
             held.remove(&key_of(gone.topic_id, gone.topic.as_ref(), gone.partition));
@@ -202,7 +202,7 @@ impl FetchSessions {
         if held.partitions.is_empty() {
             drop(held);
             cache.remove(request.session_id);
-            return Ok(FetchContext::Sessionless(interests));
+            return Ok(FetchContext::Sessionless(fetch_params));
         }
         held.epoch = next_epoch(held.epoch);
         let size = held.partitions.len();
@@ -217,32 +217,32 @@ impl FetchSessions {
     pub(crate) fn finish(
         &self,
         context: FetchContext,
-        results: Vec<(Interest, PartitionData)>,
+        results: Vec<(FetchParams, PartitionData)>,
         draw: &mut dyn FnMut() -> u64,
-    ) -> SessionAnswer {
+    ) -> SessionResponse {
         match context {
-            FetchContext::Sessionless(_) => SessionAnswer {
+            FetchContext::Sessionless(_) => SessionResponse {
                 error_code: ErrorCode::NONE,
                 session_id: NO_SESSION,
                 partitions: results,
             },
             FetchContext::Full { request, .. } => {
                 let session_id = self.create(request, &results, draw);
-                SessionAnswer { error_code: ErrorCode::NONE, session_id, partitions: results }
+                SessionResponse { error_code: ErrorCode::NONE, session_id, partitions: results }
             }
             FetchContext::Incremental { request, session } => {
                 let mut session = lock(&session);
                 let session_id = session.id;
                 if session.epoch != next_epoch(request.epoch) {
-                    return SessionAnswer {
+                    return SessionResponse {
                         error_code: ErrorCode::INVALID_FETCH_SESSION_EPOCH,
                         session_id,
                         partitions: Vec::new(),
                     };
                 }
                 let mut partitions = results;
-                partitions.retain(|(interest, data)| session.must_answer(interest, data));
-                SessionAnswer { error_code: ErrorCode::NONE, session_id, partitions }
+                partitions.retain(|(params, data)| session.must_answer(params, data));
+                SessionResponse { error_code: ErrorCode::NONE, session_id, partitions }
             }
         }
     }
@@ -250,7 +250,7 @@ impl FetchSessions {
     fn create(
         &self,
         request: SessionRequest,
-        results: &[(Interest, PartitionData)],
+        results: &[(FetchParams, PartitionData)],
         draw: &mut dyn FnMut() -> u64,
     ) -> i32 {
         let now_ms = request.now_ms;
@@ -275,10 +275,10 @@ impl FetchSessions {
             next_place: 0,
             rest: None,
         };
-        for (interest, data) in results {
+        for (params, data) in results {
             session.push(Cached {
-                interest: interest.clone(),
-                high_watermark: told_high_watermark(data),
+                params: params.clone(),
+                high_watermark: reported_high_watermark(data),
                 log_start: data.log_start_offset,
             });
         }
@@ -304,17 +304,17 @@ impl FetchSessions {
 }
 
 /// Removes duplicate partitions, keeping the first position and the last parameters.
-fn without_duplicates(interests: Vec<Interest>) -> Vec<Interest> {
-    if interests.len() < 2 {
-        return interests;
+fn without_duplicates(fetch_params: Vec<FetchParams>) -> Vec<FetchParams> {
+    if fetch_params.len() < 2 {
+        return fetch_params;
     }
-    let mut places: HashMap<Key, usize> = HashMap::with_capacity(interests.len());
-    let mut distinct: Vec<Interest> = Vec::with_capacity(interests.len());
-    for interest in interests {
-        let place = *places.entry(interest.key()).or_insert(distinct.len());
+    let mut places: HashMap<Key, usize> = HashMap::with_capacity(fetch_params.len());
+    let mut distinct: Vec<FetchParams> = Vec::with_capacity(fetch_params.len());
+    for params in fetch_params {
+        let place = *places.entry(params.key()).or_insert(distinct.len());
         match distinct.get_mut(place) {
-            Some(earlier) => *earlier = interest,
-            None => distinct.push(interest),
+            Some(earlier) => *earlier = params,
+            None => distinct.push(params),
         }
     }
     distinct
@@ -329,36 +329,36 @@ impl FetchContext {
 
     /// Enables idle tracking for a large follower session. Wakes the partitions that changed or are
     /// due in a sweep that takes `period`. Returns the notifier for the remaining idle partitions.
-    pub(crate) fn sweep(&self, now: Monotonic, period: Duration) -> Option<Arc<Alarm>> {
+    pub(crate) fn sweep(&self, now: Monotonic, period: Duration) -> Option<Arc<SessionNotifier>> {
         let mut session = self.session()?;
         let Session { rest, partitions, .. } = &mut *session;
         if rest.is_none() {
-            *rest = Rest::of(partitions, now);
+            *rest = IdlePartitions::of(partitions, now);
         }
         let rest = rest.as_mut()?;
-        rest.wake_rung(partitions);
+        rest.wake_notified(partitions);
         rest.sweep(partitions, now, period);
         Some(Arc::clone(&rest.alarm))
     }
 
     /// Wakes the partitions that changed while this request waited. Returns `None` if a newer
     /// request has arrived.
-    pub(crate) fn take_woken(&self) -> Option<Vec<Interest>> {
+    pub(crate) fn take_woken(&self) -> Option<Vec<FetchParams>> {
         let mut session = self.session()?;
         let Session { rest, partitions, .. } = &mut *session;
-        let woken = rest.as_mut()?.wake_rung(partitions).into_iter();
-        Some(woken.map(|cached| cached.interest.clone()).collect())
+        let woken = rest.as_mut()?.wake_notified(partitions).into_iter();
+        Some(woken.map(|cached| cached.params.clone()).collect())
     }
 
     /// Marks each partition as idle if its callback registers the notifier successfully.
-    pub(crate) fn let_rest<'a, L: FnOnce(&Arc<Alarm>, u64) -> bool>(
+    pub(crate) fn mark_idle<'a, L: FnOnce(&Arc<SessionNotifier>, u64) -> bool>(
         &self,
-        calm: impl Iterator<Item = (&'a Interest, L)>,
+        calm: impl Iterator<Item = (&'a FetchParams, L)>,
     ) {
         let Some(mut session) = self.session() else { return };
         let Session { rest: Some(rest), places, .. } = &mut *session else { return };
-        for (interest, leave) in calm {
-            if let Some(place) = places.get(&interest.key())
+        for (params, leave) in calm {
+            if let Some(place) = places.get(&params.key())
                 && leave(&rest.alarm, *place)
             {
                 rest.awake.remove(place);
@@ -368,23 +368,23 @@ impl FetchContext {
 
     /// Returns the non-idle partitions in read order. A full or sessionless fetch yields them only
     /// once. Topic names that were unknown earlier are resolved again.
-    pub(crate) fn take_interests(
+    pub(crate) fn take_fetch_params(
         &mut self,
         resolve: impl Fn(TopicId) -> Option<TopicName>,
-    ) -> Vec<Interest> {
+    ) -> Vec<FetchParams> {
         match self {
-            Self::Sessionless(interests) | Self::Full { interests, .. } => {
-                std::mem::take(interests)
+            Self::Sessionless(fetch_params) | Self::Full { fetch_params, .. } => {
+                std::mem::take(fetch_params)
             }
             Self::Incremental { session, .. } => {
                 let mut session = lock(session);
                 let Session { partitions, rest, .. } = &mut *session;
                 let named = |cached: &mut Cached| {
-                    let interest = &mut cached.interest;
-                    if interest.topic.is_none() {
-                        interest.topic = resolve(interest.topic_id);
+                    let params = &mut cached.params;
+                    if params.topic.is_none() {
+                        params.topic = resolve(params.topic_id);
                     }
-                    interest.clone()
+                    params.clone()
                 };
                 let Some(rest) = rest else { return partitions.values_mut().map(named).collect() };
                 rest.awake.iter().filter_map(|place| partitions.get_mut(place).map(named)).collect()
@@ -400,7 +400,7 @@ fn is_diverging(data: &PartitionData) -> bool {
 
 /// The high watermark that the fetcher knows after this response. A fetcher ignores it on an error
 /// or a divergence, so it must be sent again even if unchanged.
-fn told_high_watermark(data: &PartitionData) -> i64 {
+fn reported_high_watermark(data: &PartitionData) -> i64 {
     if !data.error_code.is_none() || is_diverging(data) { -1 } else { data.high_watermark }
 }
 
@@ -408,7 +408,7 @@ impl Session {
     fn push(&mut self, cached: Cached) {
         let place = self.next_place;
         self.next_place += 1;
-        self.places.insert(cached.interest.key(), place);
+        self.places.insert(cached.params.key(), place);
         self.partitions.insert(place, cached);
         self.wake(place);
     }
@@ -426,18 +426,16 @@ impl Session {
         self.partitions.remove(&place)
     }
 
-    fn update(&mut self, interest: &Interest) {
-        let place = self.places.get(&interest.key()).copied();
+    fn update(&mut self, params: &FetchParams) {
+        let place = self.places.get(&params.key()).copied();
         place.into_iter().for_each(|place| self.wake(place));
         match place.and_then(|place| self.partitions.get_mut(&place)) {
             Some(cached) => {
-                let topic = cached.interest.topic.take();
-                cached.interest = interest.clone();
-                cached.interest.topic = interest.topic.clone().or(topic);
+                let topic = cached.params.topic.take();
+                cached.params = params.clone();
+                cached.params.topic = params.topic.clone().or(topic);
             }
-            None => {
-                self.push(Cached { interest: interest.clone(), high_watermark: -1, log_start: -1 })
-            }
+            None => self.push(Cached { params: params.clone(), high_watermark: -1, log_start: -1 }),
         }
     }
 
@@ -448,8 +446,8 @@ impl Session {
     }
 
     /// Whether the response must include the partition. Records the offsets that were sent.
-    fn must_answer(&mut self, interest: &Interest, data: &PartitionData) -> bool {
-        let key = interest.key();
+    fn must_answer(&mut self, params: &FetchParams, data: &PartitionData) -> bool {
+        let key = params.key();
         let Some(&place) = self.places.get(&key) else { return false };
         let Some(cached) = self.partitions.get_mut(&place) else { return false };
         let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
@@ -461,7 +459,7 @@ impl Session {
             || data.preferred_read_replica != -1
             || is_diverging(data);
         cached.log_start = data.log_start_offset;
-        cached.high_watermark = told_high_watermark(data);
+        cached.high_watermark = reported_high_watermark(data);
         if has_records && let Some(cached) = self.take(place) {
             self.push(cached);
         }

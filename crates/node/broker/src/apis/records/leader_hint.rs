@@ -1,7 +1,7 @@
 //! Leader hints for clients that contacted the wrong broker (KIP-951).
 
 use super::RecordsApi;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicName};
 use keld_wire::messages::{
@@ -32,7 +32,7 @@ pub(crate) struct LeaderEndpoints(BTreeMap<BrokerId, LeaderEndpoint>);
 
 impl LeaderEndpoints {
     /// Records the hint's endpoint and returns the leader field for the partition's response.
-    pub(crate) fn tell<L: for<'a> From<&'a LeaderHint>>(&mut self, hint: LeaderHint) -> L {
+    pub(crate) fn add_hint<L: for<'a> From<&'a LeaderHint>>(&mut self, hint: LeaderHint) -> L {
         let leader = L::from(&hint);
         if let Some(endpoint) = hint.endpoint {
             self.0.entry(hint.leader).or_insert(endpoint);
@@ -47,7 +47,7 @@ impl LeaderEndpoints {
 }
 
 /// Implements the conversions for each response, which has its own copy of the two structs.
-macro_rules! told_in {
+macro_rules! impl_leader_hint {
     ($($response:ident),+) => {$(
         impl From<&LeaderHint> for $response::LeaderIdAndEpoch {
             fn from(hint: &LeaderHint) -> Self {
@@ -73,7 +73,12 @@ macro_rules! told_in {
     )+};
 }
 
-told_in!(produce_response, fetch_response, share_fetch_response, share_acknowledge_response);
+impl_leader_hint!(
+    produce_response,
+    fetch_response,
+    share_fetch_response,
+    share_acknowledge_response
+);
 
 impl LeaderHint {
     /// The partition's leader as this node knows it (KIP-951).
@@ -83,17 +88,17 @@ impl LeaderHint {
         topic: &TopicName,
         partition: PartitionIndex,
     ) -> Self {
-        Self::find(&api.facts, &api.partitions, listener, (topic, partition))
+        Self::find(&api.node_context, &api.partitions, listener, (topic, partition))
     }
 
     /// Like [`Self::of`], for handlers without a [`RecordsApi`].
     pub(crate) fn find(
-        facts: &Facts,
+        node_context: &NodeContext,
         partitions: &PartitionTable,
         listener: &str,
         (topic, partition): (&TopicName, PartitionIndex),
     ) -> Self {
-        let image = facts.image_now();
+        let image = node_context.image_now();
         let (leader, epoch) = match partitions.partition(topic.as_str(), partition) {
             Some(held) => held.leader_and_epoch(),
             None => image

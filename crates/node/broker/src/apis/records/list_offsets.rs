@@ -2,11 +2,11 @@
 
 use super::RecordsApi;
 use crate::context::RequestContext;
-use crate::refusal::{absent_code, error_code};
+use crate::error_codes::{error_code, missing_partition_code};
 use crate::reply::Reply;
-use keld_log::{ColdSpot, LogError};
+use keld_log::{CacheMiss, LogError};
 use keld_replication::{
-    OffsetAnswer, OffsetQuery, Partition, PartitionError, ReadFrom, Waiter, Waiting,
+    ListOffsetsResult, OffsetQuery, Partition, PartitionError, ReadFrom, Waiter, Waiting,
 };
 use keld_types::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex};
 use keld_wire::messages::list_offsets_request::ListOffsetsPartition;
@@ -24,7 +24,7 @@ const CONSUMER: i32 = -1;
 const WARM_TRIES_MAX: usize = 64;
 
 /// The meaning of a requested timestamp.
-enum Asked {
+enum OffsetSpec {
     Log(OffsetQuery),
     /// A tiered storage offset. Keld has no tiered topics.
     Tiered,
@@ -32,7 +32,7 @@ enum Asked {
 
 /// How long a lookup waits for a new leader to learn its high watermark. That takes one follower
 /// fetch, and some clients do not retry. The limit is below every client's request timeout.
-const CATCHING_UP_MAX: Duration = Duration::from_secs(5);
+const HIGH_WATERMARK_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn handle(
     api: &Arc<RecordsApi>,
@@ -45,22 +45,24 @@ pub(crate) fn handle(
         Ok(found) if found.behind.is_empty() => found.response.into(),
         first => {
             let api = Arc::clone(api);
-            Reply::later(async move { patiently(&api, version, &request, first).await })
+            Reply::later(
+                async move { wait_for_high_watermarks(&api, version, &request, first).await },
+            )
         }
     }
 }
 
-/// Responds once every partition has a result or `CATCHING_UP_MAX` has passed.
-async fn patiently(
+/// Responds once every partition has a result or `HIGH_WATERMARK_TIMEOUT` has passed.
+async fn wait_for_high_watermarks(
     api: &RecordsApi,
     version: i16,
     request: &ListOffsetsRequest,
-    mut found: Result<Found, ColdSpot>,
+    mut found: Result<LookUpResult, CacheMiss>,
 ) -> ListOffsetsResponse {
-    let clock = &api.facts.env.clock;
-    let mut timer = clock.sleep_until(clock.monotonic() + CATCHING_UP_MAX);
+    let clock = &api.node_context.env.clock;
+    let mut timer = clock.sleep_until(clock.monotonic() + HIGH_WATERMARK_TIMEOUT);
     loop {
-        let Found { response, behind } = warmed(api, version, request, found).await;
+        let LookUpResult { response, behind } = warmed(api, version, request, found).await;
         if behind.is_empty() {
             return response;
         }
@@ -82,8 +84,8 @@ async fn warmed(
     api: &RecordsApi,
     version: i16,
     request: &ListOffsetsRequest,
-    mut found: Result<Found, ColdSpot>,
-) -> Found {
+    mut found: Result<LookUpResult, CacheMiss>,
+) -> LookUpResult {
     for _ in 0..WARM_TRIES_MAX {
         let spot = match found {
             Ok(found) => return found,
@@ -99,7 +101,7 @@ async fn warmed(
 
 /// The result of one lookup pass.
 #[derive(Default)]
-struct Found {
+struct LookUpResult {
     response: ListOffsetsResponse,
     /// Partitions whose new leader does not know its high watermark yet.
     behind: Vec<Arc<Partition>>,
@@ -121,7 +123,7 @@ impl<'a> LookUp<'a> {
         version: i16,
         request: &ListOffsetsRequest,
         waiting: Waiting,
-    ) -> Result<Found, ColdSpot> {
+    ) -> Result<LookUpResult, CacheMiss> {
         let known = IsolationLevel::from_i8(request.isolation_level);
         let from = if request.replica_id == CONSUMER {
             ReadFrom::Consumer(known.unwrap_or_default())
@@ -158,30 +160,30 @@ impl<'a> LookUp<'a> {
             });
         }
         let response = ListOffsetsResponse { topics, ..ListOffsetsResponse::default() };
-        Ok(Found { response, behind: look_up.behind })
+        Ok(LookUpResult { response, behind: look_up.behind })
     }
 
     fn answer(
         &mut self,
         topic: &str,
         asked: &ListOffsetsPartition,
-    ) -> Result<Result<OffsetAnswer, ErrorCode>, ColdSpot> {
+    ) -> Result<Result<ListOffsetsResult, ErrorCode>, CacheMiss> {
         let Self { api, version, from, waiting, .. } = *self;
         let Some(query) = query_of(asked.timestamp, version) else {
             return Ok(Err(ErrorCode::UNSUPPORTED_VERSION));
         };
         let index = PartitionIndex::new(asked.partition_index);
         let Some(partition) = api.partitions.partition(topic, index) else {
-            return Ok(Err(absent_code(&api.facts.image_now(), topic, index)));
+            return Ok(Err(missing_partition_code(&api.node_context.image_now(), topic, index)));
         };
         let epoch = Some(asked.current_leader_epoch).filter(|epoch| *epoch != -1);
         let epoch = epoch.map(LeaderEpoch::new);
         let found = match query {
-            Asked::Log(query) => partition.query_offset(query, from, epoch, waiting),
+            OffsetSpec::Log(query) => partition.query_offset(query, from, epoch, waiting),
             // Query anyway, to validate leadership and the leader epoch.
-            Asked::Tiered => partition
+            OffsetSpec::Tiered => partition
                 .query_offset(OffsetQuery::Earliest, from, epoch, waiting)
-                .map(|_| OffsetAnswer::NONE),
+                .map(|_| ListOffsetsResult::NONE),
         };
         if let Err(PartitionError::Log(LogError::Cold { spot, .. })) = found {
             return Err(spot);
@@ -205,7 +207,7 @@ impl<'a> LookUp<'a> {
 fn response_of(
     partition_index: i32,
     version: i16,
-    answer: Result<OffsetAnswer, ErrorCode>,
+    answer: Result<ListOffsetsResult, ErrorCode>,
 ) -> ListOffsetsPartitionResponse {
     match answer {
         Ok(found) => ListOffsetsPartitionResponse {
@@ -226,16 +228,16 @@ fn response_of(
 }
 
 /// Decodes a timestamp. Returns `None` for a special value that `version` does not support.
-fn query_of(timestamp: i64, version: i16) -> Option<Asked> {
+fn query_of(timestamp: i64, version: i16) -> Option<OffsetSpec> {
     let (asked, since) = match timestamp {
-        0.. => (Asked::Log(OffsetQuery::Timestamp(timestamp)), 0),
-        -1 => (Asked::Log(OffsetQuery::Latest), 1),
-        -2 => (Asked::Log(OffsetQuery::Earliest), 1),
-        -3 => (Asked::Log(OffsetQuery::MaxTimestamp), 7),
+        0.. => (OffsetSpec::Log(OffsetQuery::Timestamp(timestamp)), 0),
+        -1 => (OffsetSpec::Log(OffsetQuery::Latest), 1),
+        -2 => (OffsetSpec::Log(OffsetQuery::Earliest), 1),
+        -3 => (OffsetSpec::Log(OffsetQuery::MaxTimestamp), 7),
         // Without tiered storage, the local log start is the log start.
-        -4 => (Asked::Log(OffsetQuery::Earliest), 8),
-        -5 => (Asked::Tiered, 9),
-        -6 => (Asked::Tiered, 11),
+        -4 => (OffsetSpec::Log(OffsetQuery::Earliest), 8),
+        -5 => (OffsetSpec::Tiered, 9),
+        -6 => (OffsetSpec::Tiered, 11),
         _ => return None,
     };
     (version >= since).then_some(asked)

@@ -2,7 +2,7 @@
 
 use super::RecordsApi;
 use crate::context::RequestContext;
-use crate::refusal::{absent_code, error_code};
+use crate::error_codes::{error_code, missing_partition_code};
 use crate::reply::Reply;
 use keld_log::EpochEndOffset as Found;
 use keld_types::{ErrorCode, LeaderEpoch, PartitionIndex};
@@ -54,7 +54,7 @@ fn find(
     let partition = api
         .partitions
         .partition(topic, index)
-        .ok_or_else(|| absent_code(&api.facts.image_now(), topic, index))?;
+        .ok_or_else(|| missing_partition_code(&api.node_context.image_now(), topic, index))?;
     if !partition.is_online() {
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);
     }

@@ -1,17 +1,17 @@
 //! Produce: appends each partition's batch on this thread, in request order. The response is
 //! immediate unless a batch must first be flushed or replicated.
 
-pub(crate) mod line;
+pub(crate) mod coalesce;
+mod deferred;
+pub(crate) mod ordering_queue;
 mod producer;
 mod schemas;
-pub(crate) mod together;
-mod waiting;
 
 use super::RecordsApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
 use keld_wire::messages::ProduceRequest;
-use producer::{Answer, Producer};
+use producer::{Producer, ResponseBuilder};
 use std::sync::Arc;
 
 pub(crate) fn handle(
@@ -19,12 +19,12 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: ProduceRequest,
 ) -> Reply {
-    let asks_schemas = schemas::is_asked(api, &request);
-    if request.transactional_id.is_some() || asks_schemas {
-        return waiting::handle(api, context, request, asks_schemas);
+    let needs_schema_check = schemas::needs_validation(api, &request);
+    if request.transactional_id.is_some() || needs_schema_check {
+        return deferred::handle(api, context, request, needs_schema_check);
     }
     let producer = Producer::of(api, context, &request);
-    let mut answer = Answer::with_capacity(request.topic_data.len());
+    let mut answer = ResponseBuilder::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
         producer.topic(topic, &mut answer);
     }

@@ -1,12 +1,12 @@
 //! Parses the acknowledgements in ShareFetch and ShareAcknowledge.
 
 use super::SharesApi;
-use crate::shares::{Answer, ShareSettings};
+use crate::shares::{AckResult, ShareSettings};
 use keld_shares::{AcknowledgeType, Acknowledged};
 use keld_types::{ErrorCode, GroupId, MemberId, Offset, TopicIdPartition};
 
 /// An acknowledgement batch: first offset, last offset and acknowledge types.
-pub(super) type Named<'a> = (i64, i64, &'a [i8]);
+pub(super) type AckBatch<'a> = (i64, i64, &'a [i8]);
 
 /// Whether a request may renew acquisition locks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,29 +22,29 @@ pub(super) fn acknowledge(
     api: &SharesApi,
     (group, member): (&GroupId, &MemberId),
     partition: TopicIdPartition,
-    named: &[Named<'_>],
+    named: &[AckBatch<'_>],
     (settings, renewal): (&ShareSettings, Renewal),
-) -> Answer {
-    if api.facts.image_now().topic_by_id(partition.topic_id).is_none() {
-        return Answer::Now(ErrorCode::UNKNOWN_TOPIC_ID);
+) -> AckResult {
+    if api.node_context.image_now().topic_by_id(partition.topic_id).is_none() {
+        return AckResult::Now(ErrorCode::UNKNOWN_TOPIC_ID);
     }
     let Some(types) = types(named, renewal == Renewal::Announced) else {
-        return Answer::Now(ErrorCode::INVALID_REQUEST);
+        return AckResult::Now(ErrorCode::INVALID_REQUEST);
     };
     if !settings.allows_renewal && types.iter().flatten().any(|it| *it == AcknowledgeType::Renew) {
-        return Answer::Now(ErrorCode::INVALID_RECORD_STATE);
+        return AckResult::Now(ErrorCode::INVALID_RECORD_STATE);
     }
-    let said = named.iter().zip(&types).map(|((first, last, _), types)| Acknowledged {
+    let acks = named.iter().zip(&types).map(|((first, last, _), types)| Acknowledged {
         first: Offset::new(*first),
         last: Offset::new(*last),
         types,
     });
-    let said: Vec<_> = said.collect();
-    api.shares.acknowledge((group, member), partition, &said, settings)
+    let acks: Vec<_> = acks.collect();
+    api.shares.acknowledge((group, member), partition, &acks, settings)
 }
 
 /// Decodes the types of each batch. Returns `None` for an invalid range or type.
-fn types(named: &[Named<'_>], may_renew: bool) -> Option<Vec<Vec<AcknowledgeType>>> {
+fn types(named: &[AckBatch<'_>], may_renew: bool) -> Option<Vec<Vec<AcknowledgeType>>> {
     let mut behind = 0;
     let mut all = Vec::with_capacity(named.len());
     for (first, last, types) in named {
@@ -72,7 +72,7 @@ mod tests {
         let good = types(&[(0, 4, &[1]), (5, 6, &[1, 3])], false);
         assert_eq!(good, Some(vec![vec![Accept], vec![Accept, Reject]]));
         assert_eq!(types(&[(0, 0, &[4])], true), Some(vec![vec![Renew]]));
-        let bad: [&[Named<'_>]; 9] = [
+        let bad: [&[AckBatch<'_>]; 9] = [
             &[(0, 0, &[4])],
             &[(0, 0, &[5])],
             &[(0, 0, &[-1])],

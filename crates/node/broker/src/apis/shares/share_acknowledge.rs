@@ -1,7 +1,7 @@
 //! ShareAcknowledge: members acknowledge the records they acquired (KIP-932, KIP-1222).
 
 use super::SharesApi;
-use super::acknowledgements::{Named, Renewal, acknowledge};
+use super::acknowledgements::{AckBatch, Renewal, acknowledge};
 use crate::apis::records::leader_hint::LeaderEndpoints;
 use crate::context::RequestContext;
 use crate::reply::Reply;
@@ -32,10 +32,10 @@ pub(crate) fn handle(
     if session.is_first() {
         return refused(ErrorCode::INVALID_SHARE_SESSION_EPOCH).into();
     }
-    if let Err(error_code) = api.shares.go_on(&session, Vec::new(), &[]) {
+    if let Err(error_code) = api.shares.update_session(&session, Vec::new(), &[]) {
         return refused(error_code).into();
     }
-    let settings = ShareSettings::of(&api.facts, &group);
+    let settings = ShareSettings::of(&api.node_context, &group);
     let renewal = if request.is_renew_ack { Renewal::Announced } else { Renewal::Unannounced };
     let mut answers = Vec::new();
     for topic in &request.topics {
@@ -45,7 +45,7 @@ pub(crate) fn handle(
                 partition: PartitionIndex::new(partition.partition_index),
             };
             let batches = partition.acknowledgement_batches.iter();
-            let named: Vec<Named<'_>> = batches
+            let named: Vec<AckBatch<'_>> = batches
                 .map(|batch| (batch.first_offset, batch.last_offset, &batch.acknowledge_types[..]))
                 .collect();
             let rules = (&settings, renewal);
@@ -67,7 +67,7 @@ pub(crate) fn handle(
                 ..PartitionData::default()
             };
             if let Some(hint) = api.hint(&context, id, error_code) {
-                data.current_leader = endpoints.tell(hint);
+                data.current_leader = endpoints.add_hint(hint);
             }
             let topic_id = id.topic_id.uuid();
             match responses.last_mut().filter(|topic| topic.topic_id == topic_id) {

@@ -2,11 +2,11 @@
 //! KIP-1206, KIP-1222).
 
 use super::SharesApi;
-use super::acknowledgements::{Named, Renewal, acknowledge};
+use super::acknowledgements::{AckBatch, Renewal, acknowledge};
 use crate::apis::records::leader_hint::LeaderEndpoints;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use crate::shares::{Answer, Fetch, Fetched, SessionRequest, ShareSettings};
+use crate::shares::{AckResult, Fetch, Fetched, SessionRequest, ShareSettings};
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
 use keld_wire::Records;
 use keld_wire::messages::share_fetch_request::FetchTopic;
@@ -44,12 +44,12 @@ pub(crate) fn handle(
         connection_id: context.connection_id,
     };
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
-    let deadline = api.facts.env.clock.monotonic() + max_wait;
+    let deadline = api.node_context.env.clock.monotonic() + max_wait;
     let mut partitions = match open_session(api, &session, &request) {
         Ok(partitions) => partitions,
         Err(ErrorCode::SHARE_SESSION_LIMIT_REACHED) => {
             // Delay the error, because clients retry immediately.
-            let clock = Arc::clone(&api.facts.env.clock);
+            let clock = Arc::clone(&api.node_context.env.clock);
             return Reply::later(async move {
                 clock.sleep_until(deadline).await;
                 refused(ErrorCode::SHARE_SESSION_LIMIT_REACHED)
@@ -57,14 +57,14 @@ pub(crate) fn handle(
         }
         Err(error_code) => return refused(error_code).into(),
     };
-    let settings = ShareSettings::of(&api.facts, &group);
+    let settings = ShareSettings::of(&api.node_context, &group);
     let renewal = if request.is_renew_ack { Renewal::Announced } else { Renewal::Unannounced };
-    let mut answers: Vec<(TopicIdPartition, Answer)> = Vec::new();
-    for (id, named) in named_of(&request.topics).filter(|(_, named)| !named.is_empty()) {
+    let mut answers: Vec<(TopicIdPartition, AckResult)> = Vec::new();
+    for (id, named) in ack_batches_of(&request.topics).filter(|(_, named)| !named.is_empty()) {
         let answer = if api.may_read(context, id) {
             acknowledge(api, (&group, &member), id, &named, (&settings, renewal))
         } else {
-            Answer::Now(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+            AckResult::Now(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
         };
         answers.push((id, answer));
     }
@@ -72,7 +72,7 @@ pub(crate) fn handle(
         api.shares.end_session(&group, &member);
     }
     let bound = |value: i32| usize::try_from(value).unwrap_or(0);
-    let bytes_max = bound(request.max_bytes.min(api.facts.config().limits.fetch_max_bytes));
+    let bytes_max = bound(request.max_bytes.min(api.node_context.config().limits.fetch_max_bytes));
     let wants_none = session.is_last() || request.is_renew_ack;
     if wants_none {
         partitions.clear();
@@ -113,9 +113,9 @@ fn open_session(
     session: &SessionRequest,
     request: &ShareFetchRequest,
 ) -> Result<Vec<TopicIdPartition>, ErrorCode> {
-    let named = named_of(&request.topics).map(|(id, _)| id).collect::<Vec<_>>();
+    let named = ack_batches_of(&request.topics).map(|(id, _)| id).collect::<Vec<_>>();
     if session.is_first() {
-        if named_of(&request.topics).any(|(_, named)| !named.is_empty()) {
+        if ack_batches_of(&request.topics).any(|(_, named)| !named.is_empty()) {
             // A new session has nothing to acknowledge.
             return Err(ErrorCode::INVALID_REQUEST);
         }
@@ -130,11 +130,13 @@ fn open_session(
         topic.partitions.iter().map(id)
     });
     let forgotten: Vec<_> = forgotten.collect();
-    api.shares.go_on(session, named, &forgotten)
+    api.shares.update_session(session, named, &forgotten)
 }
 
 /// The request's partitions with their acknowledgement batches.
-fn named_of(topics: &[FetchTopic]) -> impl Iterator<Item = (TopicIdPartition, Vec<Named<'_>>)> {
+fn ack_batches_of(
+    topics: &[FetchTopic],
+) -> impl Iterator<Item = (TopicIdPartition, Vec<AckBatch<'_>>)> {
     topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| {
             let id = TopicIdPartition {
@@ -190,7 +192,7 @@ fn respond(
             Err(code) => {
                 data.error_code = code;
                 if let Some(hint) = api.hint(context, id, code) {
-                    data.current_leader = endpoints.tell(hint);
+                    data.current_leader = endpoints.add_hint(hint);
                 }
             }
         }

@@ -70,7 +70,7 @@ async fn answer(
     let code =
         |of: &dyn Fn(&TopicPartition) -> ErrorCode| result(&asked.transactional_id, topics, of);
     let partitions: Vec<TopicPartition> = topics.iter().flat_map(partitions_of).collect();
-    let image = api.facts.image();
+    let image = api.node_context.image();
     let is_known = |it: &TopicPartition| image.partition_of(&it.topic, it.partition).is_some();
     if !partitions.iter().all(is_known) {
         return code(&|it| match is_known(it) {

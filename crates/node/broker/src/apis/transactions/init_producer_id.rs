@@ -16,7 +16,7 @@ pub(crate) fn handle(
     context: &RequestContext,
     request: InitProducerIdRequest,
 ) -> Reply {
-    let options = &api.facts.config().transactions;
+    let options = &api.node_context.config().transactions;
     let (max_timeout_ms, two_phase) = (options.max_timeout_ms, options.two_phase_commit_enable);
     if let Err(error_code) = check(&request, max_timeout_ms, two_phase) {
         return refused(error_code).into();

@@ -3,7 +3,7 @@
 use super::TransactionsApi;
 use crate::context::RequestContext;
 use crate::reply::Reply;
-use keld_coordinator::{Expression, TransactionInfo, TransactionStatus};
+use keld_coordinator::{NameRegex, TransactionInfo, TransactionStatus};
 use keld_types::{ErrorCode, TransactionalId};
 use keld_wire::messages::list_transactions_response::TransactionState;
 use keld_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
@@ -17,10 +17,10 @@ pub(crate) fn handle(
     let error =
         |error_code| ListTransactionsResponse { error_code, ..ListTransactionsResponse::default() };
     let pattern = request.transactional_id_pattern.as_deref().filter(|given| !given.is_empty());
-    let Ok(mut pattern) = pattern.map(Expression::new).transpose() else {
+    let Ok(mut pattern) = pattern.map(NameRegex::new).transpose() else {
         return error(ErrorCode::INVALID_REGULAR_EXPRESSION).into();
     };
-    let now_ms = api.facts.env.clock.wall_ms();
+    let now_ms = api.node_context.env.clock.wall_ms();
     let mut is_wanted = |id: &TransactionalId, info: &TransactionInfo| {
         let state = info.status.name();
         let (states, producers) = (&request.state_filters, &request.producer_id_filters);

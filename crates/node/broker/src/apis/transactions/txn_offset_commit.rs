@@ -5,9 +5,9 @@
 
 use super::TransactionsApi;
 use crate::context::RequestContext;
-use crate::refusal::error_code;
+use crate::error_codes::error_code;
 use crate::reply::Reply;
-use crate::transactions::{NotAdmitted, Writer};
+use crate::transactions::{TransactionalProducer, VerificationError};
 use keld_coordinator::{Producer, Reply as GroupReply, TransactionVersion};
 use keld_metadata::ClusterImage;
 use keld_types::{
@@ -37,10 +37,10 @@ pub(crate) fn handle(
     mut request: TxnOffsetCommitRequest,
 ) -> Reply {
     let (api, version) = (Arc::clone(api), context.version);
-    let mut refused = Refused { by_id: version >= TOPIC_ID_VERSION, topics: Vec::new() };
-    let image = api.facts.image();
+    let mut refused = ResponseBuilder { by_id: version >= TOPIC_ID_VERSION, topics: Vec::new() };
+    let image = api.node_context.image();
     let topics = std::mem::take(&mut request.topics).into_iter();
-    request.topics = topics.filter_map(|topic| refused.sift(&image, topic)).collect();
+    request.topics = topics.filter_map(|topic| refused.resolve(&image, topic)).collect();
     if request.topics.is_empty() {
         return refused.into_response().into();
     }
@@ -51,7 +51,7 @@ pub(crate) fn handle(
                 after.into_iter().for_each(|topic| refused.add(topic));
             }
             GroupReply::Error(code) => {
-                let code = told_as(code, version);
+                let code = code_for_version(code, version);
                 request.topics.iter().for_each(|topic| refused.add(with_code(topic, code)));
             }
             _other => {}
@@ -68,7 +68,7 @@ async fn commit(
     let Some(partition) = api.groups.partition_here(&request.group_id) else {
         return GroupReply::Error(ErrorCode::NOT_COORDINATOR);
     };
-    let writer = Writer {
+    let writer = TransactionalProducer {
         transactional_id: TransactionalId::new(&*request.transactional_id),
         producer: Producer {
             id: ProducerId::new(request.producer_id),
@@ -79,22 +79,22 @@ async fn commit(
             _before => TransactionVersion::V1,
         },
     };
-    let admitted = api.transactions.admit(&writer, &[(partition, NO_SEQUENCE)]).await;
-    match admitted.into_iter().next() {
-        Some(Ok(admission)) => {
+    let verified = api.transactions.verify(&writer, &[(partition, NO_SEQUENCE)]).await;
+    match verified.into_iter().next() {
+        Some(Ok(verification)) => {
             let asked = api.groups.commit_in_transaction(request, version, |partition, append| {
-                admission.append(partition, append)
+                verification.append(partition, append)
             });
             asked.reply().await
         }
-        Some(Err(NotAdmitted::Partition(error))) => GroupReply::Error(error_code(&error)),
-        Some(Err(NotAdmitted::Coordinator(code))) => GroupReply::Error(code),
+        Some(Err(VerificationError::Partition(error))) => GroupReply::Error(error_code(&error)),
+        Some(Err(VerificationError::Coordinator(code))) => GroupReply::Error(code),
         None => GroupReply::Error(ErrorCode::UNKNOWN_SERVER_ERROR),
     }
 }
 
 /// Maps an error to a code that clients of `version` understand.
-fn told_as(code: ErrorCode, version: i16) -> ErrorCode {
+fn code_for_version(code: ErrorCode, version: i16) -> ErrorCode {
     let code = match code {
         // The transaction coordinator is not ready, so the client should retry on this broker.
         ErrorCode::NETWORK_EXCEPTION | ErrorCode::CONCURRENT_TRANSACTIONS => {
@@ -116,14 +116,14 @@ fn told_as(code: ErrorCode, version: i16) -> ErrorCode {
 }
 
 /// Builds the response, starting with the partitions rejected before calling the coordinator.
-struct Refused {
+struct ResponseBuilder {
     by_id: bool,
     topics: Vec<TxnOffsetCommitResponseTopic>,
 }
 
-impl Refused {
+impl ResponseBuilder {
     /// Fills in the topic name and id. Keeps existing partitions and rejects the others.
-    fn sift(
+    fn resolve(
         &mut self,
         image: &ClusterImage,
         mut topic: TxnOffsetCommitRequestTopic,

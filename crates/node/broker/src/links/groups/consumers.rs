@@ -46,7 +46,7 @@ async fn gather(pass: &Pass<'_>, visit: &Visit) -> Result<Inputs, String> {
     });
     let mut inputs = Inputs { source, ends: BTreeMap::new(), takeovers: BTreeMap::new() };
     let Ok(source) = &inputs.source else { return Ok(inputs) };
-    let stored = pass.shared.groups.look_at(group.as_str(), |shard| shard.stored_offsets(group));
+    let stored = pass.shared.groups.read_shard(group.as_str(), |shard| shard.stored_offsets(group));
     let mut partitions: BTreeSet<TopicPartition> = source.keys().cloned().collect();
     for (at, stored) in stored.map_err(write_problem)? {
         let Some(mirror) = pass.mirrors.topics.get(&at.topic) else { continue };
@@ -107,7 +107,8 @@ fn decide(
     let problem = plan.problem.or(unread.cloned());
 
     // An unchanged offset is rewritten long before it would expire here.
-    let refresh_ms = i64::from(pass.shared.facts.config().offsets.retention_minutes) * 60_000 / 4;
+    let refresh_ms =
+        i64::from(pass.shared.node_context.config().offsets.retention_minutes) * 60_000 / 4;
     let writes = plan.targets.into_iter().filter_map(|(at, offset)| {
         // The epoch of another offset says nothing about a clamped one.
         let found = at_source(&at).and_then(|found| found.as_ref().ok());

@@ -59,12 +59,12 @@ impl Mirrors {
         let names: Vec<_> = names.collect();
         let metadata = source.client().refresh_topics(names, false).await;
         let metadata = metadata.map_err(|error| error.to_string())?;
-        let cluster = shared.facts.cluster_id.to_string();
+        let cluster = shared.node_context.cluster_id.to_string();
         let found = metadata.cluster_id.as_deref().unwrap_or_default();
         if found == cluster || link.config.cluster_id.as_ref().is_some_and(|id| id != found) {
             return Err(format!("cluster {found} answers at the source's address"));
         }
-        let image = shared.facts.image();
+        let image = shared.node_context.image();
         let mut topics = BTreeMap::new();
         for (name, marks) in marked {
             let (Some(here), Some(there)) = (image.topic(&name), at_source(&name)) else {
@@ -105,7 +105,7 @@ impl Mirrors {
 
     /// The mirror, unless it was failed over, failed back or recreated since the pass began.
     pub(super) fn unchanged(&self, shared: &Shared, name: &TopicName) -> Option<&Mirror> {
-        let image = shared.facts.image();
+        let image = shared.node_context.image();
         self.topics.get(name).filter(|mirror| {
             image.topic(name).is_some_and(|topic| topic.id == mirror.id)
                 && marks_of(&image, name) == mirror.marks

@@ -21,12 +21,12 @@ pub(super) async fn mirror_ends(
     shared: &Shared,
     partitions: Vec<TopicPartition>,
 ) -> BTreeMap<TopicPartition, Offset> {
-    let image = shared.facts.image();
+    let image = shared.node_context.image();
     let mut ends = BTreeMap::new();
     let mut elsewhere: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
     for at in partitions {
         let Some(known) = image.partition_of(&at.topic, at.partition) else { continue };
-        if known.leader == shared.facts.config().node_id {
+        if known.leader == shared.node_context.config().node_id {
             let held = shared.partitions.partition(at.topic.as_str(), at.partition);
             ends.extend(held.and_then(|held| held.offsets()).map(|it| (at, it.high_watermark)));
         } else {

@@ -5,7 +5,7 @@
 
 use super::mirrors::History;
 use keld_coordinator::{OffsetOrigin, StoredOffset};
-use keld_types::{LeaderEpoch, Mistake, Offset, TopicPartition};
+use keld_types::{InjectedBug, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
 /// The owner of a position that is stored here.
@@ -68,7 +68,7 @@ pub(super) fn plan(positions: &BTreeMap<TopicPartition, Position>) -> Plan {
     let has_moved = has_moved(positions);
     let mut plan = Plan::default();
     for (at, position) in positions.iter().filter(|(_, position)| !position.is_active) {
-        let here = position.here.filter(|_| !Mistake::LinkOverwritesOffsets.is_planted());
+        let here = position.here.filter(|_| !InjectedBug::LinkOverwritesOffsets.is_injected());
         if has_moved && here.is_some_and(|(_, owner)| owner != Owner::Stale) {
             continue;
         }
@@ -223,9 +223,9 @@ mod tests {
     #[cfg(debug_assertions)]
     #[test]
     fn the_planted_mistake_overwrites_a_commit() {
-        Mistake::plant(Some(Mistake::LinkOverwritesOffsets));
+        InjectedBug::plant(Some(InjectedBug::LinkOverwritesOffsets));
         let found = outcome([position(Some((50, Owner::Client)), Some(10))]);
-        Mistake::plant(None);
+        InjectedBug::plant(None);
         assert_eq!(found, (vec![Some(10)], false));
     }
 }

@@ -12,7 +12,7 @@ use super::plan::{Owner, Position, plan};
 use super::{PENDING, Pass, Visit, source_problem, write_problem};
 use crate::share_state::StateApi;
 use keld_client::ApiError;
-use keld_coordinator::{Reply, StateAnswer, Step};
+use keld_coordinator::{Reply, ShareStateResult, Step};
 use keld_types::{ErrorCode, GroupId, Offset, TopicIdPartition, TopicName, TopicPartition};
 use keld_wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Start offsets by mirror partition; `None` where the group has not started reading.
 type SourceOffsets = BTreeMap<TopicPartition, Result<Option<Offset>, ApiError>>;
 /// The state of the mirror partitions that the group has initialized here.
-type States = BTreeMap<TopicPartition, StateAnswer>;
+type States = BTreeMap<TopicPartition, ShareStateResult>;
 
 /// `Err` has the group's problem.
 pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), String> {
@@ -99,7 +99,7 @@ async fn source_offsets(pass: &Pass<'_>, visit: &Visit) -> Result<SourceOffsets,
 
 /// The group's epoch, and its state on the link's mirrors as of that epoch or later.
 async fn local_states(pass: &Pass<'_>, group: &GroupId) -> Result<(Option<i32>, States), String> {
-    let found = pass.shared.groups.look_at(group.as_str(), |shard| {
+    let found = pass.shared.groups.read_shard(group.as_str(), |shard| {
         (shard.share_group_epoch(group), shard.shared_topics(group.as_str()).unwrap_or_default())
     });
     let (group_epoch, topics) = found.map_err(write_problem)?;
@@ -118,7 +118,7 @@ async fn local_states(pass: &Pass<'_>, group: &GroupId) -> Result<(Option<i32>, 
         (*id, summary::PartitionData { partition: id.partition.get(), ..Default::default() })
     });
     let request =
-        ReadShareGroupStateSummaryRequest::put_together(&group.as_str().into(), asked.collect());
+        ReadShareGroupStateSummaryRequest::from_partitions(&group.as_str().into(), asked.collect());
     let response = pass.shared.share_states.read_summary(request).await;
     let mut states = States::new();
     for (id, state) in ReadShareGroupStateSummaryRequest::answers(response) {
@@ -130,11 +130,11 @@ async fn local_states(pass: &Pass<'_>, group: &GroupId) -> Result<(Option<i32>, 
     Ok((group_epoch, states))
 }
 
-fn has_fetched(pass: &Pass<'_>, at: &TopicPartition, state: &StateAnswer) -> bool {
+fn has_fetched(pass: &Pass<'_>, at: &TopicPartition, state: &ShareStateResult) -> bool {
     pass.mirrors.topics.get(&at.topic).is_some_and(|mirror| owner(mirror, state) == Owner::Client)
 }
 
-fn owner(mirror: &Mirror, state: &StateAnswer) -> Owner {
+fn owner(mirror: &Mirror, state: &ShareStateResult) -> Owner {
     match mirror.history {
         History::Pending => Owner::Stale,
         _ if state.leader_epoch >= mirror.marks.epoch_min.get() => Owner::Client,
@@ -197,7 +197,7 @@ async fn advance(
         Some((TopicIdPartition { topic_id: mirror.id, partition: at.partition }, data))
     });
     let request =
-        WriteShareGroupStateRequest::put_together(&group.as_str().into(), partitions.collect());
+        WriteShareGroupStateRequest::from_partitions(&group.as_str().into(), partitions.collect());
     let answers =
         WriteShareGroupStateRequest::answers(pass.shared.share_states.write(request).await);
     let mut codes = answers.into_iter().map(|(_, answer)| answer.error_code);
@@ -247,7 +247,7 @@ async fn initialize(
         }
     }
     let asked = groups.ask(group.as_str(), |shard, token, now| {
-        shard.share_states_begun(group.as_str(), &done, &failed, token, now)
+        shard.share_states_initialized(group.as_str(), &done, &failed, token, now)
     });
     confirmed(asked.reply().await).and(result)
 }

@@ -99,7 +99,7 @@ impl Copying {
         bytes_max: usize,
     ) -> Result<Copied, MoveError> {
         let (chunk, log_start) = self.replica(|log| {
-            let from = agree(log, copy, self.env.clock.wall_ms())?;
+            let from = truncate_to_match(log, copy, self.env.clock.wall_ms())?;
             Ok((read(log, from, bytes_max)?, log.log_start_offset()))
         })?;
         // The bytes are read without the lock.
@@ -160,7 +160,7 @@ impl Copying {
             }
             let mut copied: usize = 0;
             loop {
-                let from = agree(log, copy, now_ms)?;
+                let from = truncate_to_match(log, copy, now_ms)?;
                 let chunk = read(log, from, CHUNK_BYTES)?;
                 let bytes = self.append(copy, &chunk, log.log_start_offset())?;
                 if bytes == 0 {
@@ -194,7 +194,11 @@ impl Copying {
 }
 
 /// Truncates the copy to match the replica and returns the next offset to copy.
-fn agree(log: &PartitionLog, copy: &mut PartitionLog, now_ms: i64) -> Result<Offset, MoveError> {
+fn truncate_to_match(
+    log: &PartitionLog,
+    copy: &mut PartitionLog,
+    now_ms: i64,
+) -> Result<Offset, MoveError> {
     let epoch = copy.latest_epoch();
     if epoch != LeaderEpoch::NONE
         && let Some(found) = log.end_offset_for_epoch(epoch)

@@ -2,33 +2,33 @@
 
 use super::isr_changes::IsrChanges;
 use crate::controller::ControllerClient;
-use crate::facts::Facts;
-use keld_replication::{BrokerStatus, IsrChange, Lease, OtherBrokers, Partition};
+use crate::node_context::NodeContext;
+use keld_replication::{BrokerStatus, IsrChange, Lease, Partition, ReplicationContext};
 use keld_types::{BrokerEpoch, BrokerId};
 use std::sync::Arc;
 
-/// The node's implementation of [`OtherBrokers`].
+/// The node's implementation of [`ReplicationContext`].
 #[derive(Debug)]
-pub(super) struct Brokers {
-    facts: Arc<Facts>,
+pub(super) struct NodeReplicationContext {
+    node_context: Arc<NodeContext>,
     changes: Arc<IsrChanges>,
     lease: Arc<Lease>,
 }
 
-impl Brokers {
+impl NodeReplicationContext {
     pub(super) fn new(
-        facts: Arc<Facts>,
+        node_context: Arc<NodeContext>,
         controller: Arc<ControllerClient>,
         lease: Arc<Lease>,
     ) -> Self {
-        let changes = Arc::new(IsrChanges::new(Arc::clone(&facts), controller));
-        Self { facts, changes, lease }
+        let changes = Arc::new(IsrChanges::new(Arc::clone(&node_context), controller));
+        Self { node_context, changes, lease }
     }
 }
 
-impl OtherBrokers for Brokers {
+impl ReplicationContext for NodeReplicationContext {
     fn broker(&self, id: BrokerId) -> Option<BrokerStatus> {
-        let image = self.facts.image_now();
+        let image = self.node_context.image_now();
         let broker = image.broker(id)?;
         Some(BrokerStatus {
             epoch: broker.epoch,
@@ -38,20 +38,20 @@ impl OtherBrokers for Brokers {
     }
 
     fn local_epoch(&self) -> BrokerEpoch {
-        self.facts.broker_epoch()
+        self.node_context.broker_epoch()
     }
 
     fn holds_lease(&self) -> bool {
-        self.lease.holds(self.facts.env.clock.monotonic())
+        self.lease.holds(self.node_context.env.clock.monotonic())
     }
 
     fn now_ms(&self) -> i64 {
-        let now = self.facts.env.clock.monotonic().as_millis();
+        let now = self.node_context.env.clock.monotonic().as_millis();
         i64::try_from(now).unwrap_or(i64::MAX / 2)
     }
 
     fn lag_max_ms(&self) -> i64 {
-        self.facts.config().replication.replica_lag_time_max_ms
+        self.node_context.config().replication.replica_lag_time_max_ms
     }
 
     fn propose(&self, partition: Arc<Partition>, change: Arc<IsrChange>) {

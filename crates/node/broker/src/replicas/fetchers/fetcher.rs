@@ -5,10 +5,10 @@
 //! corrupt response changes nothing. Adding a partition interrupts a pending long poll, so it need
 //! not wait for other partitions. Between requests, only partitions that changed are examined.
 
-use super::request::{self, Terms};
-use super::session::{self, Session, Wish};
+use super::request::{self, FetchLimits};
+use super::session::{self, Session, SessionUpdate};
 use super::shared::{Key, Shared, key_of};
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use futures_util::future::join_all;
 use keld_env::{Address, Monotonic};
 use keld_log::EpochEndOffset;
@@ -29,13 +29,13 @@ use tokio::sync::Notify;
 /// because a leader soon learns of its leadership or of a returning replica.
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 /// Minimum interval between interruptions of a long poll.
-const INTERRUPT_PAUSE: Duration = Duration::from_millis(100);
+const INTERRUPT_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// The node's handle to a fetcher task.
 #[derive(Debug)]
 pub(super) struct Fetcher {
     leader: BrokerId,
-    inbox: Mutex<Vec<Move>>,
+    inbox: Mutex<Vec<PartitionChange>>,
     has_moves: Notify,
     /// The largest lag of its partitions at the last fetch, in committed records.
     lag_max: AtomicI64,
@@ -43,7 +43,7 @@ pub(super) struct Fetcher {
 
 /// A change to the fetcher's partition set.
 #[derive(Debug)]
-enum Move {
+enum PartitionChange {
     Add(Arc<Partition>),
     Remove(Key),
 }
@@ -62,22 +62,22 @@ impl Fetcher {
         self.lag_max.load(Ordering::Relaxed)
     }
 
-    fn inbox(&self) -> MutexGuard<'_, Vec<Move>> {
+    fn inbox(&self) -> MutexGuard<'_, Vec<PartitionChange>> {
         self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether added partitions are waiting to be fetched.
     fn has_new(&self) -> bool {
-        self.inbox().iter().any(|moved| matches!(moved, Move::Add(_)))
+        self.inbox().iter().any(|moved| matches!(moved, PartitionChange::Add(_)))
     }
 
     pub(super) fn add(&self, partition: Arc<Partition>) {
-        self.inbox().push(Move::Add(partition));
+        self.inbox().push(PartitionChange::Add(partition));
         self.has_moves.notify_one();
     }
 
     pub(super) fn remove(&self, key: Key) {
-        self.inbox().push(Move::Remove(key));
+        self.inbox().push(PartitionChange::Remove(key));
         self.has_moves.notify_one();
     }
 }
@@ -105,7 +105,7 @@ impl Tracked {
 
 /// The plan for one fetch request.
 #[derive(Default)]
-struct Wanted {
+struct FetchPlan {
     /// The positions of the unsettled partitions. `None` omits a partition.
     positions: Vec<(Key, Option<FollowerPosition>)>,
     /// Tracked partitions that this request omits.
@@ -118,7 +118,7 @@ struct Wanted {
     lag_max: i64,
 }
 
-impl Wanted {
+impl FetchPlan {
     fn leave_out(&mut self, key: Key) {
         self.positions.push((key, None));
         self.left_out.insert(key);
@@ -127,7 +127,7 @@ impl Wanted {
 
 /// The state of a fetcher task.
 struct Task {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     shared: Arc<Shared>,
     fetcher: Arc<Fetcher>,
     peer: Option<Peer>,
@@ -151,10 +151,10 @@ enum Outcome {
 
 /// Runs until the node stops.
 pub(super) async fn run(shared: Arc<Shared>, fetcher: Arc<Fetcher>) {
-    let facts = Arc::clone(&shared.facts);
-    let interrupted_at = facts.env.clock.monotonic();
+    let node_context = Arc::clone(&shared.node_context);
+    let interrupted_at = node_context.env.clock.monotonic();
     let mut task = Task {
-        facts,
+        node_context,
         shared,
         fetcher,
         peer: None,
@@ -169,24 +169,24 @@ pub(super) async fn run(shared: Arc<Shared>, fetcher: Arc<Fetcher>) {
 
 impl Task {
     fn now(&self) -> Monotonic {
-        self.facts.env.clock.monotonic()
+        self.node_context.env.clock.monotonic()
     }
 
     /// `replica.socket.timeout.ms`: the timeout in addition to the fetch's maximum wait.
     fn answer_timeout(&self) -> Duration {
-        let timeout = self.facts.config().replication.replica_socket_timeout_ms;
+        let timeout = self.node_context.config().replication.replica_socket_timeout_ms;
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
     }
 
     fn backoff(&self, failures: u32) -> Duration {
-        let backoff = self.facts.config().replication.replica_fetch_backoff_ms;
+        let backoff = self.node_context.config().replication.replica_fetch_backoff_ms;
         let longest = Duration::from_millis(u64::try_from(backoff).unwrap_or(0));
         BACKOFF_FIRST.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(longest)
     }
 
     /// Sends one request or waits once. Returns `false` on shutdown.
     async fn step(&mut self) -> bool {
-        if self.facts.is_stopping() {
+        if self.node_context.is_stopping() {
             return false;
         }
         self.take_moves();
@@ -205,11 +205,11 @@ impl Task {
             self.delay_all(&wanted.left_out);
             return true;
         };
-        let wish = self.session.next_of(std::mem::take(&mut wanted.positions));
+        let update = self.session.next_of(std::mem::take(&mut wanted.positions));
         let is_unsettled = |key: &Key| self.tracked.get(key).is_some_and(|it| !it.is_settled(now));
         self.unsettled.retain(is_unsettled);
-        let terms = self.terms(&wanted);
-        match self.ask(&peer, wish, terms).await {
+        let limits = self.limits(&wanted);
+        match self.ask(&peer, update, limits).await {
             Outcome::Stopping => return false,
             Outcome::Interrupted => {
                 peer.disconnect();
@@ -226,7 +226,7 @@ impl Task {
                 if std::mem::take(&mut self.is_refused) {
                     self.shared.unreachable.note_answered(self.fetcher.leader);
                 }
-                self.take_answer(&peer, *response).await;
+                self.handle_response(&peer, *response).await;
             }
         }
         true
@@ -238,7 +238,7 @@ impl Task {
         if !matches!(error, PeerError::Connect { is_refused: true, .. }) {
             return;
         }
-        if let Some(broker) = self.facts.image_now().broker(leader) {
+        if let Some(broker) = self.node_context.image_now().broker(leader) {
             self.is_refused = true;
             self.shared.unreachable.note_refused(leader, broker.epoch, self.now());
         }
@@ -246,8 +246,8 @@ impl Task {
 
     /// Plans the next request. To keep the ISR intact, only out-of-sync partitions are throttled.
     /// They share the allowance or are omitted.
-    fn wanted(&self, now: Monotonic) -> Wanted {
-        let mut wanted = Wanted::default();
+    fn wanted(&self, now: Monotonic) -> FetchPlan {
+        let mut wanted = FetchPlan::default();
         let allowance = self.shared.throttles.follower.allowance(now);
         for key in &self.unsettled {
             let Some(tracked) = self.tracked.get(key) else {
@@ -282,12 +282,12 @@ impl Task {
         let moves = std::mem::take(&mut *self.fetcher.inbox());
         for moved in moves {
             match moved {
-                Move::Add(partition) => {
+                PartitionChange::Add(partition) => {
                     // Discard any earlier backoff.
                     self.tracked.remove(&key_of(&partition));
                     self.track(partition, Duration::ZERO);
                 }
-                Move::Remove(key) => {
+                PartitionChange::Remove(key) => {
                     self.tracked.remove(&key);
                     self.unsettled.insert(key);
                 }
@@ -354,7 +354,7 @@ impl Task {
         }
         tokio::select! {
             biased;
-            () = self.facts.stopped() => return,
+            () = self.node_context.stopped() => return,
             _ = join_all(flushes) => {}
         }
         for key in keys {
@@ -367,7 +367,7 @@ impl Task {
         // Those that are ready are throttled.
         let waiting = self.tracked.values().filter(|tracked| tracked.until > now);
         let next = waiting.map(|tracked| tracked.until).min();
-        let clock = Arc::clone(&self.facts.env.clock);
+        let clock = Arc::clone(&self.node_context.env.clock);
         let fetcher = Arc::clone(&self.fetcher);
         let backed_off = async {
             match next {
@@ -384,7 +384,7 @@ impl Task {
         };
         tokio::select! {
             biased;
-            () = self.facts.stopped() => false,
+            () = self.node_context.stopped() => false,
             () = fetcher.has_moves.notified() => true,
             () = backed_off => true,
             () = throttled => true,
@@ -393,27 +393,27 @@ impl Task {
 
     /// A connection to the leader's current address.
     fn peer(&mut self) -> Option<Peer> {
-        let config = self.facts.config();
-        let image = self.facts.image_now();
+        let config = self.node_context.config();
+        let image = self.node_context.image_now();
         let broker = image.broker(self.fetcher.leader)?;
         let endpoint = broker.endpoint(config.inter_broker_listener_name.as_str())?;
         let address = Address { host: endpoint.host.clone(), port: endpoint.port };
         if self.peer.as_ref().is_none_or(|held| *held.address() != address) {
             let client = format!("broker-{}-fetcher", config.node_id);
-            self.peer = Some(Peer::new(&self.facts.to_brokers, &client, address));
+            self.peer = Some(Peer::new(&self.node_context.to_brokers, &client, address));
             self.session = Session::default();
         }
         self.peer.clone()
     }
 
-    fn terms(&self, wanted: &Wanted) -> Terms {
-        let config = self.facts.config();
+    fn limits(&self, wanted: &FetchPlan) -> FetchLimits {
+        let config = self.node_context.config();
         let replication = &config.replication;
         // End the long poll when the throttled partitions become eligible again.
         let pause = wanted.pause.and_then(|pause| i32::try_from(pause.as_millis()).ok());
-        Terms {
+        FetchLimits {
             replica: config.node_id,
-            broker_epoch: self.facts.broker_epoch(),
+            broker_epoch: self.node_context.broker_epoch(),
             max_wait_ms: replication.replica_fetch_wait_max_ms.min(pause.unwrap_or(i32::MAX)),
             min_bytes: replication.replica_fetch_min_bytes,
             max_bytes: replication.replica_fetch_response_max_bytes,
@@ -425,10 +425,10 @@ impl Task {
     async fn ask(
         &mut self,
         peer: &Peer,
-        wish: Wish<Key, FollowerPosition>,
-        terms: Terms,
+        update: SessionUpdate<Key, FollowerPosition>,
+        limits: FetchLimits,
     ) -> Outcome {
-        let wait = Duration::from_millis(u64::try_from(terms.max_wait_ms).unwrap_or(0));
+        let wait = Duration::from_millis(u64::try_from(limits.max_wait_ms).unwrap_or(0));
         let timeout = self.answer_timeout() + wait;
         let unsupported = || PeerError::Unsupported { peer: peer.address().clone(), api: "Fetch" };
         let call = async {
@@ -436,11 +436,11 @@ impl Task {
             if versions.max < request::FETCH_VERSION_MIN {
                 return Err(unsupported());
             }
-            let build = |version| -> FetchRequest { request::fetch(&terms, &wish, version) };
+            let build = |version| -> FetchRequest { request::fetch(&limits, &update, version) };
             peer.call_with(timeout, build).await
         };
-        let clock = Arc::clone(&self.facts.env.clock);
-        let may_interrupt = self.interrupted_at + INTERRUPT_PAUSE;
+        let clock = Arc::clone(&self.node_context.env.clock);
+        let may_interrupt = self.interrupted_at + INTERRUPT_INTERVAL_MIN;
         let fetcher = Arc::clone(&self.fetcher);
         let interrupted = async {
             // A notification may be for partitions that were already added.
@@ -452,7 +452,7 @@ impl Task {
         };
         tokio::select! {
             biased;
-            () = self.facts.stopped() => Outcome::Stopping,
+            () = self.node_context.stopped() => Outcome::Stopping,
             answer = call => match answer {
                 Ok(response) => Outcome::Answered(Box::new(response)),
                 Err(error) => Outcome::Failed(error),
@@ -464,7 +464,7 @@ impl Task {
         }
     }
 
-    async fn take_answer(&mut self, peer: &Peer, response: FetchResponse) {
+    async fn handle_response(&mut self, peer: &Peer, response: FetchResponse) {
         if !self.session.take(response.error_code, response.session_id) {
             let code = response.error_code;
             if !session::is_lost(code) {
@@ -475,7 +475,7 @@ impl Task {
         }
         for (key, data) in request::partitions(response) {
             // Ignore partitions that were not requested.
-            let Some(asked) = self.session.told(&key).copied() else { continue };
+            let Some(asked) = self.session.sent(&key).copied() else { continue };
             let Some(tracked) = self.tracked.get(&key) else { continue };
             let partition = Arc::clone(&tracked.partition);
             match data.error_code {
@@ -555,8 +555,8 @@ impl Task {
         );
         let held = Arc::clone(&partition);
         let work = move || held.truncate_diverging(&asked, diverging);
-        let cut = self.facts.env.block("truncate", work).await;
-        self.was_cut(key, &partition, cut);
+        let cut = self.node_context.env.block("truncate", work).await;
+        self.after_truncation(key, &partition, cut);
     }
 
     /// Handles `OFFSET_OUT_OF_RANGE` by resetting the log to the leader's range.
@@ -568,7 +568,7 @@ impl Task {
         asked: FollowerPosition,
     ) {
         let name = partition.topic_partition();
-        let replica = self.facts.config().node_id;
+        let replica = self.node_context.config().node_id;
         let mut ends = [Offset::ZERO; 2];
         for (end, timestamp) in ends.iter_mut().zip([request::EARLIEST, request::LATEST]) {
             let request = request::list_offsets(replica, name, asked.leader_epoch, timestamp);
@@ -591,16 +591,16 @@ impl Task {
         );
         let held = Arc::clone(&partition);
         let work = move || held.reset_to_leader(&asked, leader_start, leader_end);
-        let cut = self.facts.env.block("truncate", work).await;
+        let cut = self.node_context.env.block("truncate", work).await;
         let is_as_before = matches!(&cut, Some(Ok(Some(cut))) if cut.log_end == asked.fetch_offset);
-        self.was_cut(key, &partition, cut);
+        self.after_truncation(key, &partition, cut);
         if is_as_before {
             // An immediate retry would be out of range again.
             self.delay(key);
         }
     }
 
-    fn was_cut(
+    fn after_truncation(
         &mut self,
         key: &Key,
         partition: &Partition,

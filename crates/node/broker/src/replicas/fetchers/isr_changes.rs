@@ -1,9 +1,9 @@
 //! Sends ISR changes to the controller, with one request in flight that batches all pending ones.
 
 use crate::controller::ControllerClient;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use keld_controller::{Command, Reply};
-use keld_replication::{IsrAnswer, IsrChange, IsrOutcome, Partition};
+use keld_replication::{AlterPartitionResult, IsrChange, IsrOutcome, Partition};
 use keld_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, TopicId};
 use keld_wire::Message as _;
 use keld_wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
@@ -13,14 +13,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Backoff after a retriable error.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A partition and its proposed ISR change.
 type Item = (Arc<Partition>, Arc<IsrChange>);
 
 #[derive(Debug)]
 pub(super) struct IsrChanges {
-    facts: Arc<Facts>,
+    node_context: Arc<NodeContext>,
     controller: Arc<ControllerClient>,
     queue: Mutex<Queue>,
 }
@@ -37,8 +37,8 @@ fn is_wanted((partition, change): &Item) -> bool {
 }
 
 impl IsrChanges {
-    pub(super) fn new(facts: Arc<Facts>, controller: Arc<ControllerClient>) -> Self {
-        Self { facts, controller, queue: Mutex::default() }
+    pub(super) fn new(node_context: Arc<NodeContext>, controller: Arc<ControllerClient>) -> Self {
+        Self { node_context, controller, queue: Mutex::default() }
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -53,7 +53,7 @@ impl IsrChanges {
         }
         drop(queue);
         let task = Arc::clone(self).run();
-        self.facts.env.spawn.spawn("isr changes", Box::pin(task));
+        self.node_context.env.spawn.spawn("isr changes", Box::pin(task));
     }
 
     /// Sends changes until the queue is empty.
@@ -63,7 +63,7 @@ impl IsrChanges {
                 let mut queue = self.queue();
                 let mut items = std::mem::take(&mut queue.waiting);
                 items.retain(is_wanted);
-                if items.is_empty() || self.facts.is_stopping() {
+                if items.is_empty() || self.node_context.is_stopping() {
                     queue.is_running = false;
                     return;
                 }
@@ -74,11 +74,11 @@ impl IsrChanges {
                 continue;
             }
             self.queue().waiting.extend(again);
-            let clock = &self.facts.env.clock;
+            let clock = &self.node_context.env.clock;
             tokio::select! {
                 biased;
-                () = self.facts.stopped() => {}
-                () = clock.sleep_until(clock.monotonic() + RETRY_PAUSE) => {}
+                () = self.node_context.stopped() => {}
+                () = clock.sleep_until(clock.monotonic() + RETRY_BACKOFF) => {}
             }
         }
     }
@@ -133,15 +133,15 @@ impl IsrChanges {
             ..TopicData::default()
         };
         AlterPartitionRequest {
-            broker_id: self.facts.config().node_id.get(),
-            broker_epoch: self.facts.broker_epoch().get(),
+            broker_id: self.node_context.config().node_id.get(),
+            broker_epoch: self.node_context.broker_epoch().get(),
             topics: topics.into_iter().map(topic).collect(),
             ..AlterPartitionRequest::default()
         }
     }
 }
 
-type Results = BTreeMap<(TopicId, i32), Result<IsrAnswer, ErrorCode>>;
+type Results = BTreeMap<(TopicId, i32), Result<AlterPartitionResult, ErrorCode>>;
 
 fn results_of(response: AlterPartitionResponse) -> Results {
     let mut results = Results::new();
@@ -149,7 +149,7 @@ fn results_of(response: AlterPartitionResponse) -> Results {
         let id = TopicId::new(topic.topic_id);
         for partition in topic.partitions {
             let result = if partition.error_code.is_none() {
-                Ok(IsrAnswer {
+                Ok(AlterPartitionResult {
                     leader_epoch: LeaderEpoch::new(partition.leader_epoch),
                     partition_epoch: PartitionEpoch::new(partition.partition_epoch),
                     isr: partition.isr.into_iter().map(BrokerId::new).collect(),

@@ -1,6 +1,6 @@
 //! Builds a follower's requests and parses the responses.
 
-use super::session::{Wish, by_topic};
+use super::session::{SessionUpdate, by_topic};
 use super::shared::Key;
 use keld_replication::FollowerPosition;
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode, Offset, PartitionIndex, TopicId};
@@ -23,7 +23,7 @@ pub(super) const EARLIEST: i64 = -2;
 
 /// The replica identity, size limits and wait time of a fetch.
 #[derive(Clone, Debug)]
-pub(super) struct Terms {
+pub(super) struct FetchLimits {
     pub(super) replica: BrokerId,
     pub(super) broker_epoch: BrokerEpoch,
     pub(super) max_wait_ms: i32,
@@ -36,8 +36,8 @@ pub(super) struct Terms {
 
 /// Builds a Fetch request from a session update.
 pub(super) fn fetch(
-    terms: &Terms,
-    wish: &Wish<Key, FollowerPosition>,
+    limits: &FetchLimits,
+    update: &SessionUpdate<Key, FollowerPosition>,
     version: i16,
 ) -> FetchRequest {
     let partition = |(key, at): &(Key, FollowerPosition)| {
@@ -47,10 +47,10 @@ pub(super) fn fetch(
             fetch_offset: at.fetch_offset.get(),
             last_fetched_epoch: at.last_fetched_epoch.map_or(-1, LeaderEpoch::get),
             log_start_offset: at.log_start.get(),
-            partition_max_bytes: terms
+            partition_max_bytes: limits
                 .throttled
                 .get(key)
-                .map_or(terms.partition_max_bytes, |max| terms.partition_max_bytes.min(*max)),
+                .map_or(limits.partition_max_bytes, |max| limits.partition_max_bytes.min(*max)),
             ..FetchPartition::default()
         };
         (key.0, partition)
@@ -66,14 +66,14 @@ pub(super) fn fetch(
         ..ForgottenTopic::default()
     };
     let mut request = FetchRequest {
-        max_wait_ms: terms.max_wait_ms,
-        min_bytes: terms.min_bytes,
-        max_bytes: terms.max_bytes,
-        session_id: wish.session_id,
-        session_epoch: wish.epoch,
-        topics: by_topic(wish.named.iter().map(partition)).map(topic).collect(),
+        max_wait_ms: limits.max_wait_ms,
+        min_bytes: limits.min_bytes,
+        max_bytes: limits.max_bytes,
+        session_id: update.session_id,
+        session_epoch: update.epoch,
+        topics: by_topic(update.named.iter().map(partition)).map(topic).collect(),
         forgotten_topics_data: by_topic(
-            wish.forgotten.iter().map(|(id, index)| (*id, index.get())),
+            update.forgotten.iter().map(|(id, index)| (*id, index.get())),
         )
         .map(forgotten)
         .collect(),
@@ -81,12 +81,12 @@ pub(super) fn fetch(
     };
     if version >= REPLICA_STATE_SINCE {
         request.replica_state = ReplicaState {
-            replica_id: terms.replica.get(),
-            replica_epoch: terms.broker_epoch.get(),
+            replica_id: limits.replica.get(),
+            replica_epoch: limits.broker_epoch.get(),
             ..ReplicaState::default()
         };
     } else {
-        request.replica_id = terms.replica.get();
+        request.replica_id = limits.replica.get();
     }
     request
 }

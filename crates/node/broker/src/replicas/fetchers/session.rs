@@ -12,12 +12,12 @@ pub(crate) struct Session<K, P> {
     id: i32,
     epoch: i32,
     /// The last position sent for each partition.
-    told: BTreeMap<K, P>,
+    sent: BTreeMap<K, P>,
 }
 
 /// The session fields and partition changes of one request.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Wish<K, P> {
+pub(crate) struct SessionUpdate<K, P> {
     pub(crate) session_id: i32,
     pub(crate) epoch: i32,
     /// Partitions that are new or whose position changed.
@@ -28,14 +28,14 @@ pub(crate) struct Wish<K, P> {
 
 impl<K, P> Default for Session<K, P> {
     fn default() -> Self {
-        Self { id: 0, epoch: INITIAL_EPOCH, told: BTreeMap::new() }
+        Self { id: 0, epoch: INITIAL_EPOCH, sent: BTreeMap::new() }
     }
 }
 
 impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
     /// The next request, given the complete set of wanted partitions.
-    pub(crate) fn next(&mut self, wanted: &BTreeMap<K, P>) -> Wish<K, P> {
-        let gone = self.told.keys().filter(|key| !wanted.contains_key(*key));
+    pub(crate) fn next(&mut self, wanted: &BTreeMap<K, P>) -> SessionUpdate<K, P> {
+        let gone = self.sent.keys().filter(|key| !wanted.contains_key(*key));
         let gone: Vec<_> = gone.map(|key| (key.clone(), None)).collect();
         self.next_of(wanted.iter().map(|(key, at)| (key.clone(), Some(at.clone()))).chain(gone))
     }
@@ -49,24 +49,25 @@ impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
     /// session [`is_new`](Self::is_new), all partitions must be passed.
     pub(crate) fn next_of(
         &mut self,
-        wishes: impl IntoIterator<Item = (K, Option<P>)>,
-    ) -> Wish<K, P> {
+        changes: impl IntoIterator<Item = (K, Option<P>)>,
+    ) -> SessionUpdate<K, P> {
         if self.is_new() {
-            self.told.clear();
+            self.sent.clear();
         }
         let (session_id, epoch) = (self.id, self.epoch);
-        let mut wish = Wish { session_id, epoch, named: Vec::new(), forgotten: Vec::new() };
-        for (key, at) in wishes {
+        let mut update =
+            SessionUpdate { session_id, epoch, named: Vec::new(), forgotten: Vec::new() };
+        for (key, at) in changes {
             match at {
-                Some(at) if self.told.get(&key) == Some(&at) => {}
+                Some(at) if self.sent.get(&key) == Some(&at) => {}
                 Some(at) => {
-                    self.told.insert(key.clone(), at.clone());
-                    wish.named.push((key, at));
+                    self.sent.insert(key.clone(), at.clone());
+                    update.named.push((key, at));
                 }
-                None => wish.forgotten.extend(self.told.remove(&key).map(|_| key)),
+                None => update.forgotten.extend(self.sent.remove(&key).map(|_| key)),
             }
         }
-        wish
+        update
     }
 
     /// Applies a response's session fields. Returns `false` on an error: the response's partitions
@@ -92,12 +93,12 @@ impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
     /// Makes the next request a full fetch, which closes the old session.
     pub(crate) fn restart(&mut self) {
         self.epoch = INITIAL_EPOCH;
-        self.told.clear();
+        self.sent.clear();
     }
 
     /// The last position sent for a partition.
-    pub(crate) fn told(&self, key: &K) -> Option<&P> {
-        self.told.get(key)
+    pub(crate) fn sent(&self, key: &K) -> Option<&P> {
+        self.sent.get(key)
     }
 }
 

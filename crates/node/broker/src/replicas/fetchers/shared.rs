@@ -1,7 +1,7 @@
 //! State shared by a node's replica fetchers.
 
 use super::unreachable::Unreachable;
-use crate::facts::Facts;
+use crate::node_context::NodeContext;
 use crate::replicas::throttles::Throttles;
 use keld_replication::Partition;
 use keld_types::{PartitionIndex, TopicId};
@@ -17,7 +17,7 @@ pub(super) fn key_of(partition: &Partition) -> Key {
 
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) facts: Arc<Facts>,
+    pub(super) node_context: Arc<NodeContext>,
     pub(super) throttles: Arc<Throttles>,
     pub(super) unreachable: Unreachable,
     /// Truncations below the high watermark.
@@ -25,8 +25,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(facts: Arc<Facts>, throttles: Arc<Throttles>) -> Self {
+    pub(super) fn new(node_context: Arc<NodeContext>, throttles: Arc<Throttles>) -> Self {
         let unclean_truncations = AtomicU64::new(0);
-        Self { facts, throttles, unreachable: Unreachable::default(), unclean_truncations }
+        Self { node_context, throttles, unreachable: Unreachable::default(), unclean_truncations }
     }
 }

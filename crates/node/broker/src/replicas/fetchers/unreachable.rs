@@ -16,10 +16,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long one refusal counts. Fetchers retry within `replica.fetch.backoff.ms`, 1 s by default.
-const BELIEVED: Duration = Duration::from_secs(2);
+const REFUSAL_TTL: Duration = Duration::from_secs(2);
 
 /// How long a series of refusals counts. Slightly longer than the default broker session.
-const BELIEVED_MAX: Duration = Duration::from_secs(10);
+const REFUSAL_SERIES_MAX: Duration = Duration::from_secs(10);
 
 /// Recent refusals, at most one entry per current or former broker.
 #[derive(Debug, Default)]
@@ -62,10 +62,10 @@ impl Unreachable {
             return BTreeSet::new();
         }
         refused.retain(|id, known| {
-            now < known.last + BELIEVED
+            now < known.last + REFUSAL_TTL
                 && image.broker(*id).is_some_and(|broker| broker.epoch == known.epoch)
         });
-        let believed = refused.iter().filter(|(_, known)| now < known.first + BELIEVED_MAX);
+        let believed = refused.iter().filter(|(_, known)| now < known.first + REFUSAL_SERIES_MAX);
         believed.map(|(id, _)| *id).collect()
     }
 }
@@ -73,7 +73,7 @@ impl Unreachable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::view::fixture;
+    use crate::cluster_view::fixture;
 
     const ID: BrokerId = BrokerId::new(1);
     /// The fixture's broker epoch.
@@ -89,9 +89,9 @@ mod tests {
         let unreachable = Unreachable::default();
         assert!(unreachable.among(&image(), EARLY).is_empty());
         unreachable.note_refused(ID, EPOCH, EARLY);
-        let last = EARLY + BELIEVED - Duration::from_millis(1);
+        let last = EARLY + REFUSAL_TTL - Duration::from_millis(1);
         assert_eq!(unreachable.among(&image(), last), BTreeSet::from([ID]));
-        assert!(unreachable.among(&image(), EARLY + BELIEVED).is_empty());
+        assert!(unreachable.among(&image(), EARLY + REFUSAL_TTL).is_empty());
     }
 
     #[test]

@@ -150,7 +150,7 @@ fn a_broker_that_is_cut_off_has_its_whole_session() {
 }
 
 /// A scripted broker that simulates a stopped or starved process.
-struct Puppet {
+struct ScriptedBroker {
     process: Process,
     epoch: i64,
     client: Option<Client>,
@@ -159,7 +159,7 @@ struct Puppet {
 
 impl Cluster {
     /// Registers broker 9, which listens on 9092 and advertises `port`.
-    fn puppet(&mut self, port: u16) -> Puppet {
+    fn scripted(&mut self, port: u16) -> ScriptedBroker {
         let process = self.simulation.process(&host(FAKE));
         let env = process.env().clone();
         let joining = async move {
@@ -173,22 +173,22 @@ impl Cluster {
         };
         let (listener, client, epoch) = self.simulation.run(&process, joining).unwrap();
         let (client, listener) = (Some(client), Some(listener));
-        let mut puppet = Puppet { process, epoch, client, listener };
-        while self.beat(&mut puppet) {}
+        let mut scripted = ScriptedBroker { process, epoch, client, listener };
+        while self.beat(&mut scripted) {}
         // The controller probes unfenced brokers for reachability.
         self.run_for(100);
-        puppet
+        scripted
     }
 
     /// Sends a heartbeat and returns whether the broker is fenced.
-    fn beat(&self, puppet: &mut Puppet) -> bool {
+    fn beat(&self, scripted: &mut ScriptedBroker) -> bool {
         let request = wire::BrokerHeartbeatRequest {
             broker_id: FAKE,
-            broker_epoch: puppet.epoch,
+            broker_epoch: scripted.epoch,
             current_metadata_offset: 1 << 40,
             ..Default::default()
         };
-        let (env, client) = (puppet.process.env().clone(), puppet.client.take());
+        let (env, client) = (scripted.process.env().clone(), scripted.client.take());
         let beating = async move {
             let mut client = match client {
                 Some(client) => client,
@@ -201,15 +201,15 @@ impl Cluster {
             assert!(answer.error_code.is_none(), "{answer:?}");
             (client, answer.is_fenced)
         };
-        let (client, is_fenced) = self.simulation.run(&puppet.process, beating).unwrap();
-        puppet.client = Some(client);
+        let (client, is_fenced) = self.simulation.run(&scripted.process, beating).unwrap();
+        scripted.client = Some(client);
         is_fenced
     }
 
     /// Breaks its heartbeat connection.
-    fn break_connection(&self, puppet: &mut Puppet) {
+    fn break_connection(&self, scripted: &mut ScriptedBroker) {
         self.simulation.net().reset(&host(FAKE), &host(CONTROLLER));
-        puppet.client = None;
+        scripted.client = None;
     }
 }
 
@@ -258,9 +258,9 @@ fn a_broker_that_is_stopped_has_its_whole_session_and_comes_back() {
 #[test]
 fn a_process_that_is_stopped_or_starved_is_not_taken_for_dead() {
     let mut cluster = Cluster::new(1);
-    let mut puppet = cluster.puppet(9092);
+    let mut scripted = cluster.scripted(9092);
     // Its kernel still accepts connections, although the process does not respond.
-    cluster.break_connection(&mut puppet);
+    cluster.break_connection(&mut scripted);
     cluster.run_for(8500);
     assert!(!cluster.is_fenced(FAKE));
     cluster.run_for(1000);
@@ -270,12 +270,12 @@ fn a_process_that_is_stopped_or_starved_is_not_taken_for_dead() {
 #[test]
 fn a_process_that_is_gone_is_not_waited_for() {
     let mut cluster = Cluster::new(1);
-    let mut puppet = cluster.puppet(9092);
+    let mut scripted = cluster.scripted(9092);
     // The connection closes some time before the listener.
-    cluster.break_connection(&mut puppet);
+    cluster.break_connection(&mut scripted);
     cluster.run_for(700);
     assert!(!cluster.is_fenced(FAKE));
-    puppet.listener = None;
+    scripted.listener = None;
     cluster.run_for(1500);
     assert!(cluster.is_fenced(FAKE));
 }
@@ -283,8 +283,8 @@ fn a_process_that_is_gone_is_not_waited_for() {
 #[test]
 fn an_address_that_was_never_reached_proves_nothing() {
     let mut cluster = Cluster::new(1);
-    let mut puppet = cluster.puppet(9999);
-    cluster.break_connection(&mut puppet);
+    let mut scripted = cluster.scripted(9999);
+    cluster.break_connection(&mut scripted);
     cluster.run_for(8500);
     assert!(!cluster.is_fenced(FAKE));
     cluster.run_for(1000);
@@ -294,11 +294,11 @@ fn an_address_that_was_never_reached_proves_nothing() {
 #[test]
 fn a_broker_that_is_heard_of_is_there_whatever_its_listener_says() {
     let mut cluster = Cluster::new(1);
-    let mut puppet = cluster.puppet(9092);
-    puppet.listener = None;
-    cluster.break_connection(&mut puppet);
+    let mut scripted = cluster.scripted(9092);
+    scripted.listener = None;
+    cluster.break_connection(&mut scripted);
     cluster.run_for(30);
-    assert!(!cluster.beat(&mut puppet));
+    assert!(!cluster.beat(&mut scripted));
     cluster.run_for(5000);
     assert!(!cluster.is_fenced(FAKE));
 }

@@ -45,7 +45,7 @@ impl Cluster {
     }
 
     /// Pauses a broker while `meanwhile` runs, and sends it requests during the pause.
-    fn stand_still(&self, broker: i32, meanwhile: impl FnOnce(&Self)) -> Answers {
+    fn pause_broker(&self, broker: i32, meanwhile: impl FnOnce(&Self)) -> Answers {
         let mut client = self.connect(broker);
         self.brokers[&broker].0.stop();
         meanwhile(self);
@@ -92,7 +92,7 @@ fn a_leader_that_stood_still_serves_nobody_before_it_knows_who_leads() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
     assert_eq!(cluster.produce(1, "before", ALL), (ErrorCode::NONE, 0));
-    let answers = cluster.stand_still(1, |cluster| {
+    let answers = cluster.pause_broker(1, |cluster| {
         cluster.wait("another leads", |cluster| cluster.known(2, 0).leader == BrokerId::new(2));
         assert_eq!(cluster.produce(2, "after", ALL), (ErrorCode::NONE, 1));
     });
@@ -115,7 +115,7 @@ fn a_leader_that_nobody_replaced_serves_on_in_a_moment() {
     assert_eq!(cluster.produce(1, "before", ALL), (ErrorCode::NONE, 0));
     cluster.brokers[&2].0.stop();
     cluster.wait("the follower is out", |cluster| cluster.known(1, 0).isr == [BrokerId::new(1)]);
-    let answers = cluster.stand_still(1, |cluster| {
+    let answers = cluster.pause_broker(1, |cluster| {
         cluster.wait("it is fenced", |cluster| !cluster.active().contains(&1));
     });
     assert_eq!(answers.produced, ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -126,7 +126,7 @@ fn a_leader_that_nobody_replaced_serves_on_in_a_moment() {
 fn a_pause_within_the_session_costs_nothing() {
     let cluster = Cluster::new(3);
     cluster.create(1, &[&[1, 2, 3]]);
-    let answers = cluster.stand_still(1, |cluster| cluster.run_for(4000));
+    let answers = cluster.pause_broker(1, |cluster| cluster.run_for(4000));
     let served = ErrorCode::NONE;
     assert_eq!((answers.produced, answers.fetched, answers.listed), (served, served, served));
 }

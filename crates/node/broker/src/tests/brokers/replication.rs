@@ -150,7 +150,7 @@ fn a_leader_that_comes_back_does_not_lead_before_it_is_registered() {
     let disk = cluster.kill(1);
     cluster.start(1, disk);
     cluster.wait("it is registered", |cluster| {
-        let is_registered = cluster.brokers[&1].1.facts.broker_epoch() == cluster.epoch(1);
+        let is_registered = cluster.brokers[&1].1.node_context.broker_epoch() == cluster.epoch(1);
         let role = cluster.replica(1).map(|replica| replica.role());
         assert!(is_registered || !matches!(role, Some(Role::Leader(_))), "{role:?}");
         is_registered

@@ -1,9 +1,9 @@
 //! Dead-letter records are written once, however members leave and state writes fail.
 
-use super::{Keeper, Served};
+use super::{MemoryPersister, Served};
 use crate::apis::shares::SharesApi;
-use crate::controller::{ControllerClient, NewTopics};
-use crate::shares::{Shares, StateKeeper};
+use crate::controller::{ControllerClient, TopicCreator};
+use crate::shares::{Shares, StatePersister};
 use crate::tests::support::Client;
 use keld_env::BoxFuture;
 use keld_types::{ErrorCode, PartitionIndex};
@@ -21,16 +21,16 @@ const GROUP_RESOURCE: i8 = 32;
 /// Refuses the first writes that move the start offset, which are those that archive records.
 #[derive(Debug)]
 struct Failing {
-    keeper: Arc<Keeper>,
+    persister: Arc<MemoryPersister>,
     failures: AtomicUsize,
 }
 
-impl StateKeeper for Failing {
+impl StatePersister for Failing {
     fn read(
         self: Arc<Self>,
         request: wire::ReadShareGroupStateRequest,
     ) -> BoxFuture<wire::ReadShareGroupStateResponse> {
-        Arc::clone(&self.keeper).read(request)
+        Arc::clone(&self.persister).read(request)
     }
 
     fn write(
@@ -42,7 +42,7 @@ impl StateKeeper for Failing {
             self.failures.fetch_sub(1, Ordering::Relaxed);
             return Box::pin(async { wire::WriteShareGroupStateResponse::default() });
         }
-        Arc::clone(&self.keeper).write(request)
+        Arc::clone(&self.persister).write(request)
     }
 }
 
@@ -69,14 +69,20 @@ fn after_three_rejections(failures: usize) -> Served {
         let response = Client::connect(&env).await.call(request, 1).await;
         assert_eq!(response.responses[0].error_code, ErrorCode::NONE);
     });
-    let (keeper, failures) = (Arc::clone(&node.keeper), AtomicUsize::new(failures));
-    let (facts, partitions) = (&node.world.node.facts, &node.world.node.partitions);
-    let (facts, partitions) = (Arc::clone(facts), Arc::clone(partitions));
-    let controller = ControllerClient::new(Arc::clone(&facts), node.world.node.quorum.clone());
-    let topics = Arc::new(NewTopics::new(Arc::clone(&facts), Arc::new(controller)));
-    let keeper = Arc::new(Failing { keeper, failures });
-    let shares = Arc::new(Shares::new(Arc::clone(&facts), Arc::clone(&partitions), keeper, topics));
-    node.api = Arc::new(SharesApi { facts, partitions, shares });
+    let (persister, failures) = (Arc::clone(&node.persister), AtomicUsize::new(failures));
+    let (node_context, partitions) = (&node.world.node.node_context, &node.world.node.partitions);
+    let (node_context, partitions) = (Arc::clone(node_context), Arc::clone(partitions));
+    let controller =
+        ControllerClient::new(Arc::clone(&node_context), node.world.node.quorum.clone());
+    let topics = Arc::new(TopicCreator::new(Arc::clone(&node_context), Arc::new(controller)));
+    let persister = Arc::new(Failing { persister, failures });
+    let shares = Arc::new(Shares::new(
+        Arc::clone(&node_context),
+        Arc::clone(&partitions),
+        persister,
+        topics,
+    ));
+    node.api = Arc::new(SharesApi { node_context, partitions, shares });
 
     node.write(&["a", "b", "c"]);
     assert_eq!(node.fetch(node.next("m", 0, &[]), 1), (ErrorCode::NONE, vec![(0, 2, 1)]));

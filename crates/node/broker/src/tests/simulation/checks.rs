@@ -180,7 +180,7 @@ impl Oracle {
     /// Whether the process registered itself as the broker that the image knows.
     pub(super) fn is_registered(&self, node: &Node) -> bool {
         let known = self.image.broker(node.config().node_id);
-        known.is_some_and(|known| known.incarnation_id == node.facts.incarnation_id)
+        known.is_some_and(|known| known.incarnation_id == node.node_context.incarnation_id)
     }
 
     fn look_at(&mut self, key: Key, slots: &[Slot]) -> Result<(), String> {
@@ -386,7 +386,7 @@ impl Oracle {
     pub(super) fn finish(&mut self, slots: &[Slot], history: &History) -> Result<(), String> {
         self.look(slots, Some(history), true)?;
         self.metadata.compare(slots)?;
-        // `Transactors::check` covers the transactional topic.
+        // `TransactionalProducers::check` covers the transactional topic.
         let plain = |key: &Key| !self.plan.topics[key.0].is_transactional;
         for key in self.plan.keys().into_iter().filter(plain) {
             let name = self.plan.topics[key.0].name.clone();

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The clients' request timeout.
-pub(super) const ANSWER: Duration = Duration::from_millis(2500);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Consecutive `OUT_OF_ORDER_SEQUENCE_NUMBER` errors that are tolerated. A replaced leader cannot
 /// stay reachable for that long, so more mean that records are lost.
 const OUT_OF_ORDER_MAX: u32 = 500;
@@ -160,7 +160,7 @@ impl Clients {
             ..Default::default()
         };
         let request = wire::MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
-        let answer = self.any().call(request, ANSWER).await.ok()?;
+        let answer = self.any().call(request, RESPONSE_TIMEOUT).await.ok()?;
         let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         let leader = partitions.find(|partition| partition.partition_index == key.1)?.leader_id;
         self.leaders.lock().unwrap_or_else(PoisonError::into_inner).insert(key, leader);
@@ -171,7 +171,7 @@ impl Clients {
         loop {
             let request =
                 wire::InitProducerIdRequest { transactional_id: None, ..Default::default() };
-            match self.any().call(request, ANSWER).await {
+            match self.any().call(request, RESPONSE_TIMEOUT).await {
                 Ok(answer) if answer.error_code.is_none() => {
                     return (answer.producer_id, answer.producer_epoch);
                 }
@@ -224,7 +224,7 @@ impl Clients {
             let answer = match self.leader(key).await {
                 Some(leader) => {
                     let build = |version| self.produce_request(key, records, version);
-                    leader.call_with(ANSWER, build).await.ok()
+                    leader.call_with(RESPONSE_TIMEOUT, build).await.ok()
                 }
                 None => None,
             };
@@ -339,7 +339,7 @@ impl Clients {
                 ..Default::default()
             }
         };
-        let answer: wire::FetchResponse = leader.call_with(ANSWER, build).await.ok()?;
+        let answer: wire::FetchResponse = leader.call_with(RESPONSE_TIMEOUT, build).await.ok()?;
         let partition = answer.responses.into_iter().next()?.partitions.into_iter().next()?;
         let is_served = answer.error_code.is_none() && partition.error_code.is_none();
         is_served.then_some(partition)

@@ -1,7 +1,7 @@
 //! The machine of one simulated node: a disk that can be slow, and a wall clock that can be wrong.
 
 use keld_env::sim::Process;
-use keld_env::{Bell, BoxFuture, Clock, Env, Monotonic, Spawn};
+use keld_env::{BoxFuture, Clock, Env, Monotonic, Spawn, Wakeup};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -114,7 +114,7 @@ impl Spawn for SlowSpawn {
         self.spawn.pause(duration);
     }
 
-    fn bell(&self) -> Arc<dyn Bell> {
+    fn bell(&self) -> Arc<dyn Wakeup> {
         self.spawn.bell()
     }
 }

@@ -6,7 +6,7 @@
 //! failback and groups.
 
 use super::checks::Oracle;
-use super::clients::{ANSWER, Key};
+use super::clients::{Key, RESPONSE_TIMEOUT};
 use super::nodes::{SECOND, Slot, host, planned_properties};
 use super::plan::{NODES, Plan};
 use crate::node::Node;
@@ -28,7 +28,7 @@ const LOOK_EVERY: u32 = 10;
 /// The number of snapshots of acknowledged offsets to keep: more than a seed has faults for.
 const REMEMBERED: usize = 2000;
 /// The request timeout for the second cluster.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The second cluster, and the state of the checks on it.
 pub(super) struct Mirror {
@@ -71,8 +71,8 @@ impl Mirror {
             let peer = peer(client);
             let clock = Arc::clone(&client.env().clock);
             let make = async move {
-                while !peer.call(request.clone(), ANSWER).await.is_ok_and(is_altered) {
-                    clock.sleep_until(clock.monotonic() + ANSWER / 10).await;
+                while !peer.call(request.clone(), RESPONSE_TIMEOUT).await.is_ok_and(is_altered) {
+                    clock.sleep_until(clock.monotonic() + RESPONSE_TIMEOUT / 10).await;
                 }
             };
             client.env().spawn.spawn("maker of a link", Box::pin(make));
@@ -164,7 +164,7 @@ impl Mirror {
         let peer = peer(client);
         let topics = plan.topics.iter().map(|topic| topic.name.as_str());
         let (request, ask) = (failover_request(topics), peer.clone());
-        let altered = async move { ask.call(request, PATIENCE).await };
+        let altered = async move { ask.call(request, REQUEST_TIMEOUT).await };
         let altered = simulation.run(client, altered).map_err(|stall| stall.to_string())?;
         if !altered.map_err(|error| error.to_string()).is_ok_and(is_altered) {
             return Err("the failover was refused".to_owned());
@@ -174,7 +174,10 @@ impl Mirror {
             let id = node.image().topic(&TopicName::new(name(key))).map(|topic| topic.id.uuid());
             let (topic, id, ask) = (name(key).to_owned(), id.unwrap_or(Uuid::ZERO), peer.clone());
             let written = async move {
-                ask.call_with(PATIENCE, |version| write_request((&topic, id), key.1, version)).await
+                ask.call_with(REQUEST_TIMEOUT, |version| {
+                    write_request((&topic, id), key.1, version)
+                })
+                .await
             };
             let written = simulation.run(client, written).map_err(|stall| stall.to_string())?;
             let written: wire::ProduceResponse = written.map_err(|error| error.to_string())?;

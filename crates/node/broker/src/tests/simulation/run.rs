@@ -6,7 +6,7 @@ use super::clients::{Clients, Topic};
 use super::mirror::Mirror;
 use super::nodes::{SECOND, Slot, State, host, slots};
 use super::plan::{Fault, NODES, Plan};
-use super::transactors::Transactors;
+use super::transactional_producers::TransactionalProducers;
 use crate::tests::support::eligible_replicas_on;
 use keld_env::sim::{Crash, DiskOperation, Process, Simulation, SplitMix};
 use keld_env::{Clock as _, Monotonic};
@@ -27,7 +27,7 @@ const TRANSACTIONS_EVERY: u64 = 5;
 const MIRROR_EVERY: u64 = 25;
 const MIRRORED: u64 = 6;
 /// How long a cluster without faults may take to start or to converge.
-const REST_MAX: Duration = Duration::from_secs(90);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The report of a failed seed.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ struct World {
     random: SplitMix,
     oracle: Oracle,
     clients: Option<Arc<Clients>>,
-    transactors: Option<Arc<Transactors>>,
+    transactional_producers: Option<Arc<TransactionalProducers>>,
     mirror: Option<Mirror>,
     /// Pairs of hosts that are disconnected, until a time.
     cuts: Vec<(Vec<(String, String)>, Monotonic)>,
@@ -87,7 +87,7 @@ impl World {
                 steps: world.simulation.steps(),
                 faults: world.faults,
                 acknowledged: world.acknowledged(),
-                transactions: world.transactors.as_ref().map_or(0, |all| all.ended()),
+                transactions: world.transactional_producers.as_ref().map_or(0, |all| all.ended()),
             }),
             Err(reason) => {
                 let state = world.oracle.describe(&world.slots);
@@ -120,7 +120,7 @@ impl World {
             random,
             oracle: Oracle::new(&plan),
             clients: None,
-            transactors: None,
+            transactional_producers: None,
             mirror: (seed % MIRROR_EVERY == MIRRORED).then(|| Mirror::new(&plan)),
             cuts: Vec::new(),
             looks: 0,
@@ -175,8 +175,8 @@ impl World {
         }
         self.wait("everything is replicated", Self::is_at_rest)?;
         let clients = self.clients.clone().expect("there are clients by now");
-        if let Some(transactors) = self.transactors.clone() {
-            let checked = self.simulation.run(&self.client, transactors.check());
+        if let Some(transactional_producers) = self.transactional_producers.clone() {
+            let checked = self.simulation.run(&self.client, transactional_producers.check());
             checked.map_err(|stall| stall.to_string())??;
         }
         self.oracle.finish(&self.slots, &clients.history())
@@ -256,7 +256,8 @@ impl World {
         for (at, topic) in self.plan.topics.iter().enumerate() {
             if topic.is_transactional {
                 let partitions = topic.replicas.len() as i32;
-                self.transactors = Some(Transactors::start(&clients, at, partitions));
+                self.transactional_producers =
+                    Some(TransactionalProducers::start(&clients, at, partitions));
                 continue;
             }
             for index in 0..topic.replicas.len() {
@@ -275,7 +276,7 @@ impl World {
     }
 
     fn wait(&mut self, what: &str, is_so: impl Fn(&Self) -> bool) -> Result<(), String> {
-        let until = self.now() + REST_MAX;
+        let until = self.now() + SETTLE_TIMEOUT;
         while self.now() < until {
             self.step()?;
             // Often enough to be exact to a tenth of a second.
@@ -286,7 +287,7 @@ impl World {
         let image = self.oracle.image();
         let topics: Vec<_> = image.topics.values().map(|topic| &topic.partitions).collect();
         Err(format!(
-            "within {REST_MAX:?} not: {what}; {} producers; brokers {:?}; {topics:?}",
+            "within {SETTLE_TIMEOUT:?} not: {what}; {} producers; brokers {:?}; {topics:?}",
             self.clients.as_ref().map_or(0, |clients| clients.history().producing),
             image.brokers.values().map(|b| (b.id.get(), b.fenced)).collect::<Vec<_>>(),
         ))

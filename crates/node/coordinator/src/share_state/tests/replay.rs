@@ -3,7 +3,7 @@
 
 use super::world::{World, digest, partition};
 use crate::ReplyToken;
-use crate::share_state::{ShareStateConfig, ShareStateReply, StateBatch, StateCall};
+use crate::share_state::{ShareStateConfig, ShareStateOperation, ShareStateReply, StateBatch};
 use keld_types::{ErrorCode, Offset, TopicIdPartition};
 use proptest::prelude::{Just, Strategy, prop_oneof, proptest};
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ const GROUPS: [&str; 2] = ["a", "b"];
 
 #[derive(Clone, Debug)]
 enum Event {
-    Ask { group: usize, topic: u64, index: i32, call: StateCall },
+    Ask { group: usize, topic: u64, index: i32, call: ShareStateOperation },
     Prune,
     Advance { ms: u64 },
     DeleteTopic { topic: u64 },
@@ -34,19 +34,19 @@ fn batch() -> impl Strategy<Value = StateBatch> {
     )
 }
 
-fn call() -> impl Strategy<Value = StateCall> {
+fn call() -> impl Strategy<Value = ShareStateOperation> {
     let batches = proptest::collection::vec(batch(), 0..4);
     prop_oneof![
-        2 => (0..4_i32, -1..20_i64).prop_map(|(state_epoch, start)| StateCall::Initialize {
+        2 => (0..4_i32, -1..20_i64).prop_map(|(state_epoch, start)| ShareStateOperation::Initialize {
             state_epoch,
             start_offset: Offset::new(start),
         }),
-        2 => (0..4_i32).prop_map(|leader_epoch| StateCall::Read { leader_epoch }),
-        1 => Just(StateCall::ReadSummary),
+        2 => (0..4_i32).prop_map(|leader_epoch| ShareStateOperation::Read { leader_epoch }),
+        1 => Just(ShareStateOperation::ReadSummary),
         10 => (0..4_i32, 0..4_i32, -1..40_i64, -1..9_i32, batches).prop_map(
             |(state_epoch, leader_epoch, start, delivery_complete_count, batches)| {
                 let start_offset = Offset::new(start);
-                StateCall::Write {
+                ShareStateOperation::Write {
                     state_epoch,
                     leader_epoch,
                     start_offset,
@@ -55,7 +55,7 @@ fn call() -> impl Strategy<Value = StateCall> {
                 }
             },
         ),
-        1 => Just(StateCall::Delete),
+        1 => Just(ShareStateOperation::Delete),
     ]
 }
 
@@ -74,7 +74,7 @@ fn event() -> impl Strategy<Value = Event> {
 }
 
 /// A request that awaits its reply.
-type Open = (&'static str, TopicIdPartition, StateCall);
+type Open = (&'static str, TopicIdPartition, ShareStateOperation);
 
 #[derive(Default)]
 struct History {
@@ -100,14 +100,14 @@ impl History {
                 continue;
             }
             match call {
-                StateCall::Initialize { state_epoch, .. } => {
+                ShareStateOperation::Initialize { state_epoch, .. } => {
                     self.told.insert(key, (state_epoch, 0));
                 }
-                StateCall::Delete => {
+                ShareStateOperation::Delete => {
                     self.told.remove(&key);
                 }
-                StateCall::ReadSummary => {}
-                StateCall::Read { leader_epoch } => {
+                ShareStateOperation::ReadSummary => {}
+                ShareStateOperation::Read { leader_epoch } => {
                     if let Some((_, leader)) = self.told.get_mut(&key) {
                         assert!(leader_epoch >= *leader, "a fenced leader has read");
                         *leader = leader_epoch;
@@ -121,7 +121,7 @@ impl History {
                         next = batch.last_offset.next();
                     }
                 }
-                StateCall::Write { state_epoch, leader_epoch, .. } => {
+                ShareStateOperation::Write { state_epoch, leader_epoch, .. } => {
                     let (state, leader) = self.told.get(&key).copied().unwrap_or((0, 0));
                     assert!(
                         state_epoch >= state && leader_epoch >= leader,
@@ -173,7 +173,7 @@ proptest! {
         assert_eq!(live, digest(&world.load()), "replay of the pruned log differs");
         // After a new write, idle partitions are snapshotted again and the log prunes to its
         // minimum.
-        let call = StateCall::Initialize { state_epoch: 0, start_offset: Offset::ZERO };
+        let call = ShareStateOperation::Initialize { state_epoch: 0, start_offset: Offset::ZERO };
         world.ask("c", vec![(partition(2, 0), call)]);
         world.advance(Duration::from_secs(700));
         world.prune().expect("all is committed");

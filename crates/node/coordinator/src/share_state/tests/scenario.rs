@@ -6,8 +6,10 @@
 use super::world::{World, digest, partition};
 use crate::record::CoordinatorRecord;
 use crate::share_state::record::{self, Change};
-use crate::share_state::{ShareStateConfig, ShareStateReply, StateAnswer, StateBatch, StateCall};
-use crate::state_machine::Machine;
+use crate::share_state::{
+    ShareStateConfig, ShareStateOperation, ShareStateReply, ShareStateResult, StateBatch,
+};
+use crate::state_machine::CoordinatorMachine;
 use bytes::Bytes;
 use keld_scenario::{Given, Script, check};
 use keld_types::{ErrorCode, Offset, TopicIdPartition};
@@ -70,7 +72,7 @@ impl Script for Runner {
     }
 }
 
-fn answer(answer: &StateAnswer) -> String {
+fn answer(answer: &ShareStateResult) -> String {
     if !answer.error_code.is_none() {
         let message = answer.error_message.as_deref().unwrap_or_default();
         return format!("{} {message}", answer.error_code);
@@ -100,17 +102,17 @@ impl Runner {
         let leader_epoch = command.number("leader").unwrap_or(0);
         let start_offset = Offset::new(command.number("start").unwrap_or(-1));
         let call = match command.verb {
-            "initialize" => StateCall::Initialize { state_epoch, start_offset },
-            "read" => StateCall::Read { leader_epoch },
-            "summary" => StateCall::ReadSummary,
-            "write" => StateCall::Write {
+            "initialize" => ShareStateOperation::Initialize { state_epoch, start_offset },
+            "read" => ShareStateOperation::Read { leader_epoch },
+            "summary" => ShareStateOperation::ReadSummary,
+            "write" => ShareStateOperation::Write {
                 state_epoch,
                 leader_epoch,
                 start_offset,
                 delivery_complete_count: command.number("complete").unwrap_or(-1),
                 batches: command.words[1..].iter().map(|it| batch(it)).collect(),
             },
-            "delete" => StateCall::Delete,
+            "delete" => ShareStateOperation::Delete,
             _other => return self.act(command),
         };
         let many = command.words.iter().filter(|it| it.contains('/') && command.verb != "write");

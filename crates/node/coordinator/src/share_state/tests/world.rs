@@ -2,9 +2,9 @@
 
 use crate::record::CoordinatorRecord;
 use crate::share_state::{
-    ShareStateConfig, ShareStateReply, ShareStateShard, ShareStateStep, StateCall,
+    ShareStateConfig, ShareStateOperation, ShareStateReply, ShareStateShard, ShareStateStep,
 };
-use crate::{Machine, Now, ReplyToken};
+use crate::{CoordinatorMachine, Now, ReplyToken};
 use keld_types::{
     ErrorCode, GroupId, Offset, PartitionIndex, TopicId, TopicIdPartition, TopicName, Uuid,
 };
@@ -61,7 +61,7 @@ impl World {
     pub(super) fn ask(
         &mut self,
         group: &str,
-        calls: Vec<(TopicIdPartition, StateCall)>,
+        calls: Vec<(TopicIdPartition, ShareStateOperation)>,
     ) -> ReplyToken {
         let token = self.token();
         let gone = self.gone.clone();

@@ -64,7 +64,7 @@ impl TestShareGroup {
             let none = Vec::new();
             let (done, failed) = if is_done { (&partitions, &none) } else { (&none, &partitions) };
             let (token, now) = (world.token(), world.now);
-            let step = world.shard.share_states_begun(group, done, failed, token, now);
+            let step = world.shard.share_states_initialized(group, done, failed, token, now);
             world.drive(step);
         }
     }

@@ -86,7 +86,8 @@ impl Runner {
         let failed = command.option("failed").unwrap_or_default();
         let failed = ids(&mut failed.split(',').filter(|place| !place.is_empty()));
         let (token, now) = (self.world.token(), self.world.now);
-        let step = self.world.shard.share_states_begun(group(command), &done, &failed, token, now);
+        let step =
+            self.world.shard.share_states_initialized(group(command), &done, &failed, token, now);
         self.world.drive(step);
     }
 

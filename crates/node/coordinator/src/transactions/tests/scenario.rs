@@ -5,7 +5,7 @@
 
 use super::world::{World, compact, digest};
 use crate::record::CoordinatorRecord;
-use crate::state_machine::Machine;
+use crate::state_machine::CoordinatorMachine;
 use crate::transactions::transaction::{Transaction, TransactionStatus};
 use crate::transactions::{
     AddPartitions, EndTransaction, Initialize, Producer, TransactionConfig, TransactionReply,

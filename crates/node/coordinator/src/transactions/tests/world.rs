@@ -4,7 +4,7 @@ use crate::record::CoordinatorRecord;
 use crate::transactions::{
     EndedTransaction, TransactionConfig, TransactionReply, TransactionShard, TransactionStep,
 };
-use crate::{Machine, Now, ReplyToken};
+use crate::{CoordinatorMachine, Now, ReplyToken};
 use keld_types::{ErrorCode, Offset, ProducerId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -95,7 +95,7 @@ impl World {
         while self.runner.is_none() {
             let token = self.token();
             self.runner = Some(token);
-            let step = self.shard.fetch_errands(token);
+            let step = self.shard.fetch_pending_markers(token);
             self.drive_one(step);
         }
         if std::mem::take(&mut self.owes_producer_id) {
@@ -142,7 +142,7 @@ impl World {
                 continue;
             }
             self.runner = None;
-            if let TransactionReply::Errands(pending_markers) = reply {
+            if let TransactionReply::PendingMarkers(pending_markers) = reply {
                 self.ended.extend(pending_markers.ended);
                 self.owes_producer_id |= pending_markers.needs_producer_id;
             }

@@ -2,8 +2,8 @@
 
 use super::{node, place_given};
 use keld_raft::{
-    BatchSummary, BeginQuorumEpoch, Effect, ElectionState, EndQuorumEpoch, EpochAnswer, Fetch,
-    FetchOutcome, FetchSnapshot, FetchSnapshotAnswer, Input, LogView, Millis, OffsetAndEpoch,
+    BatchSummary, BeginQuorumEpoch, Effect, ElectionState, EndQuorumEpoch, EpochReply, Fetch,
+    FetchOutcome, FetchSnapshot, FetchSnapshotReply, Input, LogView, Millis, OffsetAndEpoch,
     RaftCode, RaftConfig, RaftNode, ReplicaKey, Request, RequestId, Response, RoleName, Vote,
     VoterChange, VoterSet,
 };
@@ -479,10 +479,10 @@ impl World {
         &mut self,
         id: i32,
         to: i32,
-        answer: EpochAnswer,
+        answer: EpochReply,
         snapshot: OffsetAndEpoch,
         position: usize,
-    ) -> (FetchSnapshotAnswer, Vec<Entry>) {
+    ) -> (FetchSnapshotReply, Vec<Entry>) {
         let size = position_of(snapshot.offset);
         let machine = &self.machines[&id];
         let (code, piece) = if machine.snapshot != Some(snapshot) {
@@ -495,8 +495,8 @@ impl World {
         } else {
             (RaftCode::None, machine.entries[position..size.min(position + PIECE)].to_vec())
         };
-        let answer = FetchSnapshotAnswer {
-            answer: EpochAnswer { code, ..answer },
+        let answer = FetchSnapshotReply {
+            answer: EpochReply { code, ..answer },
             snapshot,
             size: size as u64,
             position: position as u64,

@@ -14,7 +14,7 @@ use keld_transport::https::{Answer, Endpoint, Request};
 use ring::{digest, hmac};
 
 use crate::sinks::http::endpoint;
-use crate::worker_context::Place;
+use crate::worker_context::WorkerContext;
 
 /// The request timeout, which includes the transfer of large bodies.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -104,7 +104,7 @@ impl Signer {
 
 impl S3 {
     pub(super) async fn new(
-        place: &Place,
+        place: &WorkerContext,
         location: &str,
         options: &Options,
     ) -> Result<Self, String> {

@@ -9,7 +9,7 @@ use keld_env::{Disk, Env, OpenMode};
 use keld_pipes::Options;
 
 use super::s3::S3;
-use crate::worker_context::Place;
+use crate::worker_context::WorkerContext;
 
 /// The maximum size of a file that is read.
 const BYTES_MAX: u64 = 2 << 30;
@@ -22,7 +22,7 @@ pub(super) enum TableStorage {
 
 impl TableStorage {
     /// Opens the storage that `sink.location` names.
-    pub(super) async fn new(place: &Place, options: &Options) -> Result<Self, String> {
+    pub(super) async fn new(place: &WorkerContext, options: &Options) -> Result<Self, String> {
         let location = options.text("location").trim_end_matches('/');
         if location.starts_with("s3://") {
             let store = S3::new(place, location, options).await?;

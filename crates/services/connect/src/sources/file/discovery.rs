@@ -9,7 +9,7 @@ use std::sync::Arc;
 use keld_config::{InvalidText, Text};
 use keld_env::{Disk, File, FileKind, OpenMode};
 
-use crate::worker_context::Folders;
+use crate::worker_context::AllowedDirectories;
 
 /// The maximum number of bytes read from one file per round.
 const READ_BYTES: usize = 256 * 1024;
@@ -139,7 +139,7 @@ pub(super) struct ScanResult {
 pub(super) fn scan(
     disk: &dyn Disk,
     globs: &[Glob],
-    folders: &Folders,
+    folders: &AllowedDirectories,
     known: BTreeMap<FileId, String>,
     lost: Vec<(FileId, String)>,
 ) -> ScanResult {
@@ -185,7 +185,11 @@ type Opened = (Arc<dyn File>, u64, Vec<u8>);
 pub(super) type ReadRequest = (Arc<dyn File>, u64);
 
 /// Opens a text file. Returns `None` for anything else.
-fn open(disk: &dyn Disk, path: &Path, folders: &Folders) -> Result<Option<Opened>, String> {
+fn open(
+    disk: &dyn Disk,
+    path: &Path,
+    folders: &AllowedDirectories,
+) -> Result<Option<Opened>, String> {
     if !matches!(disk.stat(path), Ok(Some((FileKind::File, _)))) {
         return Ok(None);
     }
@@ -277,7 +281,7 @@ mod tests {
             std::fs::write(path, text).expect("written");
         }
         let glob = Glob::parse(&format!("{}/*/*.log", root.path().display())).expect("valid");
-        let folders = Folders::Below(vec![root.path().join("b")]);
+        let folders = AllowedDirectories::Below(vec![root.path().join("b")]);
         let found = scan(&OsDisk, &[glob], &folders, BTreeMap::new(), Vec::new());
         let names: Vec<&str> = found.new.iter().map(|new| &*new.path).collect();
         assert_eq!(names, [root.path().join("b/x.log").to_str().expect("text")]);

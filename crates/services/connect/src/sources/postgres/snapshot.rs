@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use keld_env::Env;
-use keld_pipes::postgres::{Changes, Column, Table, Type, literal};
+use keld_pipes::postgres::{Column, PgOutputDecoder, Table, Type, literal};
 use keld_transport::timer;
 
 use super::checkpoint::Checkpoint;
@@ -24,7 +24,7 @@ const LOCK_POLL: Duration = Duration::from_millis(250);
 /// One snapshot of some tables of a publication.
 pub(super) struct SnapshotReader<'a> {
     pub(super) login: &'a PgConfig,
-    pub(super) changes: &'a Changes,
+    pub(super) changes: &'a PgOutputDecoder,
     pub(super) publications: &'a Publications,
     /// The name of the exported snapshot.
     pub(super) snapshot: &'a str,

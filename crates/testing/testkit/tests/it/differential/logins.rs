@@ -2,7 +2,7 @@
 
 use super::engine::{Pair, Step, Talk};
 use keld_security::sasl::scram::ScramHash;
-use keld_security::sasl::{ClientExchange, ClientLogin};
+use keld_security::sasl::{ClientCredentials, ClientExchange};
 use keld_wire::Response;
 use keld_wire::messages as wire;
 
@@ -123,7 +123,7 @@ fn scram(pair: &mut Pair) {
             pair.converse(name, || recite([handshake(hash.mechanism(), 1), message(bytes, 2)]));
         }
         pair.converse("scram wrong password", || {
-            let login = ClientLogin::Scram {
+            let login = ClientCredentials::Scram {
                 hash,
                 user: "anna".to_owned(),
                 password: "wrong".to_owned(),
@@ -135,7 +135,7 @@ fn scram(pair: &mut Pair) {
 }
 
 /// A client that follows the SCRAM protocol.
-fn answering(hash: ScramHash, login: ClientLogin) -> Talk {
+fn answering(hash: ScramHash, login: ClientCredentials) -> Talk {
     let (mut client, first) = ClientExchange::begin(login, "fyko+d2lbbFgONRv9qkxdawL");
     let mut opening = vec![message(&first, 2), handshake(hash.mechanism(), 1)];
     Box::new(move |answer: Option<&Response>| match (opening.pop(), answer) {

@@ -1,9 +1,9 @@
 //! Fuzzes the input of pipes: application events, log lines, database changes and pipe definitions.
 
 use super::fuzz;
-use keld_pipes::postgres::Changes;
-use keld_pipes::syslog::Frames;
-use keld_pipes::{Event, Step, bodies, otlp};
+use keld_pipes::postgres::PgOutputDecoder;
+use keld_pipes::syslog::SyslogFramer;
+use keld_pipes::{Event, Transform, bodies, otlp};
 
 const NOW_NS: i64 = 1_800_000_000_000_000_000;
 
@@ -58,7 +58,7 @@ fn lines_of_machines() {
     ]);
     fuzz("syslog", &samples, |bytes| {
         written(Event::of_line(&String::from_utf8_lossy(bytes), NOW_NS));
-        let (mut frames, mut is_read) = (Frames::default(), false);
+        let (mut frames, mut is_read) = (SyslogFramer::default(), false);
         frames.push(bytes);
         while let Ok(Some(message)) = frames.next_message() {
             written(Event::of_syslog(&message, NOW_NS));
@@ -86,7 +86,7 @@ fn changes_of_databases() {
     let update = [&b"U\0\0\0\x07O"[..], &row, b"N", &row].concat();
     let samples = [relation.clone(), update.clone(), b"T\0\0\0\x01\0\0\0\0\x07".to_vec()];
     fuzz("pgoutput", &samples, |bytes| {
-        let mut changes = Changes::new("a", "b");
+        let mut changes = PgOutputDecoder::new("a", "b");
         [&relation, bytes, &update].iter().all(|message| changes.take(message, 1, 1).is_some())
     });
 }
@@ -99,5 +99,5 @@ fn steps() {
         "enrich customers by .a as .b or fail",
         "route payments if .logger ~ '^pay'",
     ]);
-    fuzz("steps", &samples, |bytes| Step::parse(&String::from_utf8_lossy(bytes)).is_ok());
+    fuzz("steps", &samples, |bytes| Transform::parse(&String::from_utf8_lossy(bytes)).is_ok());
 }

@@ -7,7 +7,7 @@ use keld_client::{Admin, ApiError, QuotaEntity, QuotaMatch, ScramChange};
 use keld_security::sasl::scram::{ITERATIONS_MIN, ScramHash};
 
 use super::added;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::Options;
 use crate::shared::exception;
@@ -83,7 +83,7 @@ impl QuotaTarget {
     }
 }
 
-pub(super) async fn describe(console: &mut Console, admin: &Admin, whom: &QuotaTarget) -> Outcome {
+pub(super) async fn describe(console: &mut Terminal, admin: &Admin, whom: &QuotaTarget) -> Outcome {
     for (entity, quotas) in admin.describe_client_quotas(&whom.wanted()?).await? {
         let parts = [USERS, CLIENTS, IPS].into_iter().filter_map(|kind| {
             let (key, shown) = names_of(kind);
@@ -126,7 +126,7 @@ pub(in crate::scripts) fn in_java(value: f64) -> String {
 }
 
 pub(super) async fn alter(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     whom: &QuotaTarget,
     options: &Options,

@@ -6,7 +6,7 @@ use keld_record::{RecordBatch, decrement_sequence};
 
 use super::log::BatchReader;
 use super::{Choice, Findings, absolute, base_offset};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 
 /// Entries of an offset index: relative offset (4 bytes), position (4 bytes).
@@ -23,7 +23,7 @@ fn read_offsets(path: &Path) -> Result<Vec<(i64, u64)>, Failure> {
 }
 
 pub(super) fn offsets(
-    console: &mut Console,
+    console: &mut Terminal,
     path: &Path,
     choice: Choice,
     findings: &mut Findings,
@@ -64,7 +64,7 @@ pub(super) fn offsets(
 }
 
 pub(super) fn times(
-    console: &mut Console,
+    console: &mut Terminal,
     path: &Path,
     choice: Choice,
     findings: &mut Findings,
@@ -124,7 +124,7 @@ pub(super) fn times(
 }
 
 /// Dumps a producer snapshot: version (2 bytes), CRC (4), count (4), then 46 bytes per producer.
-pub(super) fn producers(console: &mut Console, path: &Path) -> Outcome {
+pub(super) fn producers(console: &mut Terminal, path: &Path) -> Outcome {
     let bytes = std::fs::read(path)?;
     if bytes.len() < 10 {
         console.error("Snapshot is too short to hold its header");
@@ -163,7 +163,7 @@ pub(super) fn producers(console: &mut Console, path: &Path) -> Outcome {
 }
 
 /// Dumps a transaction index: a version (2 bytes) and four 8-byte numbers per aborted transaction.
-pub(super) fn transactions(console: &mut Console, path: &Path) -> Outcome {
+pub(super) fn transactions(console: &mut Terminal, path: &Path) -> Outcome {
     for entry in std::fs::read(path)?.chunks_exact(34) {
         let mut field = Fields(entry);
         console.line(format!(

@@ -6,16 +6,16 @@ use std::path::Path;
 
 use bytes::Bytes;
 use keld_record::{
-    BatchError, BatchHeader, HEADER_LENGTH, LOG_OVERHEAD, Record, RecordBatch, batch_of_old,
+    BatchError, BatchHeader, HEADER_LENGTH, LOG_OVERHEAD, Record, RecordBatch, convert_legacy,
     increment_sequence,
 };
 
 use super::{Choice, Findings, absolute, base_offset, control};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 
 pub(super) fn dump(
-    console: &mut Console,
+    console: &mut Terminal,
     path: &Path,
     choice: Choice,
     findings: &mut Findings,
@@ -135,7 +135,7 @@ impl BatchReader {
         let bytes = Bytes::from(bytes);
         let old = (magic < 2).then_some(Old { header, magic });
         let batch = match old {
-            Some(_) => batch_of_old(&bytes, true).map(|(batch, _)| batch),
+            Some(_) => convert_legacy(&bytes, true).map(|(batch, _)| batch),
             None => RecordBatch::parse(&bytes),
         };
         let batch = batch.map_err(|error| damaged(&error))?;

@@ -6,7 +6,7 @@ use keld_client::{Client, Consumer, ConsumerConfig, OffsetReset, RebalanceEvent}
 use keld_env::Env;
 use keld_types::GroupId;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::moment;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
@@ -68,7 +68,7 @@ impl Read {
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {

@@ -11,7 +11,7 @@ use keld_env::Env;
 use keld_record::Header;
 use keld_types::TopicPartition;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::measure::{Figures, Letters};
 use crate::options::{OptionSpec, Options, value};
@@ -47,7 +47,7 @@ const PLACES: [&str; 6] = [
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Converts positional arguments to named options.
-pub(in crate::scripts) fn named(console: &mut Console, arguments: &[String]) -> Vec<String> {
+pub(in crate::scripts) fn named(console: &mut Terminal, arguments: &[String]) -> Vec<String> {
     if arguments.len() < 5 || arguments.iter().any(|word| word.starts_with("--")) {
         return arguments.to_vec();
     }
@@ -61,7 +61,7 @@ pub(in crate::scripts) fn named(console: &mut Console, arguments: &[String]) -> 
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {

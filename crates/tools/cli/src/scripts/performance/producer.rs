@@ -8,7 +8,7 @@ use keld_client::{Client, Producer};
 use keld_config::Properties;
 use keld_env::Env;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::format::unescape;
 use crate::measure::{Figures, Letters, Load, Tally, produce};
@@ -60,7 +60,7 @@ pub(in crate::scripts) fn single(arguments: &[String]) -> Vec<String> {
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -182,7 +182,7 @@ impl Payload {
 
 /// Prints periodic progress lines.
 struct Shown<'a> {
-    console: &'a mut Console,
+    console: &'a mut Terminal,
     interval: Duration,
 }
 

@@ -8,7 +8,7 @@ use keld_client::{Client, ShareConsumer, ShareConsumerConfig};
 use keld_env::Env;
 use keld_types::GroupId;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::moment;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
@@ -68,7 +68,7 @@ fn time(ms: i64) -> String {
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {

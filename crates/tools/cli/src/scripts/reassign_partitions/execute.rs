@@ -10,7 +10,7 @@ use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use super::file::{Plan, Replica};
 use super::verify::{DirectoryMove, directory_moves};
 use super::{Replicas, as_json, clear_throttles, places_of, refusals, replicas};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::shared::{joined, words};
 use crate::throttle;
@@ -36,7 +36,7 @@ pub(super) struct Limits {
 }
 
 pub(super) async fn execute(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     admin: &Admin,
     plan: Plan,
@@ -120,7 +120,7 @@ async fn present(admin: &Admin, proposed: &Replicas) -> Result<Replicas, Failure
 
 /// Requests log directory moves, retrying for replicas that are not on their broker yet.
 async fn move_directories(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     admin: &Admin,
     mut waiting: BTreeMap<Replica, String>,
@@ -170,7 +170,7 @@ async fn move_directories(
 }
 
 pub(super) async fn cancel(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     admin: &Admin,
     plan: &Plan,

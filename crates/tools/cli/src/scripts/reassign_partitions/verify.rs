@@ -7,7 +7,7 @@ use keld_types::{BrokerId, TopicName, TopicPartition};
 
 use super::file::{Plan, Replica};
 use super::{clear_throttles, replicas};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::shared::joined;
 
@@ -74,7 +74,7 @@ pub(super) async fn directory_moves(
 }
 
 pub(super) async fn verify(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     plan: &Plan,
     keep_throttles: bool,

@@ -12,7 +12,7 @@ use keld_types::{GroupId, TopicPartition};
 use serde_json::{Value, json};
 
 use super::{place, record_data, tell};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::apply_settings;
@@ -39,7 +39,7 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
 ];
 
 pub(in crate::scripts) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -133,7 +133,7 @@ pub(in crate::scripts) async fn run(
 
 /// Reports consumed records and returns the offsets to commit.
 fn received(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     records: &[ConsumerRecord],
     verbose: bool,

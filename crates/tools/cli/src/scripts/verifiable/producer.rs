@@ -9,7 +9,7 @@ use keld_env::Env;
 use serde_json::json;
 
 use super::tell;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 use crate::options::{OptionSpec, Options, value};
 use crate::scripts::producer_config;
@@ -47,7 +47,7 @@ struct Done {
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -119,7 +119,7 @@ pub(in crate::scripts) async fn run(
 }
 
 fn report(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     topic: &keld_types::TopicName,
     (key, value): (&Option<String>, &str),

@@ -13,7 +13,7 @@ use keld_types::{GroupId, TopicPartition};
 use serde_json::{Value, json};
 
 use super::{place, record_data, tell};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::apply_share_settings;
@@ -96,7 +96,7 @@ fn name(kind: AcknowledgeType) -> &'static str {
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {

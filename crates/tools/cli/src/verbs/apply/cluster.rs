@@ -8,7 +8,7 @@ use keld_client::{
     Admin, ApiError, ClientError, ConfigOperation, ConfigResource, ConfigResourceType, QuotaEntity,
     QuotaMatch, ScramChange,
 };
-use keld_links::is_of_links;
+use keld_links::is_link_option;
 use keld_security::acl::{Acl, AclFilter};
 use keld_security::sasl::scram::ITERATIONS_MIN;
 use keld_types::ErrorCode;
@@ -91,7 +91,7 @@ impl Cluster {
             // Config source 1 is a topic override; 3 is a dynamic cluster-wide broker default.
             let own = if resource.resource_type == ConfigResourceType::Topic { 1 } else { 3 };
             let entries =
-                entries.into_iter().filter(|it| it.source == own && !is_of_links(&it.name));
+                entries.into_iter().filter(|it| it.source == own && !is_link_option(&it.name));
             let settings = entries.map(|entry| (entry.name, entry.value)).collect();
             match there.topics.iter_mut().find(|(name, _)| name.as_str() == resource.name) {
                 Some((_, present)) => present.settings = settings,

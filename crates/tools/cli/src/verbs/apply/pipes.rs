@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use keld_pipes::{Change, Classes, Kinds, Pipe, State};
+use keld_pipes::{Change, Classes, ConnectorTypes, Pipe, State};
 
 use super::setting::Setting;
 use crate::failure::Failure;
@@ -38,7 +38,7 @@ pub(super) fn differences(
     pipes: Option<&BTreeMap<String, Settings>>,
     classes: Option<&Settings>,
     there: &State,
-    kinds: Kinds,
+    kinds: ConnectorTypes,
 ) -> Result<Differences, Failure> {
     let mut found = Differences::default();
     if let Some(settings) = classes {
@@ -96,7 +96,7 @@ fn compared(from: &Settings, to: &Settings) -> Vec<Setting> {
 
 #[cfg(test)]
 mod tests {
-    use keld_pipes::{Declared, Form, Kind, Setting as Known};
+    use keld_pipes::{Form, Kind, PipeDefinition, Setting as Known};
 
     use super::*;
 
@@ -105,7 +105,7 @@ mod tests {
         about: "",
         settings: &[Known { name: "token", default: Some(""), form: Form::Secret, about: "" }],
     };
-    const KINDS: Kinds = Kinds { sources: &[&WEB], sinks: &[] };
+    const KINDS: ConnectorTypes = ConnectorTypes { sources: &[&WEB], sinks: &[] };
 
     fn settings(text: &str) -> Settings {
         let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn only_what_differs_is_changed_and_secrets_are_not_told() {
-        let declared = |text| Declared { settings: settings(text), is_paused: false };
+        let declared = |text| PipeDefinition { settings: settings(text), is_paused: false };
         let pipes = [("same", "source=web"), ("other", "source=web"), ("old", "source=web to=a")];
         let pipes = pipes.map(|(name, text)| (name.to_owned(), declared(text)));
         let there = State { pipes: pipes.into(), ..State::default() };

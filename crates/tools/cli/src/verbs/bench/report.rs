@@ -3,7 +3,7 @@
 use indicatif::HumanCount;
 use serde_json::{Value, json};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::output::{Form, Rows};
 
 /// The width of a cluster's column. A longer cluster name is printed on its own line.
@@ -30,7 +30,7 @@ impl Measured {
     }
 }
 
-pub(super) fn print(console: &mut Console, all: &[Measured], what: &str, form: Form) {
+pub(super) fn print(console: &mut Terminal, all: &[Measured], what: &str, form: Form) {
     match form {
         Form::Json => rows(all).print(console, form),
         Form::Table => {
@@ -125,7 +125,7 @@ mod tests {
             measured("broker-1.example.com:9092", 7_123_456, [0.41, 1.9, 12.25, 31.0]),
             measured("127.0.0.1:9092", 3_561_728, [0.92, 3.8, 40.5, 212.75]),
         ];
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         print(&mut console, &all[1..], "records written, 1000 bytes each, 10 s", Form::Table);
         console.line("");
         print(&mut console, &all, "records written, 1000 bytes each, 10 s", Form::Table);

@@ -13,7 +13,7 @@ use super::execute::PlanExecutor;
 use super::plan::{self, Layout, Move};
 use super::report::{self, Plan};
 use super::survey::Survey;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::Form;
 use crate::verbs::{Connect, Shown};
@@ -40,7 +40,7 @@ pub(in crate::verbs) struct Drain {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, drain: Drain) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, drain: Drain) -> Outcome {
     let admin = drain.connect.admin(env)?;
     let (node, form) = (BrokerId::new(drain.node), drain.shown.form());
     let survey = Survey::take(&admin).await?;

@@ -14,7 +14,7 @@ use keld_env::{Env, Monotonic};
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 
 use super::plan::Move;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Failure;
 use crate::shared::words;
 use crate::stop::Stop;
@@ -62,7 +62,7 @@ impl PlanExecutor<'_> {
     /// Executes the moves. On Ctrl-C it returns an error and the started reassignments continue.
     pub(super) async fn carry(
         &self,
-        console: &mut Console,
+        console: &mut Terminal,
         moves: &[Move],
     ) -> Result<ExecutionReport, Failure> {
         let began = self.env.clock.monotonic();
@@ -89,7 +89,7 @@ impl PlanExecutor<'_> {
 
     async fn work(
         &self,
-        console: &mut Console,
+        console: &mut Terminal,
         moves: &[Move],
         shown: &mut Shown,
     ) -> Result<ExecutionReport, Failure> {
@@ -303,7 +303,7 @@ impl Shown {
         Self { bar, is_watched, moves: moves.len(), bytes, began, said: began }
     }
 
-    fn show(&mut self, console: &mut Console, now: Monotonic, moved: usize, arrived: u64) {
+    fn show(&mut self, console: &mut Terminal, now: Monotonic, moved: usize, arrived: u64) {
         let arrived = arrived.min(self.bytes);
         let left = remaining(now - self.began, arrived, self.bytes);
         let left = left.map(|left| format!(", about {} left", HumanDuration(left)));

@@ -19,7 +19,7 @@ use keld_wire::messages::DescribeQuorumResponse;
 use serde_json::{Value, json};
 
 use super::survey::{self, Survey};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, beside};
 
@@ -79,7 +79,12 @@ struct Symptoms {
     free_min: u8,
 }
 
-pub(super) async fn run(console: &mut Console, admin: &Admin, free_min: u8, form: Form) -> Outcome {
+pub(super) async fn run(
+    console: &mut Terminal,
+    admin: &Admin,
+    free_min: u8,
+    form: Form,
+) -> Outcome {
     let symptoms = gather(admin, free_min).await?;
     let findings = diagnose(&symptoms);
     let is_healthy = findings.iter().all(|finding| finding.level == Level::Note);
@@ -507,7 +512,7 @@ fn figures(symptoms: &Symptoms) -> (usize, usize, usize, usize) {
     (survey.brokers.len(), fenced, survey.topics.len(), partitions(survey).count())
 }
 
-fn print(console: &mut Console, symptoms: &Symptoms, findings: &[Finding]) {
+fn print(console: &mut Terminal, symptoms: &Symptoms, findings: &[Finding]) {
     let number = |level| findings.iter().filter(|finding| finding.level == level).count();
     let (critical, warnings) = (number(Level::Critical), number(Level::Warning));
     let verdict = match (critical, warnings) {

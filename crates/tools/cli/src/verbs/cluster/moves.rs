@@ -7,14 +7,14 @@ use keld_types::{BrokerId, ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
 use super::survey::sizes;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::shared::words;
 use crate::throttle;
 use crate::verbs::Shown;
 
-pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, admin: &Admin, form: Form) -> Outcome {
     let moving = admin.list_reassignments(None).await?;
     let partitions: Vec<TopicPartition> = moving.keys().cloned().collect();
     // Skip the log directory query if nothing is being reassigned.
@@ -34,7 +34,7 @@ pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Out
 
 /// Cancels reassignments. The original replicas remain and the partial copies are deleted.
 pub(super) async fn cancel(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     wanted: &[String],
     shown: &Shown,

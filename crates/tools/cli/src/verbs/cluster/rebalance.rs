@@ -11,7 +11,7 @@ use super::execute::PlanExecutor;
 use super::plan::{self, Layout};
 use super::report::{self, Plan};
 use super::survey::Survey;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 use crate::output::Form;
 use crate::verbs::{Connect, Shown};
@@ -36,7 +36,7 @@ pub(in crate::verbs) struct Rebalance {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, rebalance: Rebalance) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, rebalance: Rebalance) -> Outcome {
     let admin = rebalance.connect.admin(env)?;
     let form = rebalance.shown.form();
     let survey = Survey::take(&admin).await?;

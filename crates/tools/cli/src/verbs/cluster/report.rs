@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::execute::ExecutionReport;
 use super::plan::{Layout, Move, estimate};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 
@@ -61,7 +61,7 @@ impl Plan<'_> {
     }
 
     /// Prints one row per change.
-    pub(super) fn print(&self, console: &mut Console, form: Form) {
+    pub(super) fn print(&self, console: &mut Terminal, form: Form) {
         if form == Form::Json {
             console.json(self.as_json());
             return;
@@ -113,7 +113,7 @@ fn ids(ids: &[BrokerId]) -> Value {
 }
 
 /// Prints the result of a plan. Fails if any partition did not end up as planned.
-pub(super) fn outcome(console: &mut Console, form: Form, carried: &ExecutionReport) -> Outcome {
+pub(super) fn outcome(console: &mut Terminal, form: Form, carried: &ExecutionReport) -> Outcome {
     if form == Form::Json {
         let failed: serde_json::Map<String, Value> = carried
             .failed

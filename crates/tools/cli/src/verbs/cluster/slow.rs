@@ -3,13 +3,13 @@
 use keld_client::Admin;
 use serde_json::{Value, json};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 use crate::moment;
 use crate::output::{Form, Rows};
 use crate::slow::{slowest, spent};
 
-pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, admin: &Admin, form: Form) -> Outcome {
     admin.client().refresh_topics([], false).await?;
     let requests = slowest(admin).await?;
     if form == Form::Json {

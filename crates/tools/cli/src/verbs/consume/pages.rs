@@ -16,7 +16,7 @@ use keld_types::{IsolationLevel, TopicPartition};
 
 use super::latest::detached;
 use super::positions::{Bounds, Start, described, read_stands, write_stands};
-use super::query::{Piece, Shown, Wanted};
+use super::query::{RecordChunk, RecordQuery, Shown};
 use crate::failure::{Failure, Refused};
 use crate::moment::{self, Moment};
 use crate::search::{Search, Stretch, stretches};
@@ -182,11 +182,11 @@ pub struct Records {
 
 impl Records {
     /// Resolves the page's start offsets.
-    pub async fn open(client: &Client, wanted: &Wanted) -> Result<Self, Refused> {
+    pub async fn open(client: &Client, wanted: &RecordQuery) -> Result<Self, Refused> {
         Ok(Self::begin(client, wanted).await?)
     }
 
-    async fn begin(client: &Client, wanted: &Wanted) -> Result<Self, Failure> {
+    async fn begin(client: &Client, wanted: &RecordQuery) -> Result<Self, Failure> {
         let search = Search::new(&wanted.patterns, wanted.ignore_case, &wanted.conditions)?;
         let admin = Admin::new(client.clone());
         let topic = topic_name(&wanted.topic)?;
@@ -249,7 +249,7 @@ impl Records {
 
     /// Returns the next records with the scan progress, or `None` at the end of the page. The
     /// records may be empty.
-    pub async fn next(&mut self) -> Result<Option<Piece>, Refused> {
+    pub async fn next(&mut self) -> Result<Option<RecordChunk>, Refused> {
         let is_through = |part: &Part| part.left.is_empty() && part.found.is_empty();
         if self.room == 0 || self.parts.iter().all(is_through) {
             return Ok(None);
@@ -265,7 +265,7 @@ impl Records {
         for record in self.take() {
             records.push(self.source.shown.json(record).await);
         }
-        Ok(Some(Piece {
+        Ok(Some(RecordChunk {
             records,
             looked: self.effort.records,
             bytes: self.effort.bytes,

@@ -12,7 +12,7 @@ use crate::schemas::{Schemas, ValueFormat};
 
 /// A record query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Wanted {
+pub struct RecordQuery {
     /// The topic.
     pub topic: String,
     /// One partition, or `None` for all.
@@ -37,7 +37,7 @@ pub struct Wanted {
 
 /// A chunk of a page's records, with the scan progress.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Piece {
+pub struct RecordChunk {
     /// The records in the format of `keld consume -J`, with optional extra fields. `value_schema`
     /// is the schema ID, `value_problem` a decoding error, and `value_bytes` the original length of
     /// a truncated value. Keys have the same fields, and a truncated header has `value_bytes`.
@@ -72,7 +72,7 @@ struct Known {
 }
 
 impl Shown {
-    pub(super) fn new(client: &Client, wanted: &Wanted) -> Self {
+    pub(super) fn new(client: &Client, wanted: &RecordQuery) -> Self {
         let format = if wanted.is_raw { ValueFormat::Raw } else { ValueFormat::Auto };
         let schemas = Schemas::new(client, format);
         let known = |schemas| Mutex::new(Known { schemas, missing: BTreeSet::new() });

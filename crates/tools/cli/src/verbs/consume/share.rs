@@ -8,7 +8,7 @@ use keld_env::Env;
 use keld_types::{GroupId, TopicName};
 
 use super::Consume;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::format::Format;
 use crate::schemas::Schemas;
@@ -18,7 +18,7 @@ use crate::stop::Stop;
 
 /// Consumes from a share group and accepts each printed record.
 pub(super) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     (verb, group): (&Consume, &str),
     (settings, format): (&Properties, &Format),

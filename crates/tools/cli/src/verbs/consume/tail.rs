@@ -9,7 +9,7 @@ use keld_types::Offset;
 
 use super::latest::detached;
 use super::positions::{partitions, read_stands, write_stands};
-use super::query::{Piece, Shown, Wanted};
+use super::query::{RecordChunk, RecordQuery, Shown};
 use crate::failure::{Failure, Refused};
 use crate::search::Search;
 use crate::shared::topic_name;
@@ -37,11 +37,11 @@ pub struct Tail {
 
 impl Tail {
     /// Starts at the cursor in `wanted`, or else at the end of each partition.
-    pub async fn open(client: &Client, wanted: &Wanted) -> Result<Self, Refused> {
+    pub async fn open(client: &Client, wanted: &RecordQuery) -> Result<Self, Refused> {
         Ok(Self::begin(client, wanted).await?)
     }
 
-    async fn begin(client: &Client, wanted: &Wanted) -> Result<Self, Failure> {
+    async fn begin(client: &Client, wanted: &RecordQuery) -> Result<Self, Failure> {
         let search = Search::new(&wanted.patterns, wanted.ignore_case, &wanted.conditions)?;
         let topic = topic_name(&wanted.topic)?;
         let admin = Admin::new(client.clone());
@@ -65,11 +65,11 @@ impl Tail {
     }
 
     /// Returns the records since the last call, or an empty chunk after one idle second.
-    pub async fn next(&mut self) -> Result<Piece, Refused> {
+    pub async fn next(&mut self) -> Result<RecordChunk, Refused> {
         Ok(self.gather().await?)
     }
 
-    async fn gather(&mut self) -> Result<Piece, Failure> {
+    async fn gather(&mut self) -> Result<RecordChunk, Failure> {
         let clock = Arc::clone(&self.client.env().clock);
         let began = clock.monotonic();
         let (mut found, mut skipped) = (VecDeque::new(), 0);
@@ -106,6 +106,6 @@ impl Tail {
         let next = next.iter().map(|(name, at)| (name.partition, at.offset.get()));
         let next = Some(write_stands(next)).filter(|next| !next.is_empty());
         let (looked, bytes) = (self.looked, self.bytes);
-        Ok(Piece { records, looked, bytes, skipped, next, ..Piece::default() })
+        Ok(RecordChunk { records, looked, bytes, skipped, next, ..RecordChunk::default() })
     }
 }

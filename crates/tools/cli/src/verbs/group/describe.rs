@@ -10,7 +10,7 @@ use keld_types::{GroupId, IsolationLevel, TopicPartition};
 use serde_json::{Value, json};
 
 use super::progress::{Pace, Progress, Unread, look_again, paces};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::shared::words;
@@ -102,7 +102,7 @@ impl Measured {
 }
 
 pub(super) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     group: GroupId,
     measure: &Measure,

@@ -29,7 +29,7 @@ use serde_json::json;
 
 use super::describe::Measure;
 use super::progress::{Progress, Unread, look_again};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::hanging;
 use crate::output::Form;
@@ -74,7 +74,7 @@ struct Symptoms {
 }
 
 pub(super) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     group: GroupId,
     measure: &Measure,

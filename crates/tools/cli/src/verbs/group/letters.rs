@@ -6,12 +6,12 @@ use keld_types::{PartitionIndex, TopicName, TopicPartition};
 use serde_json::json;
 
 use super::redrive::{TOPIC_OPTION, reader};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 use crate::output::{Form, Rows};
 use crate::verbs::consume::bounds;
 
-pub(super) async fn run(console: &mut Console, admin: &Admin, form: Form) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, admin: &Admin, form: Form) -> Outcome {
     let groups = admin.list_groups(&[], &["share".to_owned()]).await?;
     let groups: Vec<ConfigResource> = groups
         .iter()

@@ -26,7 +26,7 @@ use keld_types::{
 use serde_json::json;
 
 use super::super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::shared::words;
@@ -86,7 +86,7 @@ impl About {
     }
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verb: Redrive) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Redrive) -> Outcome {
     let settings = verb.connect.settings()?;
     let client = Client::lazy(env.clone(), verb.connect.config(&settings)?);
     let admin = Admin::new(client.clone());

@@ -8,7 +8,7 @@ use keld_env::Env;
 
 use super::LinkName;
 use super::query::{self, all_brokers};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::shared::words;
 
@@ -22,7 +22,7 @@ pub(super) async fn alter(admin: &Admin, changes: &Changes) -> Outcome {
 }
 
 pub(super) async fn pause(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     one: LinkName,
     is_paused: bool,
@@ -39,7 +39,7 @@ pub(super) async fn pause(
     Ok(())
 }
 
-pub(super) async fn delete(console: &mut Console, env: &Env, one: LinkName) -> Outcome {
+pub(super) async fn delete(console: &mut Terminal, env: &Env, one: LinkName) -> Outcome {
     let admin = one.connect.admin(env)?;
     let options = query::link(&admin, &one.link).await?;
     let mirrors = query::mirrors(&admin).await?;

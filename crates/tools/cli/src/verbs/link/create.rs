@@ -7,13 +7,13 @@ use clap::Args;
 use keld_client::{Admin, ConfigOperation};
 use keld_config::{LinkConfig, Properties, link_option};
 use keld_env::Env;
-use keld_links::{Choice, stays_home};
+use keld_links::{NameFilter, is_cluster_internal};
 use keld_types::TopicName;
 use serde_json::json;
 
 use super::describe;
 use super::query::{self, all_brokers};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::{Form, Rows};
@@ -75,7 +75,7 @@ struct SourceSummary {
     topics: Vec<(TopicName, usize)>,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, create: Create) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, create: Create) -> Outcome {
     let source = source_settings(&create)?;
     let mut options: BTreeMap<String, String> =
         source.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -134,7 +134,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, create: Create) -> Out
 
 /// Waits until every expected topic is mirrored or has a reported problem.
 async fn wait_for_mirrors(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     admin: &Admin,
     link: &str,
@@ -234,9 +234,9 @@ async fn inspect_source(
             .with_hint("--unseen makes the link all the same, if only the brokers reach it")
     })?;
     let own = metadata.topics.values();
-    let own = own.filter(|topic| !topic.is_internal && !stays_home(&topic.name));
+    let own = own.filter(|topic| !topic.is_internal && !is_cluster_internal(&topic.name));
     let names: Vec<&str> = own.clone().map(|topic| topic.name.as_str()).collect();
-    let choice = Choice::new(&config.topics, &config.topics_exclude);
+    let choice = NameFilter::new(&config.topics, &config.topics_exclude);
     let idle: Vec<&str> = choice.idle(&names).into_iter().filter(|it| *it != "*").collect();
     if !idle.is_empty() {
         return Err(Failure::failed(format!("the source has no topic {}", idle.join(", ")))

@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 
 use super::super::Shown;
 use super::query;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::Outcome;
 use crate::output::{Form, Rows};
 
 /// Topics that became writable within this time belong to one failover.
 const SAME_FAILOVER: Duration = Duration::from_secs(60);
 
-pub(super) async fn list(console: &mut Console, admin: &Admin, shown: &Shown) -> Outcome {
+pub(super) async fn list(console: &mut Terminal, admin: &Admin, shown: &Shown) -> Outcome {
     let mut rows =
         Rows::new(&["link", "source", "state", "topics", "behind_records", "behind_s", "what"]);
     let links = query::links(admin).await?;
@@ -58,7 +58,7 @@ fn is_stalled(partition: &PartitionReport) -> bool {
 }
 
 pub(super) async fn describe(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     name: &str,
     form: Form,

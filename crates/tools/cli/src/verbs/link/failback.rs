@@ -12,13 +12,13 @@ use keld_types::TopicName;
 use super::LinkTopics;
 use super::change::alter;
 use super::query;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 
 /// How long a broker may take to compare a topic. Longer than its own timeout for the source.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(25);
 
-pub(super) async fn run(console: &mut Console, env: &Env, target: LinkTopics) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, target: LinkTopics) -> Outcome {
     let (admin, link) = (target.connect.admin(env)?, &target.link);
     query::link(&admin, link).await?;
     let mirrors = query::mirrors(&admin).await?;
@@ -62,7 +62,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, target: LinkTopics) ->
 /// Refuses a topic that is unrelated to the source's. If that cannot be told now, the failback goes
 /// ahead: each leader repeats the comparison before it changes its log.
 async fn check_history(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     link: &str,
     topic: &TopicName,

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::LinkTopics;
 use super::change::{Changes, alter};
 use super::query::{self, Mirrors};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::stop::Stop;
@@ -55,7 +55,7 @@ async fn named_mirrors(
     Ok((named.iter().map(ToString::to_string).collect(), mirrors))
 }
 
-pub(super) async fn failover(console: &mut Console, env: &Env, target: LinkTopics) -> Outcome {
+pub(super) async fn failover(console: &mut Terminal, env: &Env, target: LinkTopics) -> Outcome {
     let admin = target.connect.admin(env)?;
     let (named, mirrors) = named_mirrors(&admin, &target).await?;
     let status = query::status(&admin, &target.link, &mirrors).await?;
@@ -73,7 +73,7 @@ pub(super) async fn failover(console: &mut Console, env: &Env, target: LinkTopic
     Ok(())
 }
 
-pub(super) async fn promote(console: &mut Console, env: &Env, promote: Promote) -> Outcome {
+pub(super) async fn promote(console: &mut Terminal, env: &Env, promote: Promote) -> Outcome {
     let Promote { target, timeout } = promote;
     let admin = target.connect.admin(env)?;
     let (named, mirrors) = named_mirrors(&admin, &target).await?;
@@ -108,7 +108,7 @@ impl Waiting<'_> {
     /// Polls until nothing blocks the promotion, printing what does. Returns the status that proves it.
     async fn until_complete(
         &self,
-        console: &mut Console,
+        console: &mut Terminal,
         promotion: &mut Promotion,
     ) -> Result<LinkStatus, Failure> {
         let clock = &self.admin.client().env().clock;
@@ -152,7 +152,7 @@ fn summary(blockers: &[Blocker]) -> Vec<String> {
 
 /// Removes the mirror options from `topics`, and prints what each may lack according to `status`.
 async fn make_writable(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     target: &LinkTopics,
     topics: &BTreeSet<String>,

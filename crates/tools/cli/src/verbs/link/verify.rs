@@ -16,7 +16,7 @@ use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartiti
 use serde_json::json;
 
 use super::query;
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Rows;
@@ -63,7 +63,7 @@ struct Compared {
     missing_at_end: i64,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, verify: Verify) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verify: Verify) -> Outcome {
     let own = verify.connect.admin(env)?;
     let options = query::link(&own, &verify.link).await?;
     let prefix = options.get("prefix").cloned().unwrap_or_default();

@@ -6,11 +6,11 @@ use std::io::Read as _;
 use clap::Args;
 use keld_client::{Client, ClientConfig};
 use keld_env::Env;
-use keld_pipes::{Classes, Item, Latest, Pipe, Way};
+use keld_pipes::{Classes, Item, LookupTables, Pipe, PipeDirection};
 use serde_json::{Value, json};
 
 use super::super::{Connect, Shown};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::output::Form;
@@ -46,8 +46,13 @@ pub(in crate::verbs) struct Trial {
 }
 
 /// Loads the lookup data and schema that the pipe's transforms need.
-async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Result<Latest, Failure> {
-    if trial.records.is_empty() && pipe.looked_up().next().is_some() {
+async fn latest(
+    env: &Env,
+    trial: &Trial,
+    pipe: &Pipe,
+    open: OpenPipes,
+) -> Result<LookupTables, Failure> {
+    if trial.records.is_empty() && pipe.lookup_topics().next().is_some() {
         let admin = trial.connect.admin(env)?;
         let latest = open(env, admin.client().clone()).latest(pipe).await;
         let hint = "--records TOPIC=FILE gives records where there is no cluster";
@@ -64,7 +69,7 @@ async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Resul
     for given in &trial.records {
         let wrong = || Failure::usage(format!("--records {given}: write TOPIC=FILE"));
         let (topic, file) = given.split_once('=').ok_or_else(wrong)?;
-        if !pipe.looked_up().any(|known| known == topic) {
+        if !pipe.lookup_topics().any(|known| known == topic) {
             return Err(Failure::usage(format!("--records {given}: no step looks into {topic}")));
         }
         let failed = |reason: String| Failure::failed(format!("{file}: {reason}"));
@@ -80,7 +85,7 @@ async fn latest(env: &Env, trial: &Trial, pipe: &Pipe, open: OpenPipes) -> Resul
 }
 
 pub(super) async fn run(
-    console: &mut Console,
+    console: &mut Terminal,
     env: &Env,
     trial: Trial,
     open: OpenPipes,
@@ -132,7 +137,7 @@ struct Told {
     end: BTreeMap<&'static str, String>,
 }
 
-fn follow(pipe: &Pipe, classes: &Classes, latest: &Latest, mut item: Item) -> Told {
+fn follow(pipe: &Pipe, classes: &Classes, latest: &LookupTables, mut item: Item) -> Told {
     let mut steps = vec![(String::new(), item.text().into_owned())];
     let mut end = BTreeMap::new();
     for step in &pipe.steps {
@@ -153,12 +158,12 @@ fn follow(pipe: &Pipe, classes: &Classes, latest: &Latest, mut item: Item) -> To
         }
     }
     match &pipe.way {
-        Way::In { .. } => {
+        PipeDirection::In { .. } => {
             let class = pipe.class_of(classes, &item);
             end.insert("topic", pipe.topic_of(class, &item).0);
             end.insert("class", class.name.clone());
         }
-        Way::Out { kind, .. } => {
+        PipeDirection::Out { kind, .. } => {
             end.insert("sink", kind.name.to_owned());
         }
     }

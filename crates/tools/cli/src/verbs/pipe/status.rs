@@ -4,7 +4,7 @@ use keld_client::Admin;
 use keld_pipes::{Counts, Kind, Pipe, State, Status};
 use serde_json::json;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::moment;
 use crate::output::{Form, Rows};
@@ -55,13 +55,13 @@ fn word(state: &State, name: &str) -> (&'static str, String) {
 /// A pipe's source and destination.
 fn way(pipe: &Pipe) -> (String, String) {
     match &pipe.way {
-        keld_pipes::Way::In { kind, to, .. } => (kind.name.to_owned(), to.clone()),
-        keld_pipes::Way::Out { from, kind, .. } => (from.join(","), kind.name.to_owned()),
+        keld_pipes::PipeDirection::In { kind, to, .. } => (kind.name.to_owned(), to.clone()),
+        keld_pipes::PipeDirection::Out { from, kind, .. } => (from.join(","), kind.name.to_owned()),
     }
 }
 
 pub(super) async fn list(
-    console: &mut Console,
+    console: &mut Terminal,
     pipes: &dyn Pipes,
     admin: &Admin,
     form: Form,
@@ -108,7 +108,7 @@ pub(super) fn counts(state: &State) -> Rows {
 }
 
 pub(super) async fn explain(
-    console: &mut Console,
+    console: &mut Terminal,
     pipes: &dyn Pipes,
     admin: &Admin,
     name: &str,
@@ -187,7 +187,7 @@ pub(super) async fn explain(
 }
 
 /// Prints the settings of a source or sink type.
-fn of_kind(console: &mut Console, what: &str, kind: &Kind, form: Form) {
+fn of_kind(console: &mut Terminal, what: &str, kind: &Kind, form: Form) {
     let mut rows = Rows::new(&["setting", "default", "what_it_is"]);
     for setting in kind.settings {
         let name = match setting.name.ends_with('.') {

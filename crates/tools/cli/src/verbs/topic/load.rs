@@ -25,7 +25,7 @@ use serde_json::json;
 
 pub(super) use self::sending::{Place, Sending};
 use crate::archive::{Contents, SavedTopic, survey};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::progress::{Progress, part, rate};
@@ -70,7 +70,7 @@ pub(in crate::verbs) struct Load {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, load: Load) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, load: Load) -> Outcome {
     let contents = look(console, env, &load).await?;
     let topic = contents.topic.clone().unwrap_or_default();
     if load.check {
@@ -129,7 +129,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, load: Load) -> Outcome
 }
 
 /// Verifies the whole file.
-async fn look(console: &mut Console, env: &Env, load: &Load) -> Result<Contents, Failure> {
+async fn look(console: &mut Terminal, env: &Env, load: &Load) -> Result<Contents, Failure> {
     let file = load.file.display();
     let mut progress = Progress::new(&env.clock);
     let at = Arc::new((AtomicU64::new(0), AtomicU64::new(1)));
@@ -178,7 +178,7 @@ async fn look(console: &mut Console, env: &Env, load: &Load) -> Result<Contents,
     Ok(contents)
 }
 
-fn print(console: &mut Console, topic: &SavedTopic, contents: &Contents, form: Form) {
+fn print(console: &mut Terminal, topic: &SavedTopic, contents: &Contents, form: Form) {
     let mut rows = Rows::new(&["topic", "partition", "first", "next", "records", "bytes"]);
     for (partition, stretch) in &contents.partitions {
         rows.push(vec![
@@ -203,7 +203,7 @@ fn print(console: &mut Console, topic: &SavedTopic, contents: &Contents, form: F
 /// Creates the topic, or checks that the existing one has enough partitions. Returns whether it was
 /// created.
 async fn prepare(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     name: &TopicName,
     saved: &SavedTopic,

@@ -13,7 +13,7 @@ use keld_wire::messages::offset_fetch_request::{
 };
 use serde_json::{Value, json};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;
 use crate::shared::{topic_name, words};
@@ -39,7 +39,7 @@ pub(in crate::verbs) struct Readers {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, readers: Readers) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, readers: Readers) -> Outcome {
     let admin = readers.connect.admin(env)?;
     let topic = topic_name(&readers.topic)?;
     if let Some(Err(error)) =

@@ -15,7 +15,7 @@ use keld_types::{GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
 
 use super::load::{Place, Sending, TIMESTAMP_TYPE, set_timestamp_type};
 use super::{readers, save};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::progress::{Progress, part};
 use crate::shared::{topic_name, words};
@@ -54,7 +54,7 @@ type Ends = BTreeMap<TopicPartition, i64>;
 /// The committed offsets for a topic, by group.
 type Committed = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
 
-pub(super) async fn run(console: &mut Console, env: &Env, rename: Rename) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, rename: Rename) -> Outcome {
     let Rename { topic, to, connect, shown } = rename;
     let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
     connect.confirm(console, &format!("rename {from} to {to}"))?;
@@ -103,7 +103,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, rename: Rename) -> Out
 }
 
 /// Copies the records up to the current end offsets.
-pub(super) async fn run_copy(console: &mut Console, env: &Env, verb: Copy) -> Outcome {
+pub(super) async fn run_copy(console: &mut Terminal, env: &Env, verb: Copy) -> Outcome {
     let (from, to) = (topic_name(&verb.topic)?, topic_name(&verb.to)?);
     let admin = verb.connect.admin(env)?;
     let (saved, _) = save::describe(&admin, &from).await?;
@@ -183,7 +183,7 @@ struct Copied {
 }
 
 async fn copy(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     (from, to): (&TopicName, &TopicName),
     ends: &Ends,

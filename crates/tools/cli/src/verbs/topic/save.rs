@@ -18,14 +18,14 @@ use keld_client::{
     Admin, ConfigEntry, ConfigResource, ConfigResourceType, OffsetSpec, SharedLog, TopicDescription,
 };
 use keld_env::Env;
-use keld_links::is_of_links;
+use keld_links::is_link_option;
 use keld_record::RecordBatch;
 use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::archive::{Contents, SavedTopic, Writer};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
 use crate::progress::{Progress, part, rate};
@@ -72,7 +72,7 @@ struct MissingRange {
     to: i64,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, save: Save) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, save: Save) -> Outcome {
     let admin = save.connect.admin(env)?;
     let name = topic_name(&save.topic)?;
     let path = save.file.unwrap_or_else(|| PathBuf::from(format!("{name}.keld")));
@@ -118,7 +118,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, save: Save) -> Outcome
 }
 
 fn tell(
-    console: &mut Console,
+    console: &mut Terminal,
     form: Form,
     path: &Path,
     (records, all, bytes): (u64, u64, u64),
@@ -158,7 +158,7 @@ pub(super) async fn describe(
     let mut configs = BTreeMap::new();
     for entries in admin.describe_configs(&[resource], false, false).await?.into_values() {
         // Config source 1 is a topic override.
-        let is_own = |entry: &ConfigEntry| entry.source == 1 && !is_of_links(&entry.name);
+        let is_own = |entry: &ConfigEntry| entry.source == 1 && !is_link_option(&entry.name);
         let own = entries?.into_iter().filter(is_own);
         configs.extend(own.filter_map(|entry| Some((entry.name, entry.value?))));
     }
@@ -187,7 +187,7 @@ fn check_same(known: &Contents, topic: &SavedTopic, path: &Path) -> Outcome {
 
 /// Computes the offset ranges missing from the file.
 async fn wanted(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     topic: &TopicDescription,
     known: &Contents,
@@ -240,7 +240,7 @@ impl Copying<'_> {
     /// every case.
     async fn copy(
         &mut self,
-        console: &mut Console,
+        console: &mut Terminal,
         mut writer: Writer,
         (wanted, all): (Vec<MissingRange>, u64),
         stop: &mut Stop,

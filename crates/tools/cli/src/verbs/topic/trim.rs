@@ -6,7 +6,7 @@ use keld_env::Env;
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 use serde_json::json;
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::output::Rows;
 use crate::shared::{topic_name, words};
@@ -33,7 +33,7 @@ pub(in crate::verbs) struct Trim {
     shown: Shown,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, trim: Trim) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, trim: Trim) -> Outcome {
     let admin = trim.connect.admin(env)?;
     let topic = topic_name(&trim.topic)?;
     let described = admin.describe_topics(std::slice::from_ref(&topic)).await?.remove(&topic);

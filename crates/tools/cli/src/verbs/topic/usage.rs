@@ -8,12 +8,12 @@ use clap::Args;
 use futures_util::future::join_all;
 use indicatif::{HumanBytes, HumanCount};
 use keld_client::{Admin, OffsetSpec};
-use keld_diagnostics::Question;
+use keld_diagnostics::DiagnosticsQuery;
 use keld_env::{Env, Monotonic};
 use keld_types::{BrokerId, IsolationLevel, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::diagnostics;
 use crate::failure::{Failure, Outcome};
 use crate::output::{Form, Rows};
@@ -39,7 +39,7 @@ pub(in crate::verbs) struct Usage {
     watch: Watch,
 }
 
-pub(super) async fn run(console: &mut Console, env: &Env, usage: Usage) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, usage: Usage) -> Outcome {
     let admin = usage.connect.admin(env)?;
     let names = super::parse(&usage.names)?;
     let mut watching = usage.watch.start(console, env)?;
@@ -52,7 +52,7 @@ pub(super) async fn run(console: &mut Console, env: &Env, usage: Usage) -> Outco
 }
 
 async fn answer(
-    console: &mut Console,
+    console: &mut Terminal,
     admin: &Admin,
     names: &[TopicName],
     usage: &Usage,
@@ -163,7 +163,7 @@ impl Look {
         let mut topics: BTreeMap<TopicName, Size> = listed
             .map(|topic| (topic.name, Size { partitions: topic.partitions, ..Size::default() }))
             .collect();
-        for (_, lines) in diagnostics::ask(admin, &Question::Sizes).await {
+        for (_, lines) in diagnostics::ask(admin, &DiagnosticsQuery::Sizes).await {
             let lines = lines.unwrap_or_default();
             // The first line is a count of the following lines.
             let Some((_, rows)) = lines.split_first() else { return Ok(None) };
@@ -245,7 +245,7 @@ mod tests {
         let start = Monotonic::default();
         let (before, now) =
             (look(start, 1_000, 9_000_000), look(start + Duration::from_secs(2), 5_000, 5_000_000));
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         rows(&before, &now, Form::Table).print(&mut console, Form::Table);
         assert_eq!(
             out.text(),

@@ -2,7 +2,7 @@
 
 use jiff::Zoned;
 use keld_client::Admin;
-use keld_diagnostics::{Day, MINUTE_MS, Merge, Question, Subject};
+use keld_diagnostics::{DiagnosticsQuery, MINUTE_MS, Merge, MetricSeries, Subject};
 use serde_json::{Value, json};
 
 use crate::diagnostics;
@@ -27,12 +27,14 @@ const FIGURES: [(&str, Merge, &str); 7] = [
 
 /// The merged 24-hour series of each metric.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Histories(pub(super) Vec<Day>);
+pub(super) struct Histories(pub(super) Vec<MetricSeries>);
 
 impl Histories {
     pub(super) async fn take(admin: &Admin, about: &Subject) -> Self {
-        let mut days: Vec<Day> = Vec::new();
-        for (_, lines) in diagnostics::ask(admin, &Question::Day(about.clone())).await {
+        let mut days: Vec<MetricSeries> = Vec::new();
+        for (_, lines) in
+            diagnostics::ask(admin, &DiagnosticsQuery::MetricSeries(about.clone())).await
+        {
             // The history of an unreachable node is omitted.
             for day in lines.unwrap_or_default().iter().filter_map(read) {
                 let how = FIGURES.iter().find(|(name, ..)| *name == day.figure);
@@ -50,7 +52,7 @@ impl Histories {
         self.0.is_empty()
     }
 
-    pub(super) fn of(&self, figure: &str) -> Option<&Day> {
+    pub(super) fn of(&self, figure: &str) -> Option<&MetricSeries> {
         self.0.iter().find(|day| day.figure == figure)
     }
 
@@ -66,7 +68,7 @@ impl Histories {
     }
 
     pub(super) fn json(&self) -> Value {
-        let day = |day: &Day| {
+        let day = |day: &MetricSeries| {
             json!({
                 "figure": day.figure, "unit": unit(&day.figure), "from_ms": day.first * MINUTE_MS,
                 "step_ms": MINUTE_MS, "values": day.values,
@@ -86,13 +88,13 @@ fn unit(figure: &str) -> &'static str {
     FIGURES.iter().find(|(name, ..)| *name == figure).map_or("", |(.., unit)| *unit)
 }
 
-fn read(line: &Value) -> Option<Day> {
+fn read(line: &Value) -> Option<MetricSeries> {
     let values = line["values"].as_array()?.iter().filter_map(Value::as_u64);
     let figure = line["figure"].as_str()?.to_owned();
-    Some(Day { figure, first: line["first"].as_i64()?, values: values.collect() })
+    Some(MetricSeries { figure, first: line["first"].as_i64()?, values: values.collect() })
 }
 
-fn line(day: &Day, now: &Zoned) -> String {
+fn line(day: &MetricSeries, now: &Zoned) -> String {
     let most = day.values.iter().copied().max().unwrap_or_default();
     let at = day.values.iter().position(|value| *value == most).unwrap_or_default();
     let at = i64::try_from(at).unwrap_or_default();
@@ -114,7 +116,8 @@ mod tests {
 
     #[test]
     fn a_day_is_drawn_in_a_line() {
-        let day = Day { figure: "written".to_owned(), first: 0, values: vec![0, 7, 70, 35] };
+        let day =
+            MetricSeries { figure: "written".to_owned(), first: 0, values: vec![0, 7, 70, 35] };
         let now = moment::now(0);
         let line = line(&day, &now);
         assert!(line.starts_with("▁▂█▅ records a minute: now 35, most 70 at 1970"), "{line}");

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use keld_client::Admin;
-use keld_diagnostics::{Question, Subject};
+use keld_diagnostics::{DiagnosticsQuery, Subject};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
@@ -81,7 +81,7 @@ impl Samples {
         about: &Subject,
         seconds: u32,
     ) -> Result<Self, Failure> {
-        let question = Question::Watch { subject: about.clone(), ms: seconds * 1_000 };
+        let question = DiagnosticsQuery::Watch { subject: about.clone(), ms: seconds * 1_000 };
         let mut seen = Self::default();
         for (broker, lines) in diagnostics::ask(admin, &question).await {
             match lines {

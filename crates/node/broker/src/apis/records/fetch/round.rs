@@ -1,7 +1,7 @@
 //! The results of a fetch so far and its remaining byte budget.
 
-use crate::apis::records::fetch_sessions::Interest;
-use keld_log::{ColdSpot, FetchData};
+use crate::apis::records::fetch_sessions::FetchParams;
+use keld_log::{CacheMiss, FetchData};
 use keld_replication::{Allowance, Partition, Read, Throttled};
 use keld_types::{BrokerId, ErrorCode};
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use std::sync::Arc;
 /// The results of one pass over all partitions.
 #[derive(Default)]
 pub(super) struct Round {
-    pub(super) results: Vec<Outcome>,
+    pub(super) results: Vec<PartitionResult>,
     /// Indexes of the results whose lookup missed the page cache, with the missing range.
-    pub(super) cold: Vec<(usize, ColdSpot)>,
+    pub(super) cold: Vec<(usize, CacheMiss)>,
     pub(super) bytes: usize,
     /// The part of `bytes` that counts against the replication throttle.
     pub(super) throttled_bytes: usize,
@@ -22,20 +22,20 @@ pub(super) struct Round {
 }
 
 /// The read result of one partition.
-pub(super) struct Outcome {
-    pub(super) interest: Interest,
+pub(super) struct PartitionResult {
+    pub(super) params: FetchParams,
     pub(super) partition: Option<Arc<Partition>>,
     pub(super) read: Result<Read, ErrorCode>,
     /// The preferred read replica.
-    pub(super) nearer: Option<BrokerId>,
+    pub(super) preferred: Option<BrokerId>,
 }
 
 /// A read result and the preferred read replica, if any.
-pub(super) type Found = (Result<Read, ErrorCode>, Option<BrokerId>);
+pub(super) type ReadResult = (Result<Read, ErrorCode>, Option<BrokerId>);
 
 /// The limits for reading one partition.
 #[derive(Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct ReadLimits {
     /// Bytes left by the other partitions.
     pub(super) left: usize,
     /// No other partition has returned data.
@@ -46,13 +46,13 @@ pub(super) struct Room {
 
 impl Round {
     /// The limits for reading the partition at index `place`.
-    pub(super) fn room(&self, place: usize, bytes_max: usize) -> Room {
+    pub(super) fn room(&self, place: usize, bytes_max: usize) -> ReadLimits {
         let own = self.results.get(place);
-        let others = self.bytes.saturating_sub(own.map_or(0, Outcome::bytes));
+        let others = self.bytes.saturating_sub(own.map_or(0, PartitionResult::bytes));
         let throttled =
-            self.throttled_bytes.saturating_sub(own.map_or(0, Outcome::throttled_bytes));
+            self.throttled_bytes.saturating_sub(own.map_or(0, PartitionResult::throttled_bytes));
         let allowance = self.allowance.unwrap_or(Allowance::Unlimited);
-        Room {
+        ReadLimits {
             left: bytes_max.saturating_sub(others),
             is_first: others == 0,
             allowance: allowance.less(u64::try_from(throttled).unwrap_or(u64::MAX)),
@@ -60,16 +60,16 @@ impl Round {
     }
 
     /// Stores or replaces the result at index `place`.
-    pub(super) fn put(&mut self, place: usize, found: Result<Found, ColdSpot>) {
+    pub(super) fn put(&mut self, place: usize, found: Result<ReadResult, CacheMiss>) {
         let Some(outcome) = self.results.get_mut(place) else { return };
         self.bytes = self.bytes.saturating_sub(outcome.bytes());
         self.throttled_bytes = self.throttled_bytes.saturating_sub(outcome.throttled_bytes());
         match found {
-            Ok((read, nearer)) => {
-                (outcome.read, outcome.nearer) = (read, nearer);
+            Ok((read, preferred)) => {
+                (outcome.read, outcome.preferred) = (read, preferred);
                 self.bytes += outcome.bytes();
                 self.throttled_bytes += outcome.throttled_bytes();
-                self.must_answer |= outcome.must_be_told();
+                self.must_answer |= outcome.must_respond_now();
             }
             Err(spot) => {
                 outcome.read = Err(ErrorCode::KAFKA_STORAGE_ERROR);
@@ -82,7 +82,7 @@ impl Round {
     /// end of a segment. Otherwise a consumer with a larger `min_bytes` would always wait until its
     /// deadline.
     pub(super) fn has_more(&self) -> bool {
-        let has_more = |outcome: &Outcome| outcome.data().is_some_and(|data| data.has_more);
+        let has_more = |outcome: &PartitionResult| outcome.data().is_some_and(|data| data.has_more);
         self.bytes > 0 && self.results.iter().any(has_more)
     }
 
@@ -96,7 +96,7 @@ impl Round {
     }
 }
 
-impl Outcome {
+impl PartitionResult {
     fn data(&self) -> Option<&FetchData> {
         self.read.as_ref().ok().and_then(|read| read.data.as_ref())
     }
@@ -119,7 +119,7 @@ impl Outcome {
     }
 
     /// Whether the result is an error, a divergence or a redirect, which must not be delayed.
-    fn must_be_told(&self) -> bool {
+    fn must_respond_now(&self) -> bool {
         self.read.as_ref().map_or(true, |read| read.data.is_none())
     }
 }

@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn interest(topic: &str, partition: i32, offset: i64) -> Interest {
-    Interest {
+fn params(topic: &str, partition: i32, offset: i64) -> FetchParams {
+    FetchParams {
         topic: Some(TopicName::new(topic)),
         topic_id: TopicId::ZERO,
         partition: PartitionIndex::new(partition),
@@ -46,16 +46,17 @@ fn counter() -> impl FnMut() -> u64 {
 
 /// Opens a session with partitions 0..count of topic `t`.
 fn open(sessions: &FetchSessions, count: i32, now_ms: i64, draw: &mut dyn FnMut() -> u64) -> i32 {
-    let interests: Vec<Interest> = (0..count).map(|index| interest("t", index, 0)).collect();
-    let mut context = sessions.open(request(0, 0, now_ms), interests, &[]).unwrap();
-    let results = context.take_interests(|_| None).into_iter().map(|i| (i, data(0, b""))).collect();
+    let fetch_params: Vec<FetchParams> = (0..count).map(|index| params("t", index, 0)).collect();
+    let mut context = sessions.open(request(0, 0, now_ms), fetch_params, &[]).unwrap();
+    let results =
+        context.take_fetch_params(|_| None).into_iter().map(|i| (i, data(0, b""))).collect();
     let answer = sessions.finish(context, results, draw);
     assert_eq!(answer.partitions.len(), count as usize, "a full answer has every partition");
     answer.session_id
 }
 
-fn indexes(answer: &SessionAnswer) -> Vec<i32> {
-    answer.partitions.iter().map(|(interest, _)| interest.partition.get()).collect()
+fn indexes(answer: &SessionResponse) -> Vec<i32> {
+    answer.partitions.iter().map(|(params, _)| params.partition.get()).collect()
 }
 
 #[test]
@@ -65,7 +66,7 @@ fn an_incremental_fetch_answers_what_changed_and_rotates_what_had_records() {
     let id = open(&sessions, 3, 0, &mut draw);
     let mut fetch = |epoch: i32, watermarks: &dyn Fn(i32) -> PartitionData| {
         let mut context = sessions.open(request(id, epoch, 0), Vec::new(), &[]).unwrap();
-        let order: Vec<Interest> = context.take_interests(|_| None);
+        let order: Vec<FetchParams> = context.take_fetch_params(|_| None);
         let shown: Vec<i32> = order.iter().map(|i| i.partition.get()).collect();
         let results = order
             .into_iter()
@@ -95,9 +96,9 @@ fn whoever_was_told_where_to_cut_is_told_the_high_watermark_again() {
     let mut diverging = data(9, b"");
     diverging.diverging_epoch.epoch = 3;
     let mut answered = |request: SessionRequest, data: &PartitionData| {
-        let named = vec![interest("t", 0, i64::from(10 - request.epoch))];
+        let named = vec![params("t", 0, i64::from(10 - request.epoch))];
         let mut context = sessions.open(request, named, &[]).unwrap();
-        let results = context.take_interests(|_| None).into_iter().map(|i| (i, data.clone()));
+        let results = context.take_fetch_params(|_| None).into_iter().map(|i| (i, data.clone()));
         let results = results.collect();
         sessions.finish(context, results, &mut draw)
     };
@@ -134,10 +135,10 @@ fn sessions_check_id_epoch_and_topic_ids() {
 fn partitions_are_added_changed_and_forgotten_and_an_empty_session_ends() {
     let sessions = FetchSessions::new(10);
     let id = open(&sessions, 2, 0, &mut counter());
-    let changes = vec![interest("t", 1, 77), interest("u", 5, 9)];
+    let changes = vec![params("t", 1, 77), params("u", 5, 9)];
     let mut context = sessions.open(request(id, 1, 0), changes, &[forgotten("t", 0)]).unwrap();
     let offsets: Vec<i64> =
-        context.take_interests(|_| None).iter().map(|i| i.fetch_offset.get()).collect();
+        context.take_fetch_params(|_| None).iter().map(|i| i.fetch_offset.get()).collect();
     assert_eq!(offsets, [77, 9]);
     let gone = [forgotten("t", 1), forgotten("u", 5)];
     let context = sessions.open(request(id, 2, 0), Vec::new(), &gone).unwrap();
@@ -150,7 +151,7 @@ fn a_full_fetch_closes_the_session_it_names() {
     let sessions = FetchSessions::new(10);
     let mut draw = counter();
     let id = open(&sessions, 1, 0, &mut draw);
-    let context = sessions.open(request(id, -1, 0), vec![interest("t", 0, 0)], &[]).unwrap();
+    let context = sessions.open(request(id, -1, 0), vec![params("t", 0, 0)], &[]).unwrap();
     assert!(matches!(context, FetchContext::Sessionless(_)));
     assert_eq!(sessions.counts(), (0, 0));
 }
@@ -159,12 +160,12 @@ fn a_full_fetch_closes_the_session_it_names() {
 fn a_name_that_was_not_known_is_looked_up_again() {
     let sessions = FetchSessions::new(10);
     let topic_id = TopicId::new(keld_types::Uuid::from_parts(7, 7));
-    let unknown = Interest { topic: None, topic_id, ..interest("", 0, 0) };
+    let unknown = FetchParams { topic: None, topic_id, ..params("", 0, 0) };
     let with_ids = |id, epoch| SessionRequest { uses_topic_ids: true, ..request(id, epoch, 0) };
     let context = sessions.open(with_ids(0, 0), vec![unknown.clone()], &[]).unwrap();
     let id = sessions.finish(context, vec![(unknown, data(-1, b""))], &mut counter()).session_id;
     let mut context = sessions.open(with_ids(id, 1), Vec::new(), &[]).unwrap();
-    let known = context.take_interests(|id| (id == topic_id).then(|| TopicName::new("late")));
+    let known = context.take_fetch_params(|id| (id == topic_id).then(|| TopicName::new("late")));
     assert_eq!(known[0].topic, Some(TopicName::new("late")));
 }
 
@@ -190,7 +191,7 @@ fn a_full_cache_keeps_recent_sessions_and_gives_up_stale_ones() {
 
 #[test]
 fn a_partition_named_twice_counts_once() {
-    let twice = vec![interest("t", 0, 1), interest("t", 1, 2), interest("t", 0, 3)];
+    let twice = vec![params("t", 0, 1), params("t", 1, 2), params("t", 0, 3)];
     let distinct = without_duplicates(twice);
-    assert_eq!(distinct, [interest("t", 0, 3), interest("t", 1, 2)]);
+    assert_eq!(distinct, [params("t", 0, 3), params("t", 1, 2)]);
 }

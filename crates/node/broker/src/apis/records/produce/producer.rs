@@ -1,15 +1,15 @@
 //! Validates and appends the batches of a produce request and builds its response.
 
-use crate::answered::Waited;
 use crate::apis::records::RecordsApi;
 use crate::apis::records::leader_hint::{LeaderEndpoints, LeaderHint};
 use crate::context::RequestContext;
-use crate::refusal::{error_code, validate_code};
+use crate::error_codes::{error_code, validate_code};
 use crate::reply::Reply;
+use crate::request_metrics::WaitKind;
 use futures_util::FutureExt;
 use keld_log::AppendOrigin;
 use keld_record::{BatchError, RecordBatch, ValidateError, check_produce_records};
-use keld_replication::{Append, Appended, Committed, HeldUpBy, Partition, PartitionError};
+use keld_replication::{Append, Appended, CommitBottleneck, Committed, Partition, PartitionError};
 use keld_types::{
     ErrorCode, PartitionIndex, RequiredAcks, TopicId, TopicName, TopicPartition, Uuid,
 };
@@ -25,7 +25,7 @@ use std::time::Duration;
 const ADMIN_CLIENT: &str = "__admin_client";
 
 /// A produce response under construction.
-pub(super) struct Answer {
+pub(super) struct ResponseBuilder {
     pub(super) response: ProduceResponse,
     waiting: Vec<Waiting>,
     has_errors: bool,
@@ -40,7 +40,7 @@ struct Waiting {
 }
 
 /// A validated batch that is ready to append.
-pub(super) struct Ready {
+pub(super) struct Prepared {
     pub(super) held: Arc<Partition>,
     pub(super) batch: RecordBatch,
     pub(super) acks: RequiredAcks,
@@ -65,7 +65,7 @@ fn topic_name(api: &RecordsApi, name: &str, topic_id: TopicId) -> Option<TopicNa
     if topic_id == TopicId::ZERO {
         Some(TopicName::new(name))
     } else {
-        api.facts.image_now().topic_by_id(topic_id).map(|topic| topic.name.clone())
+        api.node_context.image_now().topic_by_id(topic_id).map(|topic| topic.name.clone())
     }
 }
 
@@ -89,7 +89,7 @@ impl<'a> Producer<'a> {
     }
 
     /// Builds the reply once every partition has a result.
-    pub(super) fn reply(&self, answer: Answer, timeout_ms: i32) -> Reply {
+    pub(super) fn reply(&self, answer: ResponseBuilder, timeout_ms: i32) -> Reply {
         if self.acks == Some(RequiredAcks::None) {
             // With `acks=0` there is no response, so closing the connection signals the error.
             return if answer.has_errors {
@@ -104,19 +104,19 @@ impl<'a> Producer<'a> {
             return answer.finish().into();
         }
         let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
-        let since = self.api.facts.env.clock.monotonic();
-        let timer = self.api.facts.env.clock.sleep_until(since + timeout);
+        let since = self.api.node_context.env.clock.monotonic();
+        let timer = self.api.node_context.env.clock.sleep_until(since + timeout);
         let hints = (self.context.version >= 10).then(|| Hints {
             api: Arc::clone(self.api),
             listener: Arc::clone(&self.context.listener),
         });
         Reply::Awaited(Box::pin(async move {
             let (response, last) = answer.wait(timer, hints).await;
-            (response.into(), Waited::Commit { since, last })
+            (response.into(), WaitKind::Commit { since, last })
         }))
     }
 
-    pub(super) fn topic(&self, topic: TopicProduceData, answer: &mut Answer) {
+    pub(super) fn topic(&self, topic: TopicProduceData, answer: &mut ResponseBuilder) {
         let mut entry = TopicProduceResponse {
             name: topic.name.clone(),
             topic_id: topic.topic_id,
@@ -128,7 +128,7 @@ impl<'a> Producer<'a> {
             let expected = partition.expected_offset();
             let prepared = self.prepare(&topic.name, topic.topic_id, partition);
             let result = prepared.and_then(|ready| {
-                let Ready { held, batch, acks } = ready;
+                let Prepared { held, batch, acks } = ready;
                 let origin = AppendOrigin::Client;
                 let append = Append { batch: &batch, origin, acks, leader_epoch: None };
                 let result = held.append_at(&append, expected);
@@ -145,8 +145,8 @@ impl<'a> Producer<'a> {
         &self,
         entry: &TopicProduceResponse,
         index: PartitionIndex,
-        result: Result<(Arc<Partition>, Appended), Refused>,
-        answer: &mut Answer,
+        result: Result<(Arc<Partition>, Appended), ProduceError>,
+        answer: &mut ResponseBuilder,
     ) -> PartitionProduceResponse {
         match result {
             Ok((held, appended)) => {
@@ -190,7 +190,7 @@ impl<'a> Producer<'a> {
         name: &str,
         topic_id: Uuid,
         data: PartitionProduceData,
-    ) -> Result<Ready, Refused> {
+    ) -> Result<Prepared, ProduceError> {
         let topic_id = TopicId::new(topic_id);
         let index = PartitionIndex::new(data.index);
         let held = match topic_id {
@@ -203,13 +203,13 @@ impl<'a> Producer<'a> {
                 (Some(held), partition)
             }
             None => {
-                let unknown = Refused::code(ErrorCode::UNKNOWN_TOPIC_ID);
+                let unknown = ProduceError::code(ErrorCode::UNKNOWN_TOPIC_ID);
                 let topic = self.topic_name(name, topic_id).ok_or(unknown)?;
                 let held = self.api.partitions.partition(topic.as_str(), index);
                 if held.is_none()
-                    && self.api.facts.image_now().partition_of(&topic, index).is_none()
+                    && self.api.node_context.image_now().partition_of(&topic, index).is_none()
                 {
-                    return Err(Refused::code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+                    return Err(ProduceError::code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
                 }
                 (held, TopicPartition::new(topic, index))
             }
@@ -217,20 +217,23 @@ impl<'a> Producer<'a> {
         let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
         let batch =
             check_produce_records(self.context.version, &records, &partition).map_err(|error| {
-                Refused { message: corrupt_message(&error), ..Refused::code(validate_code(&error)) }
+                ProduceError {
+                    message: corrupt_message(&error),
+                    ..ProduceError::code(validate_code(&error))
+                }
             })?;
         let Some(acks) = self.acks else {
-            return Err(Refused::code(ErrorCode::INVALID_REQUIRED_ACKS));
+            return Err(ProduceError::code(ErrorCode::INVALID_REQUIRED_ACKS));
         };
         if partition.topic.is_internal() && self.context.client_id() != ADMIN_CLIENT {
-            return Err(Refused::code(ErrorCode::INVALID_TOPIC_EXCEPTION));
+            return Err(ProduceError::code(ErrorCode::INVALID_TOPIC_EXCEPTION));
         }
         if batch.header().is_transactional() && !self.has_transactional_id {
-            return Err(Refused::code(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
+            return Err(ProduceError::code(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
         }
         match held {
-            Some(held) => Ok(Ready { held, batch, acks }),
-            None => Err(Refused::code(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
+            Some(held) => Ok(Prepared { held, batch, acks }),
+            None => Err(ProduceError::code(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
         }
     }
 
@@ -238,8 +241,8 @@ impl<'a> Producer<'a> {
         &self,
         topic: Option<&TopicName>,
         index: PartitionIndex,
-        refused: Refused,
-        answer: &mut Answer,
+        refused: ProduceError,
+        answer: &mut ResponseBuilder,
     ) -> PartitionProduceResponse {
         tracing::debug!(
             topic = topic.map(TopicName::as_str), partition = %index, error = ?refused.code,
@@ -260,7 +263,7 @@ impl<'a> Producer<'a> {
             && let Some(topic) = topic
         {
             let hint = LeaderHint::of(self.api, &self.context.listener, topic, index);
-            response.current_leader = answer.endpoints.tell(hint);
+            response.current_leader = answer.endpoints.add_hint(hint);
         }
         response
     }
@@ -279,14 +282,14 @@ fn corrupt_message(error: &ValidateError) -> Option<String> {
 }
 
 /// Why one partition's records were not appended.
-pub(super) struct Refused {
+pub(super) struct ProduceError {
     pub(super) code: ErrorCode,
     pub(super) message: Option<String>,
     pub(super) record_errors: Vec<BatchIndexAndErrorMessage>,
     pub(super) log_start_offset: i64,
 }
 
-impl Refused {
+impl ProduceError {
     pub(super) fn code(code: ErrorCode) -> Self {
         Self { code, message: None, record_errors: Vec::new(), log_start_offset: -1 }
     }
@@ -295,7 +298,7 @@ impl Refused {
     /// start offset only for uncommon errors.
     pub(super) fn by(partition: &Partition, error: PartitionError) -> Self {
         let mut refused = Self::code(error_code(&error));
-        let everyday = matches!(
+        let is_routine = matches!(
             refused.code,
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
                 | ErrorCode::NOT_LEADER_OR_FOLLOWER
@@ -304,7 +307,7 @@ impl Refused {
                 | ErrorCode::CORRUPT_MESSAGE
                 | ErrorCode::KAFKA_STORAGE_ERROR
         );
-        if !everyday {
+        if !is_routine {
             refused.log_start_offset =
                 partition.offsets().map_or(-1, |offsets| offsets.log_start.get());
         }
@@ -326,7 +329,7 @@ impl Refused {
         if matches!(error, PartitionError::Mirror { .. }) {
             refused.message = Some(error.to_string());
         }
-        if everyday {
+        if is_routine {
             tracing::debug!(partition = %partition.topic_partition(), %error, "append refused");
         } else {
             tracing::info!(partition = %partition.topic_partition(), %error, "append refused");
@@ -338,14 +341,14 @@ impl Refused {
 pub(super) fn outcome(
     held: Arc<Partition>,
     result: Result<Appended, PartitionError>,
-) -> Result<(Arc<Partition>, Appended), Refused> {
+) -> Result<(Arc<Partition>, Appended), ProduceError> {
     match result {
         Ok(appended) => Ok((held, appended)),
-        Err(error) => Err(Refused::by(&held, error)),
+        Err(error) => Err(ProduceError::by(&held, error)),
     }
 }
 
-impl Answer {
+impl ResponseBuilder {
     pub(super) fn with_capacity(topics: usize) -> Self {
         let responses = Vec::with_capacity(topics);
         Self {
@@ -376,7 +379,7 @@ impl Answer {
                 // After the timeout, poll each remaining commit once more.
                 () = &mut timer => (&mut committed).now_or_never(),
             };
-            if last.is_none() || committed.held_up_by() != HeldUpBy::Nobody {
+            if last.is_none() || committed.bottleneck() != CommitBottleneck::Nobody {
                 last = Some(committed);
             }
             let code = match outcome {
@@ -391,7 +394,7 @@ impl Answer {
             if let Some(slot) = entry.partition_responses.get_mut(partition) {
                 slot.error_code = code;
                 if let Some(hint) = hint {
-                    slot.current_leader = self.endpoints.tell(hint);
+                    slot.current_leader = self.endpoints.add_hint(hint);
                 }
             }
         }

@@ -1,13 +1,13 @@
 //! Schema validation of produced batches.
 //!
 //! An unknown schema may have just been registered through another node. The request then waits
-//! (`line.rs`), without blocking a thread, until this node has caught up with the registry. A
+//! (`ordering_queue.rs`), without blocking a thread, until this node has caught up with the registry. A
 //! schema that is still unknown is rejected. If the registry is unavailable, the producer gets a
 //! retriable error.
 
-use super::producer::{Ready, Refused};
+use super::producer::{Prepared, ProduceError};
 use crate::apis::records::RecordsApi;
-use crate::schemas::{ExpectedSchema, Judge, SchemaFault};
+use crate::schemas::{ExpectedSchema, SchemaError, Validator};
 use keld_config::SubjectNaming;
 use keld_record::{Record, RecordIndexError, ValidateError};
 use keld_replication::PartitionError;
@@ -16,7 +16,7 @@ use keld_wire::messages::ProduceRequest;
 use std::time::Duration;
 
 /// How long a request waits for the registry. Shorter than client request timeouts.
-const WAIT: Duration = Duration::from_secs(10);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum record errors per batch. Each one allocates a message.
 const ERRORS_MAX: usize = 1000;
@@ -27,20 +27,20 @@ const VALUE_HEADER: &[u8] = b"__value_schema_id";
 
 /// The validation result of a batch.
 #[derive(Default)]
-struct Found {
+struct ValidationResult {
     errors: Vec<RecordIndexError>,
     /// Whether an error may disappear once the registry has caught up.
     may_change: bool,
 }
 
 /// Whether any topic in the request requires schema validation.
-pub(super) fn is_asked(api: &RecordsApi, request: &ProduceRequest) -> bool {
+pub(super) fn needs_validation(api: &RecordsApi, request: &ProduceRequest) -> bool {
     let asks = |name: &str| api.schemas.of(name).is_some();
     api.schemas.is_any()
         && request.topic_data.iter().any(|topic| match TopicId::new(topic.topic_id) {
             TopicId::ZERO => asks(&topic.name),
             id => {
-                let image = api.facts.image_now();
+                let image = api.node_context.image_now();
                 image.topic_by_id(id).is_some_and(|topic| asks(topic.name.as_str()))
             }
         })
@@ -48,9 +48,9 @@ pub(super) fn is_asked(api: &RecordsApi, request: &ProduceRequest) -> bool {
 
 /// Replaces an invalid batch with its error. Returns `false` if the result depends on a schema that
 /// is not known yet.
-pub(super) fn check_now(api: &RecordsApi, batch: &mut Result<Ready, Refused>) -> bool {
+pub(super) fn check_now(api: &RecordsApi, batch: &mut Result<Prepared, ProduceError>) -> bool {
     let Ok(ready) = batch else { return true };
-    let checked = look(api, ready).and_then(|found| match found.may_change {
+    let checked = validate_batch(api, ready).and_then(|found| match found.may_change {
         true => Ok(false),
         false => found.refusal(ready).map_or(Ok(true), Err),
     });
@@ -64,59 +64,59 @@ pub(super) fn check_now(api: &RecordsApi, batch: &mut Result<Ready, Refused>) ->
 }
 
 /// Like [`check_now`], but waits for the registry to catch up.
-pub(super) async fn check(api: &RecordsApi, batch: &mut Result<Ready, Refused>) {
+pub(super) async fn check(api: &RecordsApi, batch: &mut Result<Prepared, ProduceError>) {
     if check_now(api, batch) {
         return;
     }
-    let (Ok(ready), Some(schemas)) = (&*batch, api.schemas.lent()) else { return };
-    let clock = &api.facts.env.clock;
+    let (Ok(ready), Some(schemas)) = (&*batch, api.schemas.provider()) else { return };
+    let clock = &api.node_context.env.clock;
     let refusal = tokio::select! {
         biased;
-        () = schemas.catch_up() => match look(api, ready) {
+        () = schemas.catch_up() => match validate_batch(api, ready) {
             Ok(found) => found.refusal(ready),
             Err(refused) => Some(refused),
         },
-        () = clock.sleep_until(clock.monotonic() + WAIT) => Some(not_known_yet()),
+        () = clock.sleep_until(clock.monotonic() + REGISTRY_TIMEOUT) => Some(not_known_yet()),
     };
     if let Some(refused) = refusal {
         *batch = Err(refused);
     }
 }
 
-impl Found {
-    fn refusal(self, ready: &Ready) -> Option<Refused> {
+impl ValidationResult {
+    fn refusal(self, ready: &Prepared) -> Option<ProduceError> {
         let Self { errors, .. } = self;
         let error = (!errors.is_empty()).then_some(ValidateError::InvalidRecords { errors })?;
-        Some(Refused::by(&ready.held, PartitionError::Invalid(error)))
+        Some(ProduceError::by(&ready.held, PartitionError::Invalid(error)))
     }
 }
 
 /// For some clients, this is the only code that causes a retry without a metadata refresh.
-fn not_known_yet() -> Refused {
-    Refused {
+fn not_known_yet() -> ProduceError {
+    ProduceError {
         message: Some("the schemas of the records cannot be looked up now".to_owned()),
-        ..Refused::code(ErrorCode::NOT_ENOUGH_REPLICAS)
+        ..ProduceError::code(ErrorCode::NOT_ENOUGH_REPLICAS)
     }
 }
 
 /// Validates every record if the topic requires it. A corrupt batch passes here, so that the log
 /// reports the corruption.
-fn look(api: &RecordsApi, ready: &Ready) -> Result<Found, Refused> {
+fn validate_batch(api: &RecordsApi, ready: &Prepared) -> Result<ValidationResult, ProduceError> {
     let topic = ready.held.topic_partition().topic.as_str();
-    let Some(asked) = api.schemas.of(topic) else { return Ok(Found::default()) };
-    let schemas = api.schemas.lent().ok_or_else(not_known_yet)?;
+    let Some(asked) = api.schemas.of(topic) else { return Ok(ValidationResult::default()) };
+    let schemas = api.schemas.provider().ok_or_else(not_known_yet)?;
     let batch = &ready.batch;
     let Some(records) = batch.verify_crc().ok().and_then(|()| batch.records().ok()) else {
-        return Ok(Found::default());
+        return Ok(ValidationResult::default());
     };
-    let judge = |is_key, naming: Option<SubjectNaming>| {
+    let validator = |is_key, naming: Option<SubjectNaming>| {
         let is_decoded = asked.is_decoded;
-        naming.map(|naming| schemas.judge(ExpectedSchema { topic, is_key, naming, is_decoded }))
+        naming.map(|naming| schemas.validator(ExpectedSchema { topic, is_key, naming, is_decoded }))
     };
-    let (mut keys, mut values) = (judge(true, asked.key), judge(false, asked.value));
-    let mut found = Found::default();
+    let (mut keys, mut values) = (validator(true, asked.key), validator(false, asked.value));
+    let mut found = ValidationResult::default();
     for (index, record) in (0..).zip(records) {
-        let Ok(record) = record else { return Ok(Found::default()) };
+        let Ok(record) = record else { return Ok(ValidationResult::default()) };
         let key = fault(keys.as_mut(), record.key.as_deref(), &record, KEY_HEADER);
         let key = key.map(|fault| ("key", fault));
         let either = key.or_else(|| {
@@ -125,11 +125,11 @@ fn look(api: &RecordsApi, ready: &Ready) -> Result<Found, Refused> {
         });
         let Some((what, fault)) = either else { continue };
         let reason = match fault {
-            SchemaFault::Unknown(reason) => {
+            SchemaError::Unknown(reason) => {
                 found.may_change = true;
                 reason
             }
-            SchemaFault::Wrong(reason) => reason,
+            SchemaError::Wrong(reason) => reason,
         };
         found.errors.push(RecordIndexError { index, message: format!("{what}: {reason}") });
         if found.errors.len() >= ERRORS_MAX {
@@ -141,12 +141,12 @@ fn look(api: &RecordsApi, ready: &Ready) -> Result<Found, Refused> {
 
 /// Validates a key or value. Null is always valid.
 fn fault(
-    judge: Option<&mut Judge<'_>>,
+    validator: Option<&mut Validator<'_>>,
     data: Option<&[u8]>,
     record: &Record,
     header: &[u8],
-) -> Option<SchemaFault> {
-    let (judge, data) = (judge?, data?);
+) -> Option<SchemaError> {
+    let (validator, data) = (validator?, data?);
     let mut headers = record.headers.iter().rev().filter(|known| known.key == header);
-    judge(data, headers.next().and_then(|header| header.value.as_deref())).err()
+    validator(data, headers.next().and_then(|header| header.value.as_deref())).err()
 }

@@ -20,8 +20,8 @@ fn at(offset: i64) -> FollowerPosition {
     }
 }
 
-fn names(wish: &Wish<Key, FollowerPosition>) -> Vec<i32> {
-    wish.named.iter().map(|(key, _)| key.1.get()).collect()
+fn names(update: &SessionUpdate<Key, FollowerPosition>) -> Vec<i32> {
+    update.named.iter().map(|(key, _)| key.1.get()).collect()
 }
 
 #[test]
@@ -34,12 +34,12 @@ fn only_what_changed_is_named_once_a_session_is_there() {
     wanted.insert(key(1), at(5));
     let second = session.next(&wanted);
     assert_eq!((second.session_id, second.epoch, names(&second)), (7, 1, vec![1]));
-    assert_eq!(session.told(&key(1)), Some(&at(5)));
+    assert_eq!(session.sent(&key(1)), Some(&at(5)));
     assert!(session.take(ErrorCode::NONE, 7));
     wanted.remove(&key(2));
     let third = session.next(&wanted);
     assert_eq!((third.epoch, names(&third), third.forgotten), (2, vec![], vec![key(2)]));
-    assert_eq!(session.told(&key(2)), None, "an answer for it would be nobody's");
+    assert_eq!(session.sent(&key(2)), None, "an answer for it would be nobody's");
 }
 
 #[test]

@@ -18,7 +18,7 @@ impl Cluster {
 
     /// Sets the marks that a link sets before it follows the source.
     fn mark_as_following(&self) {
-        let cluster = self.controller.1.facts.cluster_id.to_string();
+        let cluster = self.controller.1.node_context.cluster_id.to_string();
         let current: LeaderEpoch = self.known(1, 0).leader_epoch;
         let epoch = epoch_above(current, &cluster).to_string();
         let id = Uuid::from_parts(1, 2).to_string();

@@ -293,7 +293,7 @@ fn the_report_names_few_partitions_and_counts_the_rest() {
     let behind = (0..8).map(|index| partition(index, 1, &[1, 2, 3], &[1, 2])).collect();
     let mut symptoms = symptoms(behind);
     fence(&mut symptoms, 3);
-    let (mut console, out, _) = Console::buffers("");
+    let (mut console, out, _) = Terminal::buffers("");
     print(&mut console, &symptoms, &diagnose(&symptoms));
     let text = out.text();
     assert!(text.starts_with("cluster c is not healthy: 1 warning\n3 brokers (1 fenced), 1 topic, 8 partitions, 3 quorum voters led by 1\n"), "{text}");
@@ -312,7 +312,7 @@ fn what_is_wrong_fits_a_terminal() {
     let full = DescribeLogDirsResult { usable_bytes: 7, ..directory(&[]) };
     symptoms.survey.directories.insert(BrokerId::new(2), Ok(vec![full]));
     let shown = |columns| {
-        let (mut console, out, _) = Console::buffers("");
+        let (mut console, out, _) = Terminal::buffers("");
         console.columns = Some(columns);
         print(&mut console, &symptoms, &diagnose(&symptoms));
         let text = out.text();

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 use super::coalesce::{bytes_max, joined};
 use crate::archive::{Entry, Reader};
-use crate::console::Console;
+use crate::console::Terminal;
 use crate::failure::{Failure, Outcome};
 use crate::progress::{Progress, part, rate};
 
@@ -100,7 +100,7 @@ impl Sending {
     /// Sends all records of an archive.
     pub(super) async fn send_all(
         &mut self,
-        console: &mut Console,
+        console: &mut Terminal,
         env: &Env,
         path: &Path,
         progress: &mut Progress,

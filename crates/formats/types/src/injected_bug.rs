@@ -1,0 +1,75 @@
+//! Deliberately injected bugs. Each breaks one protocol rule, to prove that the cluster simulation
+//! detects it.
+//!
+//! The code that implements a rule checks [`InjectedBug::is_injected`]. A bug can be injected only in
+//! builds with debug assertions, and only for the current thread. In other builds the check is the
+//! constant `false`.
+
+/// A protocol bug that a test can inject.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum InjectedBug {
+    /// The high watermark advances and `acks=all` is accepted below `min.insync.replicas`.
+    MinIsrIgnored,
+    /// acks=all is answered before the record is committed.
+    AcknowledgedUncommitted,
+    /// A deposed leader acknowledges its pending appends.
+    AcknowledgedAfterDeposed,
+    /// The leader does not tell a follower that their logs diverge.
+    DivergenceNotReported,
+    /// An ISR shrink takes effect before the controller confirms it.
+    ShrinkCountsEarly,
+    /// One follower is enough for the high watermark.
+    AnyFollowerCommits,
+    /// The leader counts its unsynced records as durable.
+    LeaderCountsUnsynced,
+    /// A follower reports records that it has not synced.
+    FollowerTellsUnsynced,
+    /// A flush ends without a sync.
+    FlushWithoutSync,
+    /// Duplicate batches from producer retries are not detected.
+    RetryNotRecognized,
+    /// Any replica that is alive is elected.
+    AnyReplicaElected,
+    /// A voter grants its vote to every candidate.
+    VotesTwice,
+    /// A vote is not synced.
+    VoteNotSynced,
+    /// The quorum leader counts its unsynced records as durable.
+    ControllerCountsUnsynced,
+    /// `read_committed` consumers do not get the list of aborted transactions.
+    AbortedNotReported,
+    /// A transaction marker is not retried if the partition rejects it.
+    MarkerGivenUp,
+    /// A link trusts the source leader's end offset without asking the other source brokers.
+    SourceLeaderTrusted,
+    /// A link confirms a topic that has more partitions at the source than in the mirror.
+    AddedPartitionsIgnored,
+    /// A link's status omits the partitions that no broker is fetching.
+    UnfollowedPartitionsSkipped,
+    /// A link reports unknown lag as zero.
+    UnknownLagIsZero,
+    /// A cluster link overwrites the offsets of a group that has committed on the mirror.
+    LinkOverwritesOffsets,
+}
+
+#[cfg(debug_assertions)]
+std::thread_local! {
+    static PLANTED: std::cell::Cell<Option<InjectedBug>> = const { std::cell::Cell::new(None) };
+}
+
+impl InjectedBug {
+    /// Whether this bug is injected on the current thread.
+    #[inline]
+    pub fn is_injected(self) -> bool {
+        #[cfg(debug_assertions)]
+        return PLANTED.get() == Some(self);
+        #[cfg(not(debug_assertions))]
+        false
+    }
+
+    /// Injects a bug on the current thread, or clears it with `None`.
+    #[cfg(debug_assertions)]
+    pub fn plant(mistake: Option<Self>) {
+        PLANTED.set(mistake);
+    }
+}

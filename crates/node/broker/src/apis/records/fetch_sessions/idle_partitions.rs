@@ -1,0 +1,72 @@
+//! Skips idle partitions in large follower fetch sessions. Otherwise every replicated record would
+//! wait for thousands of empty reads.
+//!
+//! A partition becomes idle when a fetch finds the follower in sync and at the log end. It is woken
+//! when the follower lists it, when it notifies the session, or by a sweep that each fetch advances
+//! in proportion to the elapsed time. The sweep keeps the follower's last caught-up time current,
+//! and delays a change without notification by at most one period.
+
+use keld_env::Monotonic;
+use keld_replication::SessionNotifier;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Smaller sessions read all partitions on every fetch.
+const PARTITIONS_MIN: usize = 64;
+
+/// Tracks the idle partitions of a session by their positions.
+#[derive(Debug)]
+pub(super) struct IdlePartitions {
+    pub(super) alarm: Arc<SessionNotifier>,
+    /// The partitions that are not idle.
+    pub(super) awake: BTreeSet<u64>,
+    /// The positions left in the current sweep, and when it last advanced.
+    sweep: Range<u64>,
+    swept: Monotonic,
+}
+
+impl IdlePartitions {
+    /// Starts with no idle partitions. Returns `None` if the session is too small.
+    pub(super) fn of<T>(partitions: &BTreeMap<u64, T>, now: Monotonic) -> Option<Self> {
+        (partitions.len() >= PARTITIONS_MIN).then(|| {
+            let awake = partitions.keys().copied().collect();
+            Self { alarm: Arc::default(), awake, sweep: 0..0, swept: now }
+        })
+    }
+
+    /// Wakes the partitions that sent a notification and returns those that were idle.
+    pub(super) fn wake_notified<'a, T>(&mut self, partitions: &'a BTreeMap<u64, T>) -> Vec<&'a T> {
+        let rung = self.alarm.take().into_iter();
+        rung.filter_map(|place| partitions.get(&place).filter(|_| self.awake.insert(place)))
+            .collect()
+    }
+
+    /// Wakes the partitions that are due in a sweep that takes `period`.
+    pub(super) fn sweep<T>(
+        &mut self,
+        partitions: &BTreeMap<u64, T>,
+        now: Monotonic,
+        period: Duration,
+    ) {
+        let Some((last, _)) = partitions.last_key_value() else { return };
+        let passed = now.saturating_sub(self.swept).as_nanos();
+        let due = passed * partitions.len() as u128 / period.as_nanos().max(1);
+        let mut left = usize::try_from(due).unwrap_or(usize::MAX).min(partitions.len());
+        if left > 0 {
+            self.swept = now;
+        }
+        while left > 0 {
+            match partitions.range(self.sweep.clone()).next() {
+                Some((place, _)) => {
+                    self.awake.insert(*place);
+                    self.sweep.start = place + 1;
+                    left -= 1;
+                }
+                // A partition that moves to a later position meanwhile has just been read.
+                None => self.sweep = 0..last + 1,
+            }
+        }
+    }
+}

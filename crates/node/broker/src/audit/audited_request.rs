@@ -1,0 +1,93 @@
+//! Tracks an audited mutation from its request to its response.
+//!
+//! A forwarded request is logged by the broker that received it, which knows the client. Only the
+//! controller knows the old values, so it returns an [`AuditReport`] to that broker.
+
+use super::changes::Changes;
+use super::event::{Caller, Event};
+use super::log::AuditLog;
+use bytes::Bytes;
+use keld_metadata::ClusterImage;
+use keld_types::Principal;
+use keld_wire::{ApiKey, Decoder, Request, Response, parse_request, parse_response};
+use serde_json::Value;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// A client's mutation, to be logged by the node that received it.
+#[derive(Debug)]
+pub(crate) struct AuditedRequest {
+    log: Arc<AuditLog>,
+    principal: Principal,
+    host: IpAddr,
+    api: ApiKey,
+    version: i16,
+    client_id: String,
+    changes: Changes,
+}
+
+impl AuditedRequest {
+    /// Inspects a request body. Returns `None` if it changes nothing.
+    pub(crate) fn of(
+        log: &Arc<AuditLog>,
+        who: &Caller<'_>,
+        client_id: &str,
+        (version, body): (i16, Bytes),
+    ) -> Option<Self> {
+        // The handler reports malformed requests.
+        let request = Request::decode(who.api, &mut Decoder::new(body), version).ok()?;
+        Some(Self {
+            changes: Changes::of(&log.node_context.image(), &request)?,
+            log: Arc::clone(log),
+            principal: who.principal.clone(),
+            host: who.host,
+            api: who.api,
+            version,
+            client_id: client_id.to_owned(),
+        })
+    }
+
+    /// Logs the result of a request that this node handled.
+    pub(crate) fn completed(self, response: &Response) {
+        let Self { log, principal, host, api, client_id, changes, .. } = self;
+        let caller = Caller { principal: &principal, host, api };
+        log.changed(&caller, &client_id, changes.events(response));
+    }
+
+    /// Logs the result of a forwarded request from the controller's report. Apache Kafka sends no
+    /// report, so the response is used instead.
+    pub(crate) fn completed_remotely(self, answer: &Bytes, account: Option<&Bytes>) {
+        let account: Option<Vec<Event>> =
+            account.and_then(|account| serde_json::from_slice(account).ok());
+        if let Some(results) = account {
+            let caller = Caller { principal: &self.principal, host: self.host, api: self.api };
+            self.log.changed(&caller, &self.client_id, results);
+        } else if let Ok((_, response, _)) = parse_response(answer.clone(), self.api, self.version)
+        {
+            self.completed(&response);
+        }
+    }
+}
+
+/// The audit report that a controller returns with a forwarded request.
+#[derive(Debug)]
+pub(crate) struct AuditReport {
+    api: ApiKey,
+    version: i16,
+    changes: Changes,
+}
+
+impl AuditReport {
+    /// Inspects a request, including its header. Returns `None` if it changes nothing.
+    pub(crate) fn begin(image: &ClusterImage, request: Bytes) -> Option<Self> {
+        let (preamble, request, _) = parse_request(request).ok()?;
+        let changes = Changes::of(image, &request)?;
+        Some(Self { api: preamble.api_key, version: preamble.version(), changes })
+    }
+
+    /// Encodes the report from the response.
+    pub(crate) fn end(self, answer: &Bytes) -> Option<Bytes> {
+        let (_, response, _) = parse_response(answer.clone(), self.api, self.version).ok()?;
+        Some(Value::Array(self.changes.events(&response)).to_string().into())
+    }
+}

@@ -1,0 +1,177 @@
+//! The bounded queue of audit events for one destination.
+
+use bytes::Bytes;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tokio::sync::Notify;
+
+/// Queue capacity, about 30,000 events. Further events are dropped.
+const BYTES_MAX: usize = 8 << 20;
+
+/// A destination of the audit log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AuditDestination {
+    /// `keld.audit.file`.
+    File,
+    /// `_keld_audit`.
+    Topic,
+}
+
+impl AuditDestination {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::File => "file",
+            Self::Topic => "topic",
+        }
+    }
+}
+
+/// Lines to be written together.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AuditBatch {
+    /// Each a JSON object.
+    pub lines: Vec<Bytes>,
+    /// The number of dropped events reported in the first line, or 0 if there is no such line.
+    dropped: u64,
+}
+
+/// The events waiting to be written to one destination.
+#[derive(Debug)]
+pub(super) struct AuditQueue {
+    pub(super) place: AuditDestination,
+    waiting: Mutex<PendingLines>,
+    /// Wakes the writer.
+    arrived: Notify,
+    /// Notified when the queue has been written out.
+    written: Notify,
+    recorded: AtomicU64,
+    lost_events: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct PendingLines {
+    lines: Vec<Bytes>,
+    bytes: usize,
+    /// Dropped events that have not been reported yet.
+    dropped: u64,
+    /// Whether a batch is being written.
+    is_writing: bool,
+}
+
+impl AuditQueue {
+    pub(super) fn new(place: AuditDestination) -> Self {
+        Self {
+            place,
+            waiting: Mutex::default(),
+            arrived: Notify::new(),
+            written: Notify::new(),
+            recorded: AtomicU64::new(0),
+            lost_events: AtomicU64::new(0),
+        }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, PendingLines> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn push(&self, line: &Bytes) {
+        self.recorded.fetch_add(1, Ordering::Relaxed);
+        let mut waiting = self.waiting();
+        if waiting.bytes + line.len() > BYTES_MAX {
+            waiting.dropped += 1;
+            self.lost_events.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        waiting.bytes += line.len();
+        waiting.lines.push(line.clone());
+        drop(waiting);
+        self.arrived.notify_one();
+    }
+
+    pub(super) async fn next(&self, dropped: impl Fn(u64) -> Bytes) -> AuditBatch {
+        loop {
+            let mut arrived = pin!(self.arrived.notified());
+            // Register first, so that an event pushed between the check and the wait is not missed.
+            arrived.as_mut().enable();
+            if let Some(batch) = self.take(&dropped) {
+                return batch;
+            }
+            self.written.notify_waiters();
+            arrived.await;
+        }
+    }
+
+    fn take(&self, dropped: &impl Fn(u64) -> Bytes) -> Option<AuditBatch> {
+        let mut waiting = self.waiting();
+        let PendingLines { mut lines, dropped: count, .. } = std::mem::take(&mut *waiting);
+        if count > 0 {
+            lines.insert(0, dropped(count));
+        }
+        waiting.is_writing = !lines.is_empty();
+        waiting.is_writing.then_some(AuditBatch { lines, dropped: count })
+    }
+
+    pub(super) fn lose(&self, batch: &AuditBatch, is_lost: &impl Fn(usize) -> bool) {
+        let says = usize::from(batch.dropped > 0);
+        let lost = (says..batch.lines.len()).filter(|place| is_lost(*place)).count() as u64;
+        let unreported = if says > 0 && is_lost(0) { batch.dropped } else { 0 };
+        self.lost_events.fetch_add(lost, Ordering::Relaxed);
+        self.waiting().dropped += lost + unreported;
+    }
+
+    pub(super) async fn settled(&self) {
+        loop {
+            let mut written = pin!(self.written.notified());
+            written.as_mut().enable();
+            {
+                let waiting = self.waiting();
+                if waiting.lines.is_empty() && !waiting.is_writing {
+                    return;
+                }
+            }
+            written.await;
+        }
+    }
+
+    pub(super) fn counts(&self) -> (&'static str, u64, u64) {
+        let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        (self.place.name(), count(&self.recorded), count(&self.lost_events))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+
+    fn next(queue: &AuditQueue) -> Option<AuditBatch> {
+        queue.next(|count| format!("dropped {count}").into()).now_or_never()
+    }
+
+    fn lines(batch: &AuditBatch) -> Vec<&[u8]> {
+        batch.lines.iter().map(|line| &line[..]).collect()
+    }
+
+    #[test]
+    fn what_finds_no_room_is_said_before_the_rest_until_that_is_written() {
+        let queue = AuditQueue::new(AuditDestination::File);
+        assert_eq!(next(&queue), None);
+        let large = Bytes::from(vec![b'x'; BYTES_MAX / 2]);
+        for line in [&large, &large, &large, &Bytes::from_static(b"late")] {
+            queue.push(line);
+        }
+        assert_eq!(queue.counts(), ("file", 4, 2));
+        assert_eq!(queue.settled().now_or_never(), None);
+        let batch = next(&queue).unwrap();
+        assert_eq!((lines(&batch)[0], batch.lines.len()), (&b"dropped 2"[..], 3));
+        queue.lose(&batch, &|place| place < 2);
+        queue.push(&Bytes::from_static(b"later"));
+        let batch = next(&queue).unwrap();
+        assert_eq!(lines(&batch), [&b"dropped 3"[..], b"later"]);
+        assert_eq!(queue.counts(), ("file", 5, 3));
+        assert_eq!(queue.settled().now_or_never(), None, "it is being written");
+        assert_eq!(next(&queue), None);
+        assert_eq!(queue.settled().now_or_never(), Some(()));
+    }
+}

@@ -1,0 +1,214 @@
+//! Copies the source's ACLs for a link's mirrors, groups and transactional ids.
+//!
+//! `plan` decides which ACLs the link should have; this file applies the difference. ACLs that the
+//! link creates are first recorded by fingerprint in `acls.carried`, so any broker can take over, and
+//! ACLs created in this cluster are never touched.
+//!
+//! The order of the steps keeps a failure from granting more than the source does: new denials,
+//! new grants, removal of old grants, and removal of old denials only if all else succeeded.
+
+mod inventory;
+mod plan;
+mod scope;
+
+use super::link::Link;
+use super::shared::Shared;
+use super::source::Source;
+use keld_config::{CARRIED_ACLS, is_carried_acls, link_option, links_of};
+use keld_controller::{Command, Reply};
+use keld_metadata::{ClusterImage, ConfigResource};
+use keld_security::acl::{Acl, AclFilter, Permission};
+use keld_types::ErrorCode;
+use keld_wire::Str;
+use keld_wire::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use keld_wire::messages::{CreateAclsRequest, DeleteAclsRequest, IncrementalAlterConfigsRequest};
+use plan::{Inputs, Plan};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Fingerprints in one option: each takes 13 bytes, and a value holds at most 32,767.
+const FINGERPRINTS_PER_OPTION: usize = 2_500;
+/// ACLs in one request. The controller compares each deletion with all ACLs of the cluster.
+const ACLS_PER_REQUEST: usize = 500;
+/// The DELETE operation of IncrementalAlterConfigs.
+const DELETE: i8 = 1;
+
+/// Synchronizes the link's ACLs with the source once. The error says what is missing and why.
+///
+/// While the source's ACLs cannot be read nothing changes, so clients keep their access in a disaster.
+pub(super) async fn carry(shared: &Shared, link: &Link, source: &Source) -> Result<(), String> {
+    if shared.node_context.config().authorization.is_none() {
+        return Err("this cluster has no authorizer".to_owned());
+    }
+    let described = source.admin.describe_acls(&AclFilter::ALL).await;
+    let at_source = described.map_err(|error| error.to_string())?;
+    let (inventory, listed) = inventory::take(shared, link, source, &at_source).await;
+    let image = shared.node_context.image();
+    let mut ledger = Ledger::read(&image, &link.name);
+    let recorded = ledger.fingerprints();
+    let here = image.acls.values().filter_map(Acl::from_record);
+    let (carried, local) = here.partition(|acl| recorded.contains(&acl.fingerprint()));
+    let plan = plan::plan(&Inputs {
+        config: &link.config,
+        at_source: &at_source,
+        carried: &carried,
+        local: &local,
+        inventory: &inventory,
+    });
+    apply(shared, &mut ledger, &carried, &plan).await?;
+    if plan.omitted > 0 {
+        return Err(format!(
+            "a link copies at most {} ACLs, and {} more are needed; narrow its `acls` option or \
+             split it into several links",
+            plan::ACLS_MAX,
+            plan.omitted
+        ));
+    }
+    listed
+}
+
+/// Changes the link's ACLs from `carried` to those of `plan`.
+async fn apply(
+    shared: &Shared,
+    ledger: &mut Ledger,
+    carried: &BTreeSet<Acl>,
+    plan: &Plan,
+) -> Result<(), String> {
+    let is_denial = |acl: &&Acl| acl.permission == Permission::Deny;
+    let (new_denials, new_grants): (Vec<_>, Vec<_>) =
+        plan.acls.difference(carried).partition(is_denial);
+    let (old_denials, old_grants): (Vec<_>, Vec<_>) =
+        carried.difference(&plan.acls).partition(is_denial);
+    let denied = async {
+        ledger.write(shared, carried.union(&plan.acls)).await?;
+        create(shared, &new_denials).await
+    };
+    if let Err(error) = denied.await {
+        // Without its denials a grant allows more than it does at the source.
+        let is_unsafe = |grant: &&Acl| {
+            !plan.acls.contains(grant) || new_denials.iter().any(|it| scope::overlap(it, grant))
+        };
+        let grants = carried.iter().filter(|acl| !is_denial(acl));
+        delete(shared, &grants.filter(is_unsafe).collect::<Vec<_>>()).await?;
+        return Err(error);
+    }
+    let granted = create(shared, &new_grants).await;
+    delete(shared, &old_grants).await?;
+    granted?;
+    delete(shared, &old_denials).await?;
+    ledger.write(shared, plan.acls.iter()).await
+}
+
+/// The options in which a link records the ACLs that it created.
+struct Ledger {
+    link: String,
+    /// Comma-separated fingerprints by option name, without the link's prefix.
+    options: BTreeMap<String, String>,
+}
+
+impl Ledger {
+    fn read(image: &ClusterImage, link: &str) -> Self {
+        let all = image.config(&ConfigResource::broker_default());
+        let mut options = all.and_then(|all| links_of(all).remove(link)).unwrap_or_default();
+        options.retain(|option, _| is_carried_acls(option));
+        Self { link: link.to_owned(), options }
+    }
+
+    fn fingerprints(&self) -> BTreeSet<String> {
+        self.options.values().flat_map(|value| value.split(',')).map(str::to_owned).collect()
+    }
+
+    /// Records exactly `acls`, in one atomic change. Does nothing if they are recorded already.
+    async fn write(
+        &mut self,
+        shared: &Shared,
+        acls: impl Iterator<Item = &Acl>,
+    ) -> Result<(), String> {
+        let mut fingerprints: Vec<String> = acls.map(Acl::fingerprint).collect();
+        fingerprints.sort();
+        let parts = fingerprints.chunks(FINGERPRINTS_PER_OPTION).enumerate();
+        let options: BTreeMap<String, String> = parts
+            .map(|(index, part)| match index {
+                0 => (CARRIED_ACLS.to_owned(), part.join(",")),
+                _ => (format!("{CARRIED_ACLS}.{index}"), part.join(",")),
+            })
+            .collect();
+        if options == self.options {
+            return Ok(());
+        }
+        let names: BTreeSet<&String> = options.keys().chain(self.options.keys()).collect();
+        let configs = names.into_iter().map(|name| {
+            let value = options.get(name).map(|value| Str::from(value.as_str()));
+            AlterableConfig {
+                name: link_option(&self.link, name).into(),
+                config_operation: if value.is_some() { 0 } else { DELETE },
+                value,
+                ..AlterableConfig::default()
+            }
+        });
+        let all_brokers = AlterConfigsResource {
+            resource_type: ConfigResource::broker_default().resource_type.id(),
+            configs: configs.collect(),
+            ..AlterConfigsResource::default()
+        };
+        let request = IncrementalAlterConfigsRequest {
+            resources: vec![all_brokers],
+            ..IncrementalAlterConfigsRequest::default()
+        };
+        match shared.controller.decide(Command::IncrementalAlterConfigs(request)).await {
+            Reply::IncrementalAlterConfigs(response) => {
+                let mut results = response.responses.iter();
+                results.try_for_each(|it| checked(it.error_code, it.error_message.as_ref()))?;
+            }
+            reply => return Err(refused(&reply)),
+        }
+        self.options = options;
+        Ok(())
+    }
+}
+
+async fn create(shared: &Shared, acls: &[&Acl]) -> Result<(), String> {
+    for acls in acls.chunks(ACLS_PER_REQUEST) {
+        let creations = acls.iter().map(|acl| acl.to_creation()).collect();
+        let request = CreateAclsRequest { creations, ..CreateAclsRequest::default() };
+        match shared.controller.decide(Command::CreateAcls(request)).await {
+            Reply::CreateAcls(response) => {
+                let mut results = response.results.iter();
+                results.try_for_each(|it| checked(it.error_code, it.error_message.as_ref()))?;
+            }
+            reply => return Err(refused(&reply)),
+        }
+    }
+    Ok(())
+}
+
+async fn delete(shared: &Shared, acls: &[&Acl]) -> Result<(), String> {
+    for acls in acls.chunks(ACLS_PER_REQUEST) {
+        let filters = acls.iter().map(|acl| AclFilter::just(acl).to_deletion()).collect();
+        let request = DeleteAclsRequest { filters, ..DeleteAclsRequest::default() };
+        match shared.controller.decide(Command::DeleteAcls(request)).await {
+            Reply::DeleteAcls(response) => {
+                let mut results = response.filter_results.iter();
+                results.try_for_each(|it| checked(it.error_code, it.error_message.as_ref()))?;
+            }
+            reply => return Err(refused(&reply)),
+        }
+    }
+    Ok(())
+}
+
+fn checked(code: ErrorCode, message: Option<&Str>) -> Result<(), String> {
+    if code.is_none() { Ok(()) } else { Err(error_text(code, message)) }
+}
+
+fn refused(reply: &Reply) -> String {
+    match reply {
+        Reply::Refused(error) => error_text(error.code, error.wire_message().as_ref()),
+        _other => "the controller did not respond".to_owned(),
+    }
+}
+
+fn error_text(code: ErrorCode, message: Option<&Str>) -> String {
+    message.map_or_else(|| code.to_string(), ToString::to_string)
+}

@@ -1,0 +1,252 @@
+//! Translates the source's ACLs into those that a link creates here. Pure.
+//!
+//! - An ACL is restricted to the link's resources, so a wildcard or prefix never reaches a local one.
+//!   Topic ACLs become one literal ACL per mirror.
+//! - Grants are copied for the principals in the link's `acls` option, denials for all principals.
+//! - Role memberships are not copied, because a role of the same name here may have other permissions
+//!   and other members. An ACL of a role is copied for each member that the role has at the source.
+//! - ACLs on a former mirror stay as they were at its failover.
+
+use super::scope::{Scope, matches, prefix_of, starting_with};
+use keld_config::LinkConfig;
+use keld_links::NameFilter;
+use keld_security::acl::{
+    Acl, AclOperation, GROUP, PatternType, Permission, ROLE, ResourceType, WILDCARD,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most ACLs of one link. Their fingerprints take 1.3 MB of metadata.
+pub(super) const ACLS_MAX: usize = 100_000;
+
+/// The resources that exist in both clusters.
+#[derive(Debug, Default)]
+pub(super) struct Inventory {
+    /// The link's mirrors.
+    pub(super) mirrors: BTreeSet<String>,
+    /// Topics that were mirrors and have been failed over.
+    pub(super) former_mirrors: BTreeSet<String>,
+    /// `None` if the groups could not be listed.
+    pub(super) groups: Option<Names>,
+    /// `None` if the transactional ids could not be listed.
+    pub(super) transactional_ids: Option<Names>,
+}
+
+/// The groups, or the transactional ids, of both clusters.
+#[derive(Debug, Default)]
+pub(super) struct Names {
+    pub(super) at_source: BTreeSet<String>,
+    /// Those here that may belong to a local application.
+    pub(super) here: BTreeSet<String>,
+    /// Those of `here` that certainly do: groups with offsets for a topic that never was a mirror.
+    pub(super) certainly_local: BTreeSet<String>,
+}
+
+/// Everything that a plan depends on.
+pub(super) struct Inputs<'a> {
+    pub(super) config: &'a LinkConfig,
+    pub(super) at_source: &'a [Acl],
+    /// The ACLs here that the link created.
+    pub(super) carried: &'a BTreeSet<Acl>,
+    /// All other ACLs here.
+    pub(super) local: &'a BTreeSet<Acl>,
+    pub(super) inventory: &'a Inventory,
+}
+
+/// The ACLs that the link should own.
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) acls: BTreeSet<Acl>,
+    /// The number of ACLs left out because of [`ACLS_MAX`].
+    pub(super) omitted: usize,
+}
+
+pub(super) fn plan(inputs: &Inputs<'_>) -> Plan {
+    let Inputs { config, carried, inventory, .. } = *inputs;
+    let selected = select(inputs);
+    let mirrors = Scope::new(inventory.mirrors.clone(), &BTreeSet::new());
+    let former_mirrors = Scope::new(inventory.former_mirrors.clone(), &BTreeSet::new());
+    let groups = scope_of(inputs, &selected, ResourceType::Group, inventory.groups.as_ref());
+    let ids = inventory.transactional_ids.as_ref();
+    let ids = scope_of(inputs, &selected, ResourceType::TransactionalId, ids);
+    let mut acls = BTreeSet::new();
+    for acl in &selected {
+        acls.extend(match acl.resource_type {
+            ResourceType::Topic => mirrors.restrict(&with_prefix(acl, &config.prefix)),
+            ResourceType::Group => groups.restrict(acl),
+            _transactional_id => ids.restrict(acl),
+        });
+    }
+    // This also narrows the wildcard and prefixed ACLs that earlier versions copied unchanged.
+    let on_topics = carried.iter().filter(|acl| acl.resource_type == ResourceType::Topic);
+    acls.extend(on_topics.flat_map(|acl| former_mirrors.restrict(acl)));
+    acls.retain(|acl| !inputs.local.contains(acl));
+    limit(acls, carried, ACLS_MAX)
+}
+
+/// Keeps at most `max` ACLs: denials first, then existing grants, then new grants.
+fn limit(acls: BTreeSet<Acl>, carried: &BTreeSet<Acl>, max: usize) -> Plan {
+    let omitted = acls.len().saturating_sub(max);
+    let mut acls = Vec::from_iter(acls);
+    acls.sort_by_cached_key(|acl| (acl.permission == Permission::Allow, !carried.contains(acl)));
+    acls.truncate(max);
+    Plan { acls: acls.into_iter().collect(), omitted }
+}
+
+/// The source's ACLs that the link copies, with roles resolved and patterns not yet restricted.
+fn select(inputs: &Inputs<'_>) -> Vec<Acl> {
+    let principals = NameFilter::new(&inputs.config.acls, &[]);
+    let roles = Roles::new(inputs.at_source);
+    // Earlier versions copied a role's grants by name, and operators gave the role its members here.
+    let grants = inputs.carried.iter().filter(|acl| acl.permission == Permission::Allow);
+    let granted: BTreeSet<&str> = grants.map(|acl| acl.principal.as_str()).collect();
+    let mut selected = Vec::new();
+    for acl in inputs.at_source {
+        let is_copied_type = match acl.resource_type {
+            ResourceType::Topic => true,
+            // With a prefix both clusters are active, each with its own groups and producers.
+            ResourceType::Group | ResourceType::TransactionalId => inputs.config.prefix.is_empty(),
+            ResourceType::Cluster | ResourceType::DelegationToken | ResourceType::User => false,
+        };
+        let is_denial = acl.permission == Permission::Deny;
+        if !is_copied_type || !(is_denial || principals.has(&acl.principal)) {
+            continue;
+        }
+        selected.extend(roles.for_members(acl));
+        if is_denial || !is_of_type(&acl.principal, ROLE) || granted.contains(&*acl.principal) {
+            selected.push(acl.clone());
+        }
+    }
+    selected
+}
+
+/// A topic ACL of the source under the names that a link with `prefix` gives its mirrors.
+fn with_prefix(acl: &Acl, prefix: &str) -> Acl {
+    match prefix_of(acl) {
+        Some(own) => {
+            Acl { pattern: PatternType::Prefixed, name: format!("{prefix}{own}"), ..acl.clone() }
+        }
+        None => Acl { name: format!("{prefix}{}", acl.name), ..acl.clone() },
+    }
+}
+
+/// The groups or transactional ids that belong to the link.
+///
+/// A name belongs to it if the source has it or an ACL on it, and no local application uses it. A
+/// prefix of a grant belongs to it if no local name starts with it, so that applications can use new
+/// names after a failover. Without `listed` the scope does not grow.
+fn scope_of(
+    inputs: &Inputs<'_>,
+    selected: &[Acl],
+    resource_type: ResourceType,
+    listed: Option<&Names>,
+) -> Scope {
+    let is_grant =
+        |acl: &&Acl| acl.resource_type == resource_type && acl.permission == Permission::Allow;
+    let (mut names, mut prefixes) = names_and_prefixes(inputs.carried.iter().filter(is_grant));
+    if let Some(listed) = listed {
+        // A name that the link's grants cover is in use here because its application has moved.
+        let covered = Scope::new(names.clone(), &prefixes);
+        let uncovered = listed.here.iter().filter(|name| !covered.contains(name));
+        let unnamed = listed.certainly_local.iter().filter(|name| !names.contains(*name));
+        let local: BTreeSet<String> = uncovered.chain(unnamed).cloned().collect();
+        let (named, granted_prefixes) = names_and_prefixes(selected.iter().filter(is_grant));
+        names.extend(named.into_iter().chain(listed.at_source.iter().cloned()));
+        names.retain(|name| !local.contains(name));
+        prefixes = granted_prefixes;
+        prefixes.retain(|prefix| starting_with(&local, prefix).next().is_none());
+    }
+    if resource_type == ResourceType::Group {
+        let groups = NameFilter::new(&inputs.config.groups, &inputs.config.groups_exclude);
+        names.retain(|name| groups.has(name));
+        prefixes.retain(|prefix| selects_all_groups_with(inputs.config, prefix));
+    }
+    Scope::new(names, &prefixes)
+}
+
+/// The literal names and the prefixes of `acls`. The wildcard is neither.
+fn names_and_prefixes<'a>(
+    acls: impl Iterator<Item = &'a Acl>,
+) -> (BTreeSet<String>, BTreeSet<String>) {
+    let (mut names, mut prefixes) = (BTreeSet::new(), BTreeSet::new());
+    for acl in acls {
+        match prefix_of(acl) {
+            None => names.insert(acl.name.clone()),
+            Some("") => continue,
+            Some(prefix) => prefixes.insert(prefix.to_owned()),
+        };
+    }
+    (names, prefixes)
+}
+
+/// Whether the link's `groups` and `groups.exclude` select every group that starts with `prefix`.
+fn selects_all_groups_with(config: &LinkConfig, prefix: &str) -> bool {
+    let open_ended: Vec<String> =
+        config.groups.iter().filter(|pattern| pattern.ends_with('*')).cloned().collect();
+    let may_exclude = |pattern: &String| match pattern.split_once('*') {
+        Some((head, _)) => head.starts_with(prefix) || prefix.starts_with(head),
+        None => pattern.starts_with(prefix),
+    };
+    NameFilter::new(&open_ended, &[]).has(prefix) && !config.groups_exclude.iter().any(may_exclude)
+}
+
+fn is_of_type(principal: &str, principal_type: &str) -> bool {
+    principal.split_once(':').is_some_and(|(found, _)| found == principal_type)
+}
+
+/// The source's role memberships.
+struct Roles<'a> {
+    /// The membership ACLs by role principal, such as `Role:temps`.
+    members: BTreeMap<&'a str, Vec<&'a Acl>>,
+    /// Denials that take a role away from a principal.
+    exclusions: Vec<&'a Acl>,
+}
+
+impl<'a> Roles<'a> {
+    fn new(at_source: &'a [Acl]) -> Self {
+        let mut members: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
+        // A role cannot be a member of a role.
+        let is_membership = |acl: &&Acl| acl.role().is_some() && !is_of_type(&acl.principal, ROLE);
+        for membership in at_source.iter().filter(is_membership) {
+            members.entry(&membership.name).or_default().push(membership);
+        }
+        let exclusions = at_source.iter().filter(|acl| {
+            (acl.resource_type, acl.operation, acl.permission)
+                == (ResourceType::User, AclOperation::All, Permission::Deny)
+        });
+        Self { members, exclusions: exclusions.collect() }
+    }
+
+    /// `acl` for each member of its principal, if that is a role. Where one ACL cannot express the
+    /// membership exactly, a grant is dropped and a denial is widened.
+    fn for_members(&self, acl: &Acl) -> Vec<Acl> {
+        let is_denial = acl.permission == Permission::Deny;
+        let memberships = self.members.get(acl.principal.as_str()).into_iter().flatten();
+        let for_member = |membership: &&Acl| {
+            let host = match (acl.host.as_str(), membership.host.as_str()) {
+                (WILDCARD, host) | (host, WILDCARD) => host,
+                (host, other) if host == other || is_denial => host,
+                _different => return None,
+            };
+            let principal = membership.principal.clone();
+            (is_denial || !self.may_be_excluded(membership)).then(|| Acl {
+                principal,
+                host: host.to_owned(),
+                ..acl.clone()
+            })
+        };
+        memberships.filter_map(for_member).collect()
+    }
+
+    /// Whether an exclusion can apply to a client to which `membership` gives the role.
+    fn may_be_excluded(&self, membership: &Acl) -> bool {
+        let is_collective = |principal: &str| principal == "User:*" || is_of_type(principal, GROUP);
+        self.exclusions.iter().filter(|it| matches(it, &membership.name)).any(|exclusion| {
+            exclusion.principal == membership.principal
+                || is_collective(&exclusion.principal)
+                || is_collective(&membership.principal)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,171 @@
+//! Schedules which partitions the maintenance task visits next, and for which checks.
+//!
+//! Invariants: a changed partition is visited in the next round and at the next check of each kind.
+//! An unchanged one is visited at the time that its last visit returned. No other partition is
+//! visited, so the cost of a round is proportional to the work due.
+
+use keld_types::TopicIdPartition;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The periodic checks to run in a visit. Each has its own interval.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Checks {
+    /// Records offsets for the checkpoints and closes the files of idle logs.
+    pub(crate) checkpoint: bool,
+    /// Old segments are deleted.
+    pub(crate) retention: bool,
+    /// Expires idle producers.
+    pub(crate) expiry: bool,
+}
+
+/// The time of the next visit if the partition does not change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Next {
+    Never,
+    /// At the next round, or the next check of the kind.
+    Soon,
+    /// At the first round, or the first check of the kind, at or after a time of the wall clock.
+    At(i64),
+}
+
+/// The next due times after a visit. Those of checks that did not run are ignored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct DueTimes {
+    /// For flushes and the removal of files, which every round does.
+    pub(crate) chore: Next,
+    pub(crate) checkpoint: Next,
+    pub(crate) retention: Next,
+    pub(crate) expiry: Next,
+}
+
+/// The maintenance schedule of all partitions.
+#[derive(Debug, Default)]
+pub(crate) struct Schedule {
+    chores: DueQueue,
+    checkpoint: DueQueue,
+    retention: DueQueue,
+    expiry: DueQueue,
+}
+
+/// The partitions waiting for one kind of work.
+#[derive(Debug, Default)]
+struct DueQueue {
+    soon: BTreeSet<TopicIdPartition>,
+    /// The timed entries, ordered by due time and indexed by partition.
+    order: BTreeSet<(i64, TopicIdPartition)>,
+    times: BTreeMap<TopicIdPartition, i64>,
+}
+
+impl From<Option<i64>> for Next {
+    fn from(due_ms: Option<i64>) -> Self {
+        due_ms.map_or(Self::Never, Self::At)
+    }
+}
+
+impl Schedule {
+    /// Removes and returns the partitions due in this round, with their checks. Each must be passed
+    /// to [`settle`](Self::settle) or [`forget`](Self::forget) afterwards.
+    pub(crate) fn round(
+        &mut self,
+        touched: Vec<TopicIdPartition>,
+        due: Checks,
+        now_ms: i64,
+    ) -> BTreeMap<TopicIdPartition, Checks> {
+        for partition in touched {
+            for line in self.lines() {
+                line.soon.insert(partition);
+            }
+        }
+        let mut looks: BTreeMap<TopicIdPartition, Checks> = BTreeMap::new();
+        for partition in self.chores.take(now_ms) {
+            looks.entry(partition).or_default();
+        }
+        if due.checkpoint {
+            for partition in self.checkpoint.take(now_ms) {
+                looks.entry(partition).or_default().checkpoint = true;
+            }
+        }
+        if due.retention {
+            for partition in self.retention.take(now_ms) {
+                looks.entry(partition).or_default().retention = true;
+            }
+        }
+        if due.expiry {
+            for partition in self.expiry.take(now_ms) {
+                looks.entry(partition).or_default().expiry = true;
+            }
+        }
+        looks
+    }
+
+    /// Whether a round without periodic checks would visit only changed partitions.
+    pub(crate) fn is_idle(&self, now_ms: i64) -> bool {
+        self.chores.soon.is_empty()
+            && self.chores.order.first().is_none_or(|(due_ms, _)| *due_ms > now_ms)
+    }
+
+    /// Reschedules a partition after a visit.
+    pub(crate) fn settle(
+        &mut self,
+        partition: TopicIdPartition,
+        made: Checks,
+        due_times: DueTimes,
+    ) {
+        self.chores.put(partition, due_times.chore);
+        if made.checkpoint {
+            self.checkpoint.put(partition, due_times.checkpoint);
+        }
+        if made.retention {
+            self.retention.put(partition, due_times.retention);
+        }
+        if made.expiry {
+            self.expiry.put(partition, due_times.expiry);
+        }
+    }
+
+    /// Unschedules a partition that was removed or has no log, until it next changes.
+    pub(crate) fn forget(&mut self, partition: TopicIdPartition) {
+        for line in self.lines() {
+            line.soon.remove(&partition);
+            line.put(partition, Next::Never);
+        }
+    }
+
+    fn lines(&mut self) -> [&mut DueQueue; 4] {
+        [&mut self.chores, &mut self.checkpoint, &mut self.retention, &mut self.expiry]
+    }
+}
+
+impl DueQueue {
+    /// Removes and returns the partitions that are due.
+    fn take(&mut self, now_ms: i64) -> BTreeSet<TopicIdPartition> {
+        let mut due = std::mem::take(&mut self.soon);
+        while let Some((due_ms, partition)) = self.order.first().copied()
+            && due_ms <= now_ms
+        {
+            self.order.pop_first();
+            self.times.remove(&partition);
+            due.insert(partition);
+        }
+        due
+    }
+
+    fn put(&mut self, partition: TopicIdPartition, next: Next) {
+        if let Some(known) = self.times.remove(&partition) {
+            self.order.remove(&(known, partition));
+        }
+        match next {
+            Next::Never => {}
+            Next::Soon => {
+                self.soon.insert(partition);
+            }
+            Next::At(due_ms) => {
+                self.times.insert(partition, due_ms);
+                self.order.insert((due_ms, partition));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

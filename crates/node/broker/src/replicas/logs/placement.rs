@@ -1,0 +1,279 @@
+//! Chooses the directory in which a replica's log is opened or created.
+//!
+//! The metadata records each replica's directory id. So an empty directory, such as a replacement
+//! disk or an unmounted mount point, is never mistaken for the one with the records.
+//!
+//! | assigned directory | log found | outcome |
+//! |---|---|---|
+//! | present | there or in another | opened |
+//! | present | nowhere | created there |
+//! | not assigned yet | anywhere | opened |
+//! | not assigned yet | nowhere | created, unless a directory is offline |
+//! | missing | in another | opened as moved by an operator, if no directory is offline and either another broker leads or the last shutdown was clean |
+//! | missing | nowhere | created if no directory is offline and another broker leads |
+//!
+//! In all other cases the replica is offline.
+
+use super::{LogDir, LogDirectories};
+use keld_log::{DirectoryKind, LogConfig, LogDirectory, LogError, OpenLog, PartitionLog};
+use keld_metadata::PartitionRegistration;
+use keld_types::{
+    BrokerEpoch, BrokerId, DirectoryId, PartitionEpoch, PartitionIndex, TopicId, TopicPartition,
+};
+use std::path::PathBuf;
+
+/// Maximum unclaimed partitions listed in the log message.
+const NAMED_MAX: usize = 10;
+
+/// A request to open a replica's log.
+#[derive(Clone, Debug)]
+pub(crate) struct OpenRequest {
+    pub(crate) partition: TopicPartition,
+    pub(crate) topic_id: TopicId,
+    /// The directory assigned in the metadata.
+    pub(crate) assigned: Option<DirectoryId>,
+    pub(crate) history: ReplicaHistory,
+    pub(crate) config: LogConfig,
+}
+
+/// Determines whether an empty log can safely replace a replica's missing log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReplicaHistory {
+    /// Safe: the replica is new and never had records.
+    New,
+    /// Safe: an out-of-sync follower fetches everything from another leader.
+    Follower,
+    /// Unsafe: other replicas may have fewer records, or none.
+    Complete,
+}
+
+/// A log cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PlacementError {
+    /// Its log directory is missing.
+    #[error("its log directory {0} is missing, or was replaced by an empty one")]
+    DirectoryMissing(DirectoryId),
+    /// Its log directory is missing, and another directory has a copy of unknown age.
+    #[error(
+        "its log directory {directory} is missing; the copy in {} may be older, and is served only \
+         after an unclean election", copy.display()
+    )]
+    StaleCopy {
+        /// The directory that is missing.
+        directory: DirectoryId,
+        /// Where the copy is.
+        copy: PathBuf,
+    },
+    /// It has no assigned directory and may be in one that is offline.
+    #[error("it may lie in a log directory that is offline")]
+    Unknown,
+    /// No directory accepts a new log.
+    #[error("no log directory takes it: each is offline or cordoned")]
+    NoDirectory,
+    /// The log or its directory fails.
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+impl PlacementError {
+    /// Whether the replica waits for its directory.
+    pub(crate) const fn is_dir_missing(&self) -> bool {
+        matches!(self, Self::DirectoryMissing(_) | Self::StaleCopy { .. } | Self::Unknown)
+    }
+}
+
+impl ReplicaHistory {
+    /// Classifies the replica on `local`. `is_older` means that it may predate this process.
+    pub(crate) fn of(
+        registration: &PartitionRegistration,
+        local: BrokerId,
+        is_older: bool,
+    ) -> Self {
+        let leader = registration.leader;
+        if leader != BrokerId::NONE && leader != local && !registration.isr.contains(&local) {
+            return Self::Follower;
+        }
+        // Restarting a broker that could have led the partition bumps the partition epoch.
+        let is_untouched = registration.partition_epoch == PartitionEpoch::new(0);
+        if is_older && !is_untouched { Self::Complete } else { Self::New }
+    }
+}
+
+/// The index of the directory in which a log was found or will be created.
+enum Placement {
+    Found(usize),
+    Create(usize),
+}
+
+impl LogDirectories {
+    /// Opens a partition's log where it was found. Otherwise creates it in the requested directory,
+    /// the assigned one, or the one with the fewest partitions, in that order. A directory with the
+    /// same name but another topic id is renamed as stray. Blocks.
+    pub(crate) fn open_partition(
+        &self,
+        wanted: &OpenRequest,
+    ) -> Result<PartitionLog, PlacementError> {
+        let key = (wanted.topic_id, wanted.partition.partition);
+        let place = self.place_of(wanted).inspect_err(|error| {
+            if error.is_dir_missing() {
+                self.state().away.insert(key);
+            }
+        })?;
+        let (Placement::Found(index) | Placement::Create(index)) = place;
+        let found = {
+            let mut state = self.state();
+            state.away.remove(&key);
+            state.found.remove(&wanted.partition).unwrap_or_default()
+        };
+        for (other, topic_id) in found {
+            if !matches!(place, Placement::Found(kept) if kept == other) {
+                self.set_stray(other, &wanted.partition, topic_id);
+            }
+        }
+        let log = self.directory_at(index)?.open_log(OpenLog {
+            partition: wanted.partition.clone(),
+            kind: DirectoryKind::Current,
+            topic_id: Some(wanted.topic_id),
+            config: wanted.config.clone(),
+            now_ms: self.env.clock.wall_ms(),
+        })?;
+        if matches!(place, Placement::Create(_)) {
+            let mut state = self.state();
+            state.preferred.remove(&wanted.partition);
+            if let Some(count) = state.counts.get_mut(index) {
+                *count += 1;
+            }
+        }
+        Ok(log)
+    }
+
+    /// Records the previous process's broker epoch once this process is in the metadata.
+    pub(crate) fn note_previous(&self, epoch: Option<BrokerEpoch>) {
+        let was_clean = epoch.is_some() && self.previous_broker_epoch() == epoch;
+        let mut state = self.state();
+        state.was_clean = was_clean;
+        state.is_settled = true;
+    }
+
+    /// Whether a replica's log directory is missing.
+    pub(crate) fn is_dir_missing(&self, topic_id: TopicId, partition: PartitionIndex) -> bool {
+        self.state().away.contains(&(topic_id, partition))
+    }
+
+    /// The directory at `index` in [`Self::dirs`].
+    fn directory_at(&self, index: usize) -> Result<&LogDirectory, LogError> {
+        let dir = &self.dirs[index];
+        dir.directory.as_deref().ok_or_else(|| LogError::Offline { path: dir.path.clone() })
+    }
+
+    fn place_of(&self, wanted: &OpenRequest) -> Result<Placement, PlacementError> {
+        let state = self.state();
+        let found = state.found.get(&wanted.partition).map_or(&[][..], Vec::as_slice);
+        let is_offline = |dir: &LogDir| dir.holds_partitions && !dir.is_online();
+        let some_offline = self.dirs.iter().any(is_offline);
+        let is_named = |id: &DirectoryId| !id.is_reserved() || *id == DirectoryId::LOST;
+        let named = wanted.assigned.filter(is_named);
+        let here = named
+            .and_then(|id| self.dirs.iter().position(|dir| dir.id == id && dir.holds_partitions));
+        let away = named.filter(|_| here.is_none());
+        let is_own = |topic_id: &Option<TopicId>| topic_id.is_none_or(|id| id == wanted.topic_id);
+        let own = found.iter().filter(|(_, topic_id)| is_own(topic_id)).map(|(index, _)| *index);
+        let own: Vec<usize> = own.collect();
+        // A moved replica was assigned to its new directory before it was served from there.
+        let kept = own.iter().find(|index| Some(**index) == here).or(own.first());
+        let is_complete = wanted.history == ReplicaHistory::Complete;
+        if let Some(id) = away {
+            // A local copy may be stale: left by a move, or on a disk that was offline.
+            let is_doubtful = kept.is_none() || own.len() > 1 || !state.was_clean;
+            if some_offline || (is_complete && is_doubtful) {
+                let copy = kept.and_then(|index| self.dirs.get(*index));
+                return Err(match copy {
+                    Some(dir) => {
+                        PlacementError::StaleCopy { directory: id, copy: dir.path.clone() }
+                    }
+                    None => PlacementError::DirectoryMissing(id),
+                });
+            }
+        }
+        if let Some(index) = kept {
+            return Ok(Placement::Found(*index));
+        }
+        if is_complete && named.is_none() && some_offline {
+            return Err(PlacementError::Unknown);
+        }
+        let usable = |dir: &LogDir| dir.holds_partitions && dir.is_online();
+        let preferred = state.preferred.get(&wanted.partition);
+        let preferred = preferred
+            .and_then(|path| self.dirs.iter().position(|dir| usable(dir) && dir.path == *path));
+        let fewest = self
+            .dirs
+            .iter()
+            .enumerate()
+            .filter(|(_, dir)| usable(dir) && !dir.is_cordoned)
+            .min_by_key(|(index, _)| state.counts.get(*index).copied().unwrap_or(0))
+            .map(|(index, _)| index);
+        let index = preferred.or(here).or(fewest);
+        index.map(Placement::Create).ok_or(PlacementError::NoDirectory)
+    }
+
+    /// Handles partition directories found at startup that no local replica claims. One that was
+    /// reassigned while this broker was down is renamed as stray. The others belong to deleted
+    /// topics or lost metadata. They are logged and kept but not served, until a new topic needs
+    /// the name.
+    pub(crate) fn settle_unclaimed(&self, is_elsewhere: impl Fn(TopicId, PartitionIndex) -> bool) {
+        let mut gone = Vec::new();
+        self.state().found.retain(|partition, places| {
+            places.retain(|(index, topic_id)| {
+                let is_gone = topic_id.is_some_and(|id| is_elsewhere(id, partition.partition));
+                if is_gone {
+                    gone.push((*index, partition.clone(), *topic_id));
+                }
+                !is_gone
+            });
+            !places.is_empty()
+        });
+        for (index, partition, topic_id) in gone {
+            self.set_stray(index, &partition, topic_id);
+        }
+        let state = self.state();
+        let paths = state.found.iter().flat_map(|(partition, places)| {
+            let dirs = places.iter().filter_map(|(index, _)| self.dirs.get(*index));
+            dirs.map(move |dir| dir.path.join(partition.to_string()).display().to_string())
+        });
+        let paths: Vec<String> = paths.collect();
+        if let Some(named) =
+            paths.get(..paths.len().min(NAMED_MAX)).filter(|named| !named.is_empty())
+        {
+            tracing::warn!(
+                count = paths.len(),
+                first = named.join(", "),
+                "partitions on the disks that the cluster does not have here; kept and not served"
+            );
+        }
+    }
+
+    fn set_stray(&self, index: usize, partition: &TopicPartition, topic_id: Option<TopicId>) {
+        let Ok(directory) = self.directory_at(index) else { return };
+        let result = directory
+            .open_log(OpenLog {
+                partition: partition.clone(),
+                kind: DirectoryKind::Current,
+                topic_id,
+                config: LogConfig::default(),
+                now_ms: self.env.clock.wall_ms(),
+            })
+            .and_then(|log| directory.retire(log, DirectoryKind::Stray, &self.unique()));
+        match result {
+            Ok(renamed) => tracing::warn!(
+                %partition, path = %renamed.path.display(),
+                "partition that this broker does not have set aside as stray"
+            ),
+            Err(error) => {
+                tracing::error!(%partition, %error, "stray partition cannot be set aside");
+            }
+        }
+        if let Some(count) = self.state().counts.get_mut(index) {
+            *count = count.saturating_sub(1);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! A timer for the earliest acquisition lock expiry over all share partitions.
+
+use keld_env::{Clock, Monotonic};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// No deadline.
+const NEVER: u64 = u64::MAX;
+
+/// The earliest deadline. Acquiring records sets it, and one task waits for it.
+#[derive(Debug)]
+pub(super) struct LockTimer {
+    /// Nanoseconds of the monotonic clock.
+    at: AtomicU64,
+    sooner: Notify,
+}
+
+impl Default for LockTimer {
+    fn default() -> Self {
+        Self { at: AtomicU64::new(NEVER), sooner: Notify::new() }
+    }
+}
+
+impl LockTimer {
+    /// Moves the deadline to `at` if that is earlier.
+    pub(super) fn set(&self, at: Option<Monotonic>) {
+        let Some(at) = at else { return };
+        let at = u64::try_from(at.as_nanos()).unwrap_or(NEVER);
+        if self.at.fetch_min(at, Ordering::AcqRel) > at {
+            self.sooner.notify_one();
+        }
+    }
+
+    /// Clears the deadline. The caller must then check all share partitions.
+    pub(super) fn clear(&self) {
+        self.at.store(NEVER, Ordering::Release);
+    }
+
+    /// Waits for the deadline.
+    pub(super) async fn ring(&self, clock: &dyn Clock) {
+        loop {
+            let at = Duration::from_nanos(self.at.load(Ordering::Acquire));
+            if at <= clock.monotonic() {
+                return;
+            }
+            tokio::select! {
+                biased;
+                () = self.sooner.notified() => {}
+                () = clock.sleep_until(at) => return,
+            }
+        }
+    }
+}

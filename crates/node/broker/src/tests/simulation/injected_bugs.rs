@@ -1,0 +1,87 @@
+//! Injects known bugs, each of which a simulation must detect.
+//!
+//! `KELD_SIM_MISTAKE` names one bug to test alone.
+
+use super::{Scenario, THREADS, links, run, run_caught};
+use keld_types::InjectedBug;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+
+/// The bugs, each with the seed at which the search begins: one that detected it before.
+const INJECTED_BUGS: [(InjectedBug, u64); 16] = [
+    (InjectedBug::MinIsrIgnored, 11),
+    (InjectedBug::AcknowledgedUncommitted, 1),
+    (InjectedBug::AcknowledgedAfterDeposed, 3),
+    (InjectedBug::DivergenceNotReported, 15),
+    (InjectedBug::ShrinkCountsEarly, 2),
+    (InjectedBug::AnyFollowerCommits, 2),
+    (InjectedBug::LeaderCountsUnsynced, 11),
+    (InjectedBug::FollowerTellsUnsynced, 23),
+    (InjectedBug::FlushWithoutSync, 3),
+    (InjectedBug::RetryNotRecognized, 1),
+    (InjectedBug::AnyReplicaElected, 1),
+    (InjectedBug::VotesTwice, 20),
+    (InjectedBug::VoteNotSynced, 3),
+    (InjectedBug::ControllerCountsUnsynced, 3),
+    (InjectedBug::AbortedNotReported, 9),
+    (InjectedBug::MarkerGivenUp, 49),
+];
+
+/// The same for the simulation of links.
+const INJECTED_LINK_BUGS: [(InjectedBug, u64); 5] = [
+    (InjectedBug::SourceLeaderTrusted, 1),
+    (InjectedBug::AddedPartitionsIgnored, 1),
+    (InjectedBug::UnfollowedPartitionsSkipped, 1),
+    (InjectedBug::UnknownLagIsZero, 1),
+    (InjectedBug::LinkOverwritesOffsets, 1),
+];
+
+/// The number of seeds within which a bug must be detected.
+const SEEDS_PER_BUG: u64 = 1000;
+
+#[test]
+fn planted_mistakes_are_noticed() {
+    search(run::run, &INJECTED_BUGS);
+}
+
+#[test]
+fn planted_link_mistakes_are_noticed() {
+    search(links::run, &INJECTED_LINK_BUGS);
+}
+
+/// Plants each of `mistakes` in turn, and panics unless a seed of `scenario` fails.
+fn search(scenario: Scenario, mistakes: &[(InjectedBug, u64)]) {
+    let only = std::env::var("KELD_SIM_MISTAKE").ok();
+    let next = AtomicU64::new(0);
+    let unnoticed = Mutex::new(Vec::new());
+    std::thread::scope(|scope| {
+        for _ in 0..THREADS {
+            scope.spawn(|| {
+                loop {
+                    let at = next.fetch_add(1, Ordering::Relaxed) as usize;
+                    let Some((mistake, first)) = mistakes.get(at).copied() else { return };
+                    if only.as_ref().is_some_and(|only| *only != format!("{mistake:?}")) {
+                        continue;
+                    }
+                    InjectedBug::plant(Some(mistake));
+                    let seeds = first..first + SEEDS_PER_BUG;
+                    let noticed = seeds.clone().find_map(|seed| run_caught(scenario, seed).err());
+                    InjectedBug::plant(None);
+                    match noticed {
+                        Some(failure) => println!(
+                            "{mistake:?} is noticed by seed {}: {}",
+                            failure.seed,
+                            failure.reason.lines().next().unwrap_or_default()
+                        ),
+                        None => unnoticed
+                            .lock()
+                            .unwrap_or_else(PoisonError::into_inner)
+                            .push((mistake, seeds)),
+                    }
+                }
+            });
+        }
+    });
+    let unnoticed = unnoticed.into_inner().unwrap_or_else(PoisonError::into_inner);
+    assert!(unnoticed.is_empty(), "not noticed: {unnoticed:?}");
+}
