@@ -10,7 +10,7 @@ use serde::Deserializer as _;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde_json::Value;
 
-use crate::address::pairs;
+use crate::url::pairs;
 
 /// Error message for a dry run on a route that cannot honour it.
 pub const DRY_RUN_UNSUPPORTED: &str = "this route has no dry run, so nothing was changed: remove \

@@ -96,7 +96,7 @@ async fn read(request: Request) -> Result<ApiRequest, RegistryError> {
     })?;
     let is_read_only =
         head.method == Method::GET || path.first().is_some_and(|first| first == "compatibility");
-    let invalid = |message: String| RegistryError::new(Reason::BadRequest, message);
+    let invalid = |message: String| RegistryError::new(RegistryErrorKind::BadRequest, message);
     if !is_read_only && is_dry_run(head.uri.query().unwrap_or_default(), &body).map_err(invalid)? {
         return Err(invalid(DRY_RUN_UNSUPPORTED.to_owned()));
     }

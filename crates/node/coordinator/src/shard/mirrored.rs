@@ -105,9 +105,9 @@ impl GroupShard {
         match offsets.iter().map(record).collect::<Result<Vec<_>, _>>() {
             Ok(records) => {
                 self.out.records.extend(records);
-                self.reach(now).hold(token, Reply::Done);
+                self.ctx(now).hold(token, Reply::Done);
             }
-            Err(code) => self.reach(now).reply(token, Reply::Error(code)),
+            Err(code) => self.ctx(now).reply(token, Reply::Error(code)),
         }
         self.step(now)
     }
@@ -129,7 +129,8 @@ impl GroupShard {
     {
         let (step, answer) = self.alter_share_offsets(request, token, now);
         if let Some(initialize) = &answer.request {
-            let asked = self.share_asked.entry(GroupId::new(&*request.group_id)).or_default();
+            let asked =
+                self.share_init_requested.entry(GroupId::new(&*request.group_id)).or_default();
             let topics = initialize.topics.iter().map(|topic| TopicId::new(topic.topic_id));
             asked.extend(topics.map(|topic| (topic, now.wall_ms)));
         }

@@ -3,7 +3,7 @@
 use super::{RULES, batch};
 use crate::acquire::{AcquireRequest, BatchPayload};
 use crate::partition::{SessionEnd, SharePartition};
-use crate::rules::DeliverySettings;
+use crate::settings::DeliverySettings;
 use keld_types::{MemberId, Offset};
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use keld_security::acl::{Acl, PatternType, WILDCARD};
 use std::collections::BTreeSet;
-use std::ops::BoundListener;
+use std::ops::Bound;
 
 /// The resources of one type to which a link may apply ACLs.
 #[derive(Debug, Default)]
@@ -68,13 +68,12 @@ pub(super) fn starting_with<'a>(
     names: &'a BTreeSet<String>,
     prefix: &'a str,
 ) -> impl Iterator<Item = &'a String> {
-    let from = names.range::<str, _>((BoundListener::Included(prefix), BoundListener::Unbounded));
+    let from = names.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
     from.take_while(move |name| name.starts_with(prefix))
 }
 
 /// The prefix that `name` starts with, given that none of `prefixes` starts with another.
 fn covering_prefix<'a>(prefixes: &'a BTreeSet<String>, name: &str) -> Option<&'a String> {
-    let mut up_to =
-        prefixes.range::<str, _>((BoundListener::Unbounded, BoundListener::Included(name)));
+    let mut up_to = prefixes.range::<str, _>((Bound::Unbounded, Bound::Included(name)));
     up_to.next_back().filter(|prefix| name.starts_with(prefix.as_str()))
 }

@@ -7,8 +7,8 @@ use crate::tests::support::{Client, World, formatted_in, properties, topic_on};
 use keld_controller::Command;
 use keld_links::Report;
 use keld_security::acl::{
-    Acl, AclFilter, AclOperation, Action, AuthorizerConfig, PatternType, Permission, ResourceType,
-    Rules, WILDCARD,
+    Acl, AclFilter, AclOperation, Action, AuthorizerConfig, CompiledAcls, PatternType, Permission,
+    ResourceType, WILDCARD,
 };
 use keld_types::{ErrorCode, Principal};
 use keld_wire::messages as wire;
@@ -91,7 +91,7 @@ fn a_link_copies_all_acls_of_its_mirrors_and_opens_nothing_else() {
     world.talk(|env| async move { Client::connect(&env).await.call(request, 1).await });
     world.run_for(Duration::from_secs(5));
     let report: Vec<Report> = world.node.links.report("w").unwrap();
-    let rules = Rules::new(&AuthorizerConfig::default(), &world.acls());
+    let rules = CompiledAcls::new(&AuthorizerConfig::default(), &world.acls());
     let host = IpAddr::from([127, 0, 0, 1]);
     let reads = |user: usize, resource_type, name| {
         let asker = rules.asker(&Principal::new("User", format!("u{user}").as_str()), host);

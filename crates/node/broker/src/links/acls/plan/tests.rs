@@ -1,7 +1,7 @@
 //! Plans, checked by what the authorizer makes of them.
 
 use super::*;
-use keld_security::acl::{Action, AuthorizerConfig, Rules};
+use keld_security::acl::{Action, AuthorizerConfig, CompiledAcls};
 use keld_types::Principal;
 use std::net::IpAddr;
 
@@ -75,7 +75,7 @@ impl Setup {
     /// Those of `candidates` that `user` may use here.
     fn allowed<'a>(&self, user: &str, resource_type: &str, candidates: &[&'a str]) -> Vec<&'a str> {
         let acls: Vec<Acl> = self.carried.union(&self.local).cloned().collect();
-        let rules = Rules::new(&AuthorizerConfig::default(), &acls);
+        let rules = CompiledAcls::new(&AuthorizerConfig::default(), &acls);
         let host = IpAddr::from([127, 0, 0, 1]);
         let asker = rules.asker(&Principal::new("User", user), host);
         let (operation, resource_type) = (AclOperation::Describe, type_of(resource_type));
