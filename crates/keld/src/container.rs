@@ -9,6 +9,7 @@ mod logins;
 mod options;
 mod report;
 mod security;
+mod settings;
 mod variables;
 
 use std::collections::BTreeMap;

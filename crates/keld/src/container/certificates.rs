@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use super::options::Settings;
+use super::settings::Settings;
 use super::variables::Variables;
 
 /// Bitnami's certificate directories; the last is the documented mount point.

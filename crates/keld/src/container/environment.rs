@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use keld_config::{ConfigProviderEnv, NodeConfig, Properties, resolve};
 
 use super::logins::{self, User};
-use super::options::Settings;
+use super::settings::Settings;
 use super::variables::Variables;
 use super::{certificates, security};
 

@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use keld_config::{Properties, Text};
 use keld_security::jaas::{Login, LoginModule};
 
-use super::options::Settings;
+use super::settings::Settings;
 use super::variables::Variables;
 
 /// The default mechanisms, as in Bitnami's image.

@@ -9,6 +9,7 @@ use keld_config::{Properties, Scope, definition};
 
 use super::report::Report;
 use super::security::{MECHANISMS, is_security_option};
+use super::settings::{Origin, Settings};
 use super::{certificates, logins};
 
 const PREFIX: &str = "KAFKA_";
@@ -36,23 +37,6 @@ const IMAGE_SPECIFIC: [&str; 10] = [
     "LOG4J_",
     "TOOLS_LOG4J_",
 ];
-
-/// The variable that set an option.
-#[derive(Debug)]
-pub(super) struct Origin {
-    pub(super) variable: String,
-    /// The value as given, to detect that a later step replaced it.
-    pub(super) value: String,
-}
-
-/// The node's options while they are assembled.
-#[derive(Debug)]
-pub(super) struct Settings {
-    pub(super) properties: Properties,
-    /// By option name. Options from the file and defaults have no entry.
-    pub(super) origins: BTreeMap<String, Origin>,
-    pub(super) report: Report,
-}
 
 impl Settings {
     /// Applies every variable that names an option, and reports those that nothing reads.

@@ -2,7 +2,7 @@
 
 use keld_config::{ClientAuth, NodeConfig, Scope, Support, definition, meant};
 
-use super::options::Settings;
+use super::settings::Settings;
 
 /// SASL mechanisms as they appear in `listener.name.<listener>.<mechanism>.<option>`.
 pub(super) const MECHANISMS: [&str; 5] =

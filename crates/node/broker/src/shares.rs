@@ -5,6 +5,7 @@
 //! the state from the share coordinator and writes changes back.
 
 mod client_errors;
+mod dead_letter_backlog;
 mod dead_letter_queue;
 mod initialization;
 mod lock_timer;

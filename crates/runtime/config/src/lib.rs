@@ -16,6 +16,7 @@ mod error;
 mod group;
 mod layers;
 mod link;
+mod link_credentials;
 mod listener;
 mod node;
 mod overrides;
@@ -42,10 +43,8 @@ pub use docs::{DOCUMENT_PATH, render_document};
 pub use error::ConfigError;
 pub use group::{GroupConfig, validate_group_override};
 pub use layers::{BrokerLayers, validate_broker_override};
-pub use link::{
-    CARRIED_ACLS, LinkConfig, is_carried_acls, link_option, links_of, redirected_credential,
-    validate_link_files,
-};
+pub use link::{CARRIED_ACLS, LinkConfig, is_carried_acls, link_option, links_of};
+pub use link_credentials::{redirected_credential, validate_link_files};
 pub use listener::{HostPort, Listener, ListenerName, SecurityProtocol};
 pub use node::{
     AuditConfig, AuthorizationConfig, CleanerConfig, ConsoleConfig, ConsumerGroupDefaults,

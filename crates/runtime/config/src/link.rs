@@ -4,10 +4,6 @@
 //! are secrets. An option is either a row of scope `link` in the table or one of the TLS and SASL
 //! options of Kafka clients. Values are used as written: config providers are never applied to them.
 
-mod credentials;
-
-pub use credentials::{redirected_credential, validate_link_files};
-
 use std::collections::BTreeMap;
 
 use crate::definition::{Definition, Scope};

@@ -8,6 +8,7 @@ mod consumers;
 mod listing;
 mod mirrors;
 mod offsets;
+mod pass;
 mod plan;
 mod shares;
 
@@ -16,12 +17,12 @@ use super::shared::Shared;
 use super::source::Source;
 use crate::controller::OFFSETS_TOPIC;
 use futures_util::{StreamExt as _, stream};
-use keld_client::ClientError;
 use keld_coordinator::{GroupShard, OffsetOrigin};
 use keld_links::NameFilter;
-use keld_types::{BrokerId, ErrorCode, GroupId, LeaderEpoch, PartitionIndex, TopicName};
+use keld_types::{BrokerId, GroupId, LeaderEpoch, PartitionIndex, TopicName};
 use listing::GroupKind;
 use mirrors::Mirrors;
+use pass::{Pass, Visit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,10 +32,6 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Groups synced at once, so that a slow group does not delay the others.
 const CONCURRENT_GROUPS: usize = 16;
-
-/// The problem of a group on a topic whose failback has only just begun.
-const PENDING: &str =
-    "the link has not matched the topic with its source yet; see `keld link describe`";
 
 /// Groups whose offsets here are not the source's, each with the reason and the next step.
 pub(super) type Problems = BTreeMap<GroupId, String>;
@@ -46,22 +43,6 @@ pub(super) enum Incomplete {
     NotReady,
     /// The source's groups could not all be listed.
     Source(String),
-}
-
-/// The inputs that all groups of one pass share.
-struct Pass<'a> {
-    shared: &'a Shared,
-    link: &'a Link,
-    source: &'a Source,
-    mirrors: Mirrors,
-}
-
-/// A group to visit.
-struct Visit {
-    group: GroupId,
-    kind: GroupKind,
-    /// False for a group that exists only here. Its offsets may still point into a truncated log.
-    ask_source: bool,
 }
 
 /// Runs until the link ends.
@@ -215,29 +196,4 @@ impl Pass<'_> {
         // While a shard is loading, `is_serving` keeps the pass from counting.
         self.shared.groups.read_all_shards(of_shard).into_iter().flatten().flatten().collect()
     }
-}
-
-/// The problem of a group whose offsets the source did not return.
-fn source_problem(error: &ClientError) -> String {
-    match error {
-        ClientError::Api { error, .. } if error.code == ErrorCode::GROUP_AUTHORIZATION_FAILED => {
-            "the link's user may not read its offsets: grant DESCRIBE on the group at the source, or \
-             add the group to the link's `groups.exclude`"
-                .to_owned()
-        }
-        _other => format!("cannot read its offsets at the source ({error}): check its coordinator there"),
-    }
-}
-
-/// The problem of a group whose offsets this cluster did not accept.
-fn write_problem(code: ErrorCode) -> String {
-    let next = match code {
-        ErrorCode::GROUP_ID_NOT_FOUND => {
-            "a group of another type has its name here; delete that group, or add the name to the \
-             link's `groups.exclude`"
-        }
-        ErrorCode::OFFSET_METADATA_TOO_LARGE => "raise `offset.metadata.max.bytes` here",
-        _other => "the link retries; if this lasts, run `keld cluster health`",
-    };
-    format!("this cluster refused its offsets ({code}): {next}")
 }

@@ -6,7 +6,6 @@
 //! epochs say is shared, and the first one.
 
 use super::link::Link;
-use super::run::wrong_cluster;
 use super::shared::Shared;
 use super::source;
 use bytes::Bytes;
@@ -71,7 +70,7 @@ async fn source_topic(
     }
     let metadata = link.source.client().refresh_topics([name.clone()], false).await;
     let metadata = metadata.map_err(|error| History::Unknown(error.to_string()))?;
-    if let Some(reason) = wrong_cluster(shared, link, &metadata) {
+    if let Some(reason) = shared.wrong_cluster(&link.config, &metadata) {
         return Err(History::Conflict(reason));
     }
     metadata.topics.get(&name).cloned().ok_or_else(|| match metadata.refused.get(&name) {

@@ -81,7 +81,7 @@ async fn refresh(
         true => link.source.client().refresh_all().await?,
         false => link.source.client().refresh_topics(names, false).await?,
     };
-    if let Some(reason) = wrong_cluster(shared, link, &metadata) {
+    if let Some(reason) = shared.wrong_cluster(&link.config, &metadata) {
         link.set_failed(reason);
         assign(shared, link, Vec::new());
         return Ok(());
@@ -114,22 +114,6 @@ async fn refresh(
         manager.topics.run(shared, link, &metadata, began).await?;
     }
     Ok(())
-}
-
-/// Why the cluster that sent `metadata` must not be mirrored.
-pub(super) fn wrong_cluster(
-    shared: &Shared,
-    link: &Link,
-    metadata: &ClusterMetadata,
-) -> Option<String> {
-    let cluster_id = metadata.cluster_id.as_deref().unwrap_or_default();
-    if cluster_id == shared.node_context.cluster_id.to_string() {
-        return Some("the source is this cluster itself".to_owned());
-    }
-    let expected = link.config.cluster_id.as_ref()?;
-    (expected != cluster_id).then(|| {
-        format!("the source is now cluster {cluster_id}, not {expected}; create a new link for it")
-    })
 }
 
 /// Where `partition` fetches from, or why it cannot fetch.

@@ -6,6 +6,8 @@ use crate::coordination::Groups;
 use crate::node_context::NodeContext;
 use crate::replicas::partitions::PartitionTable;
 use crate::share_state::Persister;
+use keld_client::ClusterMetadata;
+use keld_config::LinkConfig;
 use keld_links::{MIRROR_LINK, Marks};
 use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType};
 use keld_replication::Partition;
@@ -63,6 +65,24 @@ impl Shared {
             let partitions = topic.iter().flat_map(|topic| topic.partitions.values());
             let led = partitions.filter(|partition| partition.mirror_position().is_some());
             led.map(|partition| (Arc::clone(partition), marks)).collect::<Vec<_>>()
+        })
+    }
+
+    /// Why the cluster that sent `metadata` must not be mirrored.
+    pub(super) fn wrong_cluster(
+        &self,
+        link: &LinkConfig,
+        metadata: &ClusterMetadata,
+    ) -> Option<String> {
+        let cluster_id = metadata.cluster_id.as_deref().unwrap_or_default();
+        if cluster_id == self.node_context.cluster_id.to_string() {
+            return Some("the source is this cluster itself".to_owned());
+        }
+        let expected = link.cluster_id.as_ref()?;
+        (expected != cluster_id).then(|| {
+            format!(
+                "the source is now cluster {cluster_id}, not {expected}; create a new link for it"
+            )
         })
     }
 

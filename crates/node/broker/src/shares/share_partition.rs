@@ -9,9 +9,9 @@
 //! in its own task, and changes made meanwhile form the next write. Lock order: this mutex, then
 //! the log's partition.
 
-mod dead_letters;
-
 use super::client_errors::{acknowledged_code, final_code};
+use super::dead_letter_backlog::Backlog;
+use super::dead_letter_queue::{Session, Writer};
 use super::initialization::Initializer;
 use super::lock_timer::LockTimer;
 use super::persister_client::{self, Key, StatePersister, StoredState};
@@ -21,13 +21,12 @@ use super::settings::ShareSettings;
 use crate::broker_client::BrokerClient;
 use crate::controller::TopicCreator;
 use crate::node_context::NodeContext;
-use dead_letters::Backlog;
 use keld_env::{ColdReads, Monotonic};
 use keld_log::CacheMiss;
 use keld_replication::{Partition, ReadFrom, ReadRequest, Seen, Waiter, Waiting};
 use keld_shares::{
-    Acknowledged, AcquireRequest, Acquired, Batch, RecordConstraints, Refused, SessionEnd,
-    SharePartition, Write, WriteTicket,
+    Acknowledged, AcquireRequest, Acquired, Batch, DeadLetter, RecordConstraints, Refused,
+    SessionEnd, SharePartition, Write, WriteTicket,
 };
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::{Records, RecordsPart};
@@ -39,6 +38,8 @@ use tokio::sync::oneshot;
 const RELOAD_MIN: Duration = Duration::from_millis(100);
 /// The maximum backoff.
 const RELOAD_MAX: Duration = Duration::from_secs(5);
+/// The backoff after a failed write of archived records. The persister has already retried transient errors.
+const ARCHIVE_BACKOFF: Duration = Duration::from_secs(1);
 /// Minimum bytes per read. Smaller reads are hardly cheaper.
 const READ_BYTES_MIN: usize = 16 << 10;
 /// The initial estimate of the record size.
@@ -493,6 +494,95 @@ impl LoadedSharePartition {
         state.end_if_retired();
         state.wake();
         (answered.into_iter().map(|(_, sender)| sender).collect(), next)
+    }
+}
+
+/// Writing dead-letter records, and then archiving the records that they describe.
+impl LoadedSharePartition {
+    /// Queues the dead-letter records that are due, and starts the task unless it runs.
+    fn send_dead_letters(self: &Arc<Self>, state: &mut State) {
+        let Phase::Serving(serving) = &mut state.phase else { return };
+        let backlog = &mut serving.dead_letters;
+        if backlog.push(serving.shares.take_dead_letters()) {
+            let task = Arc::clone(self).drain(backlog.take_session());
+            self.common.node_context.env.spawn.spawn("write dead letters", Box::pin(task));
+        }
+    }
+
+    async fn drain(self: Arc<Self>, mut session: Option<Session>) {
+        let node_context = &self.common.node_context;
+        while let Some(letters) = self.next_letters(session) {
+            let mut archiving = Vec::new();
+            for letter in letters {
+                // The next leader writes the rest.
+                if self.is_gone() || !self.send(&letter, &mut session).await {
+                    return;
+                }
+                archiving.push((letter, self.archive(&letter)));
+            }
+            while !archiving.is_empty() {
+                let mut failed = Vec::new();
+                for (letter, answer) in archiving {
+                    if !answer.code().await.is_none() {
+                        failed.push(letter);
+                    }
+                }
+                if self.is_gone() {
+                    return;
+                }
+                if !failed.is_empty() {
+                    tokio::select! {
+                        biased;
+                        () = node_context.stopped() => return,
+                        () = node_context.env.clock.sleep_until(self.now() + ARCHIVE_BACKOFF) => {}
+                    }
+                }
+                archiving = failed.into_iter().map(|it| (it, self.archive(&it))).collect();
+            }
+        }
+    }
+
+    /// Takes the waiting records. `None` ends the task.
+    fn next_letters(&self, session: Option<Session>) -> Option<Vec<DeadLetter>> {
+        let mut state = self.state();
+        let Phase::Serving(serving) = &mut state.phase else { return None };
+        let letters = serving.dead_letters.next(session);
+        if letters.is_none() {
+            state.end_if_retired();
+            state.wake();
+        }
+        letters
+    }
+
+    /// False if a shutdown interrupted the write. The records must then stay pending.
+    async fn send(&self, letter: &DeadLetter, session: &mut Option<Session>) -> bool {
+        let Some(to) = self.settings().letters else { return true };
+        let Common { node_context, brokers, topics, cold_reads, .. } = &*self.common;
+        let (key, partition) = (&self.key, &*self.partition);
+        let writer = Writer { node_context, brokers, topics, cold_reads, key, partition };
+        let Err(reason) = writer.send(letter, &to, session).await else { return true };
+        if node_context.is_stopping() {
+            return false;
+        }
+        tracing::error!(
+            group = %key.group, partition = %partition.topic_partition(), topic = %to.topic,
+            first = %letter.first, last = %letter.last, reason,
+            "records are given up without a dead letter"
+        );
+        true
+    }
+
+    /// Archives the records. The answer is the result of the state write.
+    fn archive(self: &Arc<Self>, letter: &DeadLetter) -> AckResult {
+        let (sender, receiver) = oneshot::channel();
+        let mut state = self.state();
+        if let Phase::Serving(serving) = &mut state.phase {
+            serving.shares.archive_dead_letter(letter);
+            serving.waiting.push((serving.shares.next_ticket(), sender));
+            self.write(&mut state);
+            state.wake();
+        }
+        AckResult::Later(receiver)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::mirrors::History;
 use super::offsets::{mirror_ends, takeover_offset};
+use super::pass::{PENDING, Pass, Visit, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
-use super::{PENDING, Pass, Visit, source_problem, write_problem};
 use keld_client::{ApiError, GroupOffset};
 use keld_coordinator::{GroupShard, OffsetOrigin, Reply, StoredOffset};
 use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicPartition};

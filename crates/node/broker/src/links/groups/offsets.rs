@@ -1,7 +1,7 @@
 //! The log positions that bound a group's offsets on a mirror.
 
-use super::Pass;
 use super::mirrors::History;
+use super::pass::Pass;
 use crate::links::shared::Shared;
 use futures_util::future::join_all;
 use keld_types::{BrokerId, Offset, PartitionIndex, TopicName, TopicPartition};

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{invalid, link_option, links_of};
 use crate::error::ConfigError;
 use crate::layers::BrokerLayers;
+use crate::link::{link_option, links_of};
 
 type Options = BTreeMap<String, String>;
 
@@ -47,7 +47,7 @@ pub fn validate_link_files(
             let is_unchanged = value(&old, option) == Some(file) && !is_redirected(&old, &new);
             let mut allowed = node.static_properties.get(allowlist).unwrap_or_default().split(',');
             if !is_unchanged && !allowed.any(|allowed| allowed.trim() == file) {
-                return Err(invalid(format!(
+                return Err(ConfigError::Invalid(format!(
                     "link {link}: {option}={file} is not allowed; add it to {allowlist} in the \
                      server.properties of the controllers"
                 )));
