@@ -9,7 +9,7 @@ use keld_config::{Properties, Scope, definition};
 
 use super::report::Report;
 use super::security::{MECHANISMS, is_security_option};
-use super::settings::{Origin, Settings};
+use super::settings::Settings;
 use super::{certificates, logins};
 
 const PREFIX: &str = "KAFKA_";
@@ -107,37 +107,6 @@ impl Settings {
             self.report.warn(variable, &format!("overrides {option} of the properties file"));
         }
         self.set(variable, option, value.to_owned());
-    }
-
-    fn set(&mut self, variable: &str, option: String, value: String) {
-        self.properties.set(&option, &value);
-        self.origins.insert(option, Origin { variable: variable.to_owned(), value });
-    }
-
-    /// Sets an option from a variable that has a name of its own, unless the option is already set.
-    pub(super) fn derive(&mut self, variable: &str, option: &str, value: Option<String>) {
-        let Some(value) = value else { return };
-        match self.properties.get(option) {
-            None => self.set(variable, option.to_owned(), value),
-            Some(present) if present.trim() == value.trim() => {}
-            Some(_) => {
-                let origin = self.origins.get(option);
-                let origin = origin.map_or("the properties file", |origin| &origin.variable);
-                // A different keystore or password fails visibly. These decide who is let in.
-                let is_fatal = option.ends_with("ssl.client.auth")
-                    || option == "ssl.truststore.location"
-                    || option == "ssl.truststore.certificates";
-                let reason = format!("is overridden: {origin} sets {option} differently");
-                self.report.add(variable, &reason, is_fatal);
-            }
-        }
-    }
-
-    /// Sets an option unless it is already set.
-    pub(super) fn set_default(&mut self, option: &str, value: impl Into<String>) {
-        if !self.properties.contains(option) {
-            self.properties.set(option, value);
-        }
     }
 
     /// How many options were set with Bitnami's prefix, and how many with the plain one.

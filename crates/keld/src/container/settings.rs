@@ -22,3 +22,37 @@ pub(super) struct Settings {
     pub(super) origins: BTreeMap<String, Origin>,
     pub(super) report: Report,
 }
+
+impl Settings {
+    /// Sets an option, and records `variable` as its origin.
+    pub(super) fn set(&mut self, variable: &str, option: String, value: String) {
+        self.properties.set(&option, &value);
+        self.origins.insert(option, Origin { variable: variable.to_owned(), value });
+    }
+
+    /// Sets an option from a variable that has a name of its own, unless the option is already set.
+    pub(super) fn derive(&mut self, variable: &str, option: &str, value: Option<String>) {
+        let Some(value) = value else { return };
+        match self.properties.get(option) {
+            None => self.set(variable, option.to_owned(), value),
+            Some(present) if present.trim() == value.trim() => {}
+            Some(_) => {
+                let origin = self.origins.get(option);
+                let origin = origin.map_or("the properties file", |origin| &origin.variable);
+                // A different keystore or password fails visibly. These decide who is let in.
+                let is_fatal = option.ends_with("ssl.client.auth")
+                    || option == "ssl.truststore.location"
+                    || option == "ssl.truststore.certificates";
+                let reason = format!("is overridden: {origin} sets {option} differently");
+                self.report.add(variable, &reason, is_fatal);
+            }
+        }
+    }
+
+    /// Sets an option unless it is already set.
+    pub(super) fn set_default(&mut self, option: &str, value: impl Into<String>) {
+        if !self.properties.contains(option) {
+            self.properties.set(option, value);
+        }
+    }
+}
