@@ -16,23 +16,19 @@ pub(super) fn filled(readme: &str, all: &[Results]) -> Option<String> {
     Some(format!("{before}{BEGIN}\n{}\n{END}{after}", table(all)))
 }
 
-/// The README's rows: scenario, case, and a label that states the durability setting.
-const HEADLINES: [(&str, &str, &str); 6] = [
-    ("p1", "librdkafka, 64 KiB batches, acks=all", "write, safe in the page cache (`replicated`)"),
-    ("p1f", "librdkafka, 64 KiB batches", "write, safe on the disk (`fsync`)"),
-    ("p5", "hot, raw, 1 MiB", "read what was just written"),
-    (
-        "p6",
-        "librdkafka, 10000 records/s",
-        "from producer to consumer at 10,000 records/s (`replicated`)",
-    ),
-    ("p11", "leader killed (SIGKILL)", "until writes go on after a leader was killed, three nodes"),
-    ("p12", "empty", "memory of a node that idles"),
+/// The README's rows: scenario, case, and a label that states the durability setting. No row may
+/// come from a run in which a broker was overloaded.
+const HEADLINES: [(&str, &str, &str); 5] = [
+    ("p1", "librdkafka, 64 KiB batches, acks=all", "Write throughput, page cache (`replicated`)"),
+    ("p1f", "librdkafka, 64 KiB batches", "Write throughput, synced to disk (`fsync`)"),
+    ("p5", "hot, raw, 1 MiB", "Read throughput from the page cache"),
+    ("p6", "librdkafka, 1000 records/s", "End-to-end p50 at 1,000 records/s (`replicated`)"),
+    ("p11", "leader killed (SIGKILL)", "Leader failover time, 3 nodes"),
 ];
 
 /// One row for each headline that was measured.
 fn table(all: &[Results]) -> String {
-    let mut text = String::from("| what | Kafka | Keld | ratio |\n|---|---|---|---|\n");
+    let mut text = String::from("| Workload | Kafka | Keld | Ratio |\n|---|---|---|---|\n");
     for (scenario, name, what) in HEADLINES {
         let results = all.iter().filter(|results| results.scenario.id == scenario);
         let case = results.flat_map(|results| &results.cases).find(|case| case.case.name == name);
@@ -72,7 +68,7 @@ mod tests {
     fn only_what_is_between_the_marks_changes() {
         let readme = format!("a\n{BEGIN}old\n{END}b\n");
         let filled = filled(&readme, &[]).unwrap();
-        assert!(filled.starts_with(&format!("a\n{BEGIN}\n| what")), "{filled}");
+        assert!(filled.starts_with(&format!("a\n{BEGIN}\n| Workload")), "{filled}");
         assert!(filled.ends_with(&format!("{END}b\n")) && !filled.contains("old"));
         assert_eq!(super::filled("no marks", &[]), None);
     }

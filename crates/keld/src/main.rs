@@ -40,37 +40,37 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const HELP: &str = "\
 Keld: an event streaming platform that speaks Apache Kafka's protocol
 
-Usage: keld <COMMAND>; keld help <COMMAND> says how
+Usage: keld <COMMAND>; see keld help <COMMAND>
 
 Run a node:
-  dev          a broker on 127.0.0.1:9092, or several (--nodes), no configuration
-  start        a node by its server.properties
-  container    a node by its environment, as images of Kafka take it
-  storage      format a node's directories, draw ids
-  demo         the whole of it on your machine's own log files
+  dev          run a local broker, or several (--nodes), with no configuration
+  start        run a node from its server.properties
+  container    run a node from KAFKA_* environment variables
+  storage      format a node's log directories, generate ids
+  demo         run a demo on this machine's log files
 
 Use a cluster, of Keld or of Apache Kafka:
-  topic        create, list, describe, change and delete topics
-  produce      write records from standard input or a file
-  consume      read records, find some
-  group        look at consumer groups, reset their offsets
-  transaction  look at transactions, end those that nobody ends
-  config       show and change settings
-  apply        make topics, users, rights and schemas what a folder says
-  acl          show, give and take rights
-  role         rights under a name, for users and groups
-  secure       say what is open to whom, and how to close it
-  schema       look at schemas, register, check and delete them
-  cluster      look at a cluster's health and parts, drain and rebalance brokers
-  why          say what holds up a topic, a group or a client, and since when
-  link         mirror topics of another cluster, fail over and back
-  pipe         bring events in from programs, files and machines, and records out
-  cert         make certificates to try TLS with
-  log          look into the files of a partition
-  bench        measure how fast a cluster is, or two side by side
-  profile      keep clusters by name, for -P
-  completions  for bash, zsh and fish
-  man          pages of the manual
+  topic        create, list, describe, alter and delete topics
+  produce      produce records from standard input or a file
+  consume      consume or search records
+  group        inspect consumer groups and lag, reset offsets
+  transaction  inspect transactions and abort hanging ones
+  config       show and change topic, broker and group configs
+  apply        apply topics, users, ACLs and schemas from a directory
+  acl          list, grant and revoke ACLs
+  role         manage roles: named sets of permissions
+  secure       audit the cluster's security and suggest fixes
+  schema       list, register, check and delete schemas
+  cluster      inspect cluster health, drain and rebalance brokers
+  why          diagnose a slow or blocked topic, group or client
+  link         mirror another cluster, promote, fail over and fail back
+  pipe         manage pipes: built-in source and sink connectors
+  cert         generate certificates for testing TLS
+  log          inspect a partition's log files
+  bench        benchmark a cluster, or compare two
+  profile      manage named connection profiles, for -P
+  completions  print shell completions for bash, zsh or fish
+  man          generate man pages
 
 Kafka's scripts, by name or as the first word, take their own flags:
   kafka-topics, kafka-console-producer, kafka-console-consumer, kafka-consumer-groups,
