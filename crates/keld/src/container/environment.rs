@@ -81,7 +81,7 @@ pub(super) fn read(
     security::check(&mut settings, &mut config);
     check_security_protocol(&variables, &config, &mut settings);
     settings.report.check()?;
-    let format_arguments = format_arguments(&variables);
+    let format_arguments = format_arguments(&variables, &config, &mut settings);
     ensure!(
         !config.roles.controller
             || !config.quorum.voters.is_empty()
@@ -167,11 +167,32 @@ fn check_security_protocol(
     settings.report.add(NAME, reason, !is_met && config.roles.broker);
 }
 
-fn format_arguments(variables: &Variables<'_>) -> Vec<String> {
+/// The arguments for formatting. A static quorum has no use for those that set up a dynamic one.
+fn format_arguments(
+    variables: &Variables<'_>,
+    config: &NodeConfig,
+    settings: &mut Settings,
+) -> Vec<String> {
     let apache = variables.get("STORAGE_FORMAT_ARGS").unwrap_or_default().split_whitespace();
     let bitnami = variables.get("KAFKA_INITIAL_CONTROLLERS");
     let bitnami = bitnami.into_iter().flat_map(|voters| ["--initial-controllers", voters.trim()]);
-    apache.chain(bitnami).map(str::to_owned).collect()
+    let (mut given, mut arguments) = (apache.chain(bitnami), Vec::new());
+    while let Some(argument) = given.next() {
+        let takes_value = ["--initial-controllers", "-I"].contains(&argument);
+        let is_dynamic = takes_value
+            || argument.starts_with("--initial-controllers=")
+            || ["--standalone", "-s", "--no-initial-controllers", "-N"].contains(&argument);
+        if !is_dynamic || config.quorum.voters.is_empty() {
+            arguments.push(argument.to_owned());
+            continue;
+        }
+        if takes_value {
+            given.next();
+        }
+        let name = format!("{argument} (STORAGE_FORMAT_ARGS or KAFKA_INITIAL_CONTROLLERS)");
+        settings.report.warn(&name, "has no effect: controller.quorum.voters sets a static quorum");
+    }
+    arguments
 }
 
 /// Without `listeners`, listens on all interfaces at the ports of `advertised.listeners`.

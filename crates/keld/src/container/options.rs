@@ -109,11 +109,14 @@ impl Settings {
         self.set(variable, option, value.to_owned());
     }
 
-    /// How many options were set with Bitnami's prefix, and how many with the plain one.
+    /// How many known options were set with Bitnami's prefix, and how many with the plain one. An
+    /// application's variables in a shared environment file, such as `KAFKA_TOPIC`, do not count.
     pub(super) fn prefix_counts(&self) -> (usize, usize) {
-        let origins = self.origins.values();
-        let bitnami = origins.filter(|origin| origin.variable.starts_with(BITNAMI_PREFIX)).count();
-        (bitnami, self.origins.len() - bitnami)
+        let known =
+            self.origins.iter().filter(|(name, _)| definition(Scope::Broker, name).is_some());
+        let (bitnami, plain): (Vec<_>, Vec<_>) =
+            known.partition(|(_, origin)| origin.variable.starts_with(BITNAMI_PREFIX));
+        (bitnami.len(), plain.len())
     }
 }
 

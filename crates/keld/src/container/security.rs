@@ -86,11 +86,24 @@ pub(super) fn check(settings: &mut Settings, config: &mut NodeConfig) {
     let has_sasl = config.listeners.iter().any(|listener| listener.protocol.has_login());
     for (option, value) in properties.iter() {
         let variable = origins.get(option).map(|origin| origin.variable.as_str());
+        let name = match variable {
+            Some(variable) => format!("{variable} ({option})"),
+            None => format!("option {option}"),
+        };
         let Some(Unused { reason, depends_on_node }) = unused(option, value.trim(), config) else {
-            if let Some(variable) = variable.filter(|_| option == "ssl.client.auth") {
-                let found = unused_client_auth(value.trim(), config);
-                found.into_iter().for_each(|(why, is_fatal)| report.add(variable, why, is_fatal));
-            }
+            let found = match option {
+                "ssl.client.auth" => unused_client_auth(value.trim(), config),
+                "sasl.enabled.mechanisms" if !has_sasl && config.roles.broker => {
+                    Some(("has no effect: no listener uses SASL", false))
+                }
+                "ssl.keystore.location"
+                    if tls_client_auth(config).is_empty() && config.roles.broker =>
+                {
+                    Some(("protects no listener: none uses TLS", false))
+                }
+                _ => None,
+            };
+            found.into_iter().for_each(|(why, is_fatal)| report.add(&name, why, is_fatal));
             continue;
         };
         config.warnings.retain(|warning| warning.name != option);
@@ -105,10 +118,6 @@ pub(super) fn check(settings: &mut Settings, config: &mut NodeConfig) {
             || (has_sasl && SASL_CLIENT_OPTIONS.contains(&base))
             || (option == ALLOW_EVERYONE && value.trim().eq_ignore_ascii_case("true"))
             || (depends_on_node && !config.roles.broker);
-        let name = match variable {
-            Some(variable) => format!("{variable} ({option})"),
-            None => format!("option {option}"),
-        };
         report.add(&name, &reason, is_security_option(option) && !is_harmless);
     }
 }
@@ -163,12 +172,17 @@ fn unused(option: &str, value: &str, config: &NodeConfig) -> Option<Unused> {
     is_inapplicable.then(|| here(format!("has no effect: the listener uses {}", protocol.name())))
 }
 
-/// Why `ssl.client.auth` has no effect, and whether that stops the start.
-fn unused_client_auth(value: &str, config: &NodeConfig) -> Option<(&'static str, bool)> {
+/// The client authentication mode of each listener that uses TLS.
+fn tls_client_auth(config: &NodeConfig) -> Vec<ClientAuth> {
     let kafka = config.protection.listeners.values().filter_map(|listener| listener.ssl.as_ref());
     let http = [&config.http, &config.registry, &config.connect];
     let http = http.into_iter().flat_map(|site| &site.listeners).filter_map(|it| it.ssl.as_ref());
-    let modes: Vec<ClientAuth> = kafka.chain(http).map(|ssl| ssl.client_auth).collect();
+    kafka.chain(http).map(|ssl| ssl.client_auth).collect()
+}
+
+/// Why `ssl.client.auth` has no effect, and whether that stops the start.
+fn unused_client_auth(value: &str, config: &NodeConfig) -> Option<(&'static str, bool)> {
+    let modes = tls_client_auth(config);
     if value == "none" || modes.iter().any(|mode| *mode != ClientAuth::None) {
         None
     } else if modes.is_empty() {

@@ -205,6 +205,28 @@ fn first_name(words: &str) -> &str {
 }
 
 #[test]
+fn variables_of_applications_do_not_switch_bitnamis_defaults_off() {
+    let words = "KAFKA_CFG_NUM_PARTITIONS=3 KAFKA_TOPIC_ORDERS=a KAFKA_TOPIC_BILLS=b";
+    let node = start(words, "", no_file).expect("a node");
+    assert_eq!(node.properties.get("log.dirs"), Some(BITNAMI_DATA));
+}
+
+#[test]
+fn security_options_that_no_listener_uses_are_named() {
+    let error = start("", "ssl.client.auth=required", no_file).expect_err("no TLS listener");
+    assert!(error.contains("option ssl.client.auth has no effect"), "{error}");
+    let node = start("KAFKA_SASL_ENABLED_MECHANISMS=PLAIN", "", no_file).expect("a node");
+    assert!(node.warnings.concat().contains("no listener uses SASL"), "{:?}", node.warnings);
+}
+
+#[test]
+fn a_static_quorum_ignores_the_format_arguments_of_a_dynamic_one() {
+    let words = "STORAGE_FORMAT_ARGS=--standalone KAFKA_INITIAL_CONTROLLERS=1@a:9093:x";
+    let node = start(words, "", no_file).expect("a node");
+    assert_eq!((node.format_arguments.len(), node.warnings.len()), (0, 2), "{:?}", node.warnings);
+}
+
+#[test]
 fn mixed_prefixes_both_apply() {
     let stray = secured(&format!(
         "KAFKA_CFG_NUM_PARTITIONS=3 KAFKA_AUTHORIZER_CLASS_NAME={AUTHORIZER} \

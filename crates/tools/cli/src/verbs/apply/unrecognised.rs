@@ -48,7 +48,10 @@ pub(super) fn entries(root: &Path, folder: &Folder) -> Result<Vec<String>, Failu
             let files = list(&path)?;
             let skipped =
                 files.iter().filter(|file| is_skipped(file) && !is_harmless(file, &files));
-            found.extend(skipped.map(|file| path.join(file).display().to_string()));
+            let skipped = skipped.map(|file| path.join(file));
+            let skipped =
+                skipped.filter(|path| !password_files.iter().any(|it| it.starts_with(path)));
+            found.extend(skipped.map(|path| path.display().to_string()));
             continue;
         }
         let lower = name.to_lowercase();
