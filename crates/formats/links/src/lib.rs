@@ -29,7 +29,8 @@ pub use name_filter::NameFilter;
 pub use progress::{Confirmation, Progress};
 pub use promotion::{Blocker, Promotion};
 pub use report::{
-    LinkState, PartitionReport, ProblemKind, Report, TopicProblem, link_of_status, status_option,
+    GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem, link_of_status,
+    status_option,
 };
 pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
 pub use topics::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};

@@ -3,11 +3,12 @@
 //! The caller polls the [`LinkStatus`] and passes each one to [`Promotion::observe`]. A promotion
 //! needs, in this order and with the source's end offsets unchanged throughout:
 //!
-//! 1. Every partition is committed here up to the source's confirmed end offset.
+//! 1. Every partition is committed here up to the source's confirmed end offset, and has no open
+//!    transaction.
 //! 2. Topics, their settings and group offsets were synced after that, without a problem.
 //! 3. The source confirmed every end offset again after that.
 
-use crate::report::{LinkState, PartitionReport, ProblemKind};
+use crate::report::{GroupProblem, LinkState, PartitionReport, ProblemKind};
 use crate::status::LinkStatus;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,6 +28,9 @@ pub enum Blocker {
     },
     /// A partition lacks records, or the source does not confirm its end offset.
     Partition(PartitionReport),
+    /// A transaction that began at this offset of the partition is still open. The source may have
+    /// committed it already, and a promotion would abort it.
+    OpenTransaction(String, i64),
     /// The end offset of this topic at the source has moved.
     SourceWritten(String),
     /// The next sync of topics and their settings has not finished.
@@ -58,6 +62,11 @@ impl fmt::Display for Blocker {
                     (_, missing) => write!(f, "{missing} records are not committed here yet"),
                 }
             }
+            Self::OpenTransaction(partition, offset) => write!(
+                f,
+                "partition {partition}: the transaction that began at offset {offset} is still open \
+                 at the source; it ends when its producer commits or times out"
+            ),
             Self::SourceWritten(topic) => {
                 write!(f, "topic {topic}: the source still receives records; stop its producers")
             }
@@ -128,7 +137,7 @@ impl Promotion {
         let complete_since = *self.complete_since.get_or_insert(now);
         blockers
             .extend((!is_after(status.topics_age, complete_since)).then_some(Blocker::TopicSync));
-        blockers.extend(group_blockers(status));
+        blockers.extend(self.group_blockers(status));
         blockers
             .extend((!is_after(status.groups_age, complete_since)).then_some(Blocker::GroupSync));
         if !blockers.is_empty() {
@@ -144,7 +153,7 @@ impl Promotion {
 
     /// The blockers that one status shows by itself, as a dry run reports them.
     pub fn current_blockers(&self, status: &LinkStatus) -> Vec<Blocker> {
-        self.record_blockers(status).into_iter().chain(group_blockers(status)).collect()
+        self.record_blockers(status).into_iter().chain(self.group_blockers(status)).collect()
     }
 
     /// The reasons why records may be missing here.
@@ -179,14 +188,25 @@ impl Promotion {
                 it.confirmation_age.is_none() || it.lag.is_none() || it.missing_min() > 0
             });
             blockers.extend(incomplete.cloned().map(Blocker::Partition));
+            let open = partitions.values().filter(|it| it.missing_min() == 0).filter_map(|it| {
+                Some(Blocker::OpenTransaction(format!("{name}-{}", it.index), it.open_transaction?))
+            });
+            blockers.extend(open);
         }
         blockers
     }
-}
 
-fn group_blockers(status: &LinkStatus) -> impl Iterator<Item = Blocker> {
-    let problems = status.group_problems.clone().into_iter();
-    problems.map(|(name, problem)| Blocker::Group { name, problem })
+    /// The problems of groups that may have offsets on the promoted topics.
+    fn group_blockers(&self, status: &LinkStatus) -> Vec<Blocker> {
+        let relevant = status.group_problems.iter().filter(|(_, problem)| {
+            problem.topics.is_empty() || problem.topics.iter().any(|topic| self.covers(topic))
+        });
+        let blocker = |(name, problem): (&String, &GroupProblem)| Blocker::Group {
+            name: name.clone(),
+            problem: problem.message.clone(),
+        };
+        relevant.map(blocker).collect()
+    }
 }
 
 #[cfg(test)]
@@ -239,8 +259,17 @@ mod tests {
             after_a_while(&[], with(complete(0, 5, 60_000))),
             Blocker::FinalConfirmation.to_string()
         );
-        let group = Report::Group { name: "billing".to_owned(), problem: "denied".to_owned() };
-        assert_eq!(after_a_while(&[], healthy(5, vec![group])), "group billing: denied");
+        let open = with(PartitionReport { open_transaction: Some(3), ..complete(0, 5, 200) });
+        assert!(after_a_while(&[], open).contains("began at offset 3 is still open"));
+        let group = |topics: &[&str]| {
+            let topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
+            let problem = GroupProblem { message: "behind".to_owned(), topics };
+            healthy(5, vec![Report::Group { name: "billing".to_owned(), problem }])
+        };
+        assert_eq!(after_a_while(&["orders"], group(&[])), "group billing: behind");
+        assert_eq!(after_a_while(&["orders"], group(&["b", "orders"])), "group billing: behind");
+        assert_eq!(after_a_while(&[], group(&["b"])), "group billing: behind");
+        assert_eq!(after_a_while(&["orders"], group(&["b"])), "");
         assert!(after_a_while(&["other"], healthy(5, Vec::new())).contains("no longer a mirror"));
 
         let topic = |kind| {

@@ -5,8 +5,8 @@
 //! link       state  cluster-id  groups-age  problem  topics-age
 //! mirror     topic  partitions
 //! topic      name  problem  kind
-//! group      name  problem
-//! partition  topic  index  source-end  end  lag  bytes  problem  confirmation-age
+//! group      name  problem  topics
+//! partition  topic  index  source-end  end  lag  bytes  problem  confirmation-age  open-transaction
 //! failover   topic  age  downtime
 //! ```
 //!
@@ -14,6 +14,7 @@
 //! unknown lines and extra fields. Older brokers send no `mirror` and `group` lines and no field after
 //! `problem`.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -76,6 +77,8 @@ pub struct PartitionReport {
     pub lag: Option<Duration>,
     /// How long ago the source confirmed its end offset; `None` unless it currently does.
     pub confirmation_age: Option<Duration>,
+    /// The first offset of the oldest transaction that is open in the mirror.
+    pub open_transaction: Option<i64>,
     /// Bytes fetched since this broker became the leader.
     pub bytes: i64,
     /// Why the partition is not mirrored or not confirmed, and which records it lost; may be empty.
@@ -92,6 +95,7 @@ impl PartitionReport {
             end: None,
             lag: None,
             confirmation_age: None,
+            open_transaction: None,
             bytes: 0,
             problem: problem.to_owned(),
         }
@@ -133,6 +137,27 @@ impl ProblemKind {
     }
 }
 
+/// Why a group's offsets here are not those of the source.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct GroupProblem {
+    /// The cause and the next step.
+    pub message: String,
+    /// The mirrors whose offsets are affected; empty if any may be.
+    pub topics: BTreeSet<String>,
+}
+
+impl From<String> for GroupProblem {
+    fn from(message: String) -> Self {
+        Self { message, topics: BTreeSet::new() }
+    }
+}
+
+impl fmt::Display for GroupProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
 /// One line of a report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
@@ -169,7 +194,7 @@ pub enum Report {
         /// The group id.
         name: String,
         /// The reason.
-        problem: String,
+        problem: GroupProblem,
     },
     /// A mirror partition.
     Partition(PartitionReport),
@@ -210,11 +235,12 @@ impl fmt::Display for Report {
                 write!(f, "topic\t{}\t{}\t{}", field(name), field(message), kind.name())
             }
             Self::Group { name, problem } => {
-                write!(f, "group\t{}\t{}", field(name), field(problem))
+                let topics = Vec::from_iter(problem.topics.iter().map(String::as_str)).join(",");
+                write!(f, "group\t{}\t{}\t{topics}", field(name), field(&problem.message))
             }
             Self::Partition(it) => write!(
                 f,
-                "partition\t{}\t{}\t{}\t{}\t{}\t{}\t{}\t{}",
+                "partition\t{}\t{}\t{}\t{}\t{}\t{}\t{}\t{}\t{}",
                 it.topic,
                 it.index,
                 it.source_end.unwrap_or(-1),
@@ -222,7 +248,8 @@ impl fmt::Display for Report {
                 millis(it.lag),
                 it.bytes,
                 field(&it.problem),
-                millis(it.confirmation_age)
+                millis(it.confirmation_age),
+                it.open_transaction.unwrap_or(-1)
             ),
             Self::Failover { topic, age, downtime } => {
                 write!(f, "failover\t{topic}\t{}\t{}", millis(Some(*age)), millis(Some(*downtime)))
@@ -257,8 +284,10 @@ impl Report {
                 let problem = TopicProblem { kind, message: message.to_owned() };
                 Self::Topic { name: name.to_owned(), problem }
             }
-            ["group", name, problem, ..] => {
-                Self::Group { name: name.to_owned(), problem: problem.to_owned() }
+            ["group", name, message, topics, ..] => {
+                let topics = topics.split_terminator(',').map(str::to_owned).collect();
+                let problem = GroupProblem { message: message.to_owned(), topics };
+                Self::Group { name: name.to_owned(), problem }
             }
             ["partition", topic, index, source_end, end, lag, bytes, problem, ref newer @ ..] => {
                 let is_old = newer.is_empty();
@@ -269,6 +298,7 @@ impl Report {
                     end: offset(end),
                     lag: time(lag),
                     confirmation_age: newer.first().and_then(|age| time(age)),
+                    open_transaction: newer.get(1).and_then(|start| offset(start)),
                     bytes: bytes.parse().ok()?,
                     problem: match problem {
                         "" if is_old => {
@@ -301,6 +331,7 @@ mod tests {
             end: Some(8),
             lag: Some(ms(20)),
             confirmation_age: Some(ms(3)),
+            open_transaction: Some(7),
             bytes: 5,
             ..PartitionReport::unknown("t", 3, "")
         };
@@ -320,15 +351,17 @@ mod tests {
             topic(ProblemKind::Taken),
             topic(ProblemKind::Skipped),
             topic(ProblemKind::Failed),
-            Report::Group { name: "g".to_owned(), problem: "denied".to_owned() },
+            Report::Group { name: "g".to_owned(), problem: "denied".to_owned().into() },
             Report::Partition(known),
             Report::Partition(PartitionReport::unknown("t", 0, "no leader")),
             Report::Failover { topic: "t".to_owned(), age: ms(5), downtime: ms(7) },
         ] {
             assert_eq!(Report::parse(&line.to_string()), Some(line));
         }
-        let group = Report::Group { name: "a\tb\x1b".to_owned(), problem: "c\nd".to_owned() };
-        assert_eq!(group.to_string(), "group\ta b \tc d");
+        let topics = ["t".to_owned(), "u".to_owned()].into();
+        let problem = GroupProblem { message: "c\nd".to_owned(), topics };
+        let group = Report::Group { name: "a\tb\x1b".to_owned(), problem };
+        assert_eq!(group.to_string(), "group\ta b \tc d\tt,u");
         for bad in ["", "link", "link\tnew\t\t1\t", "partition\tt\tx", "future\tg"] {
             assert_eq!(Report::parse(bad), None, "{bad}");
         }

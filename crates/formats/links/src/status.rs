@@ -3,7 +3,7 @@
 //! Every partition of every mirror appears in it. A partition that no broker reports has unknown lag,
 //! and so has every total that includes it.
 
-use crate::report::{LinkState, PartitionReport, Report, TopicProblem};
+use crate::report::{GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem};
 use keld_types::{BrokerId, InjectedBug};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,6 +21,9 @@ pub struct Lag {
 }
 
 impl Lag {
+    /// Nothing is known about the lag.
+    pub const UNKNOWN: Self = Self { records: None, records_min: 0, time: None };
+
     /// Adds up the lag of `partitions`.
     pub fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionReport>) -> Self {
         let (mut records_min, mut is_confirmed, mut time) = (0_i64, true, Some(Duration::ZERO));
@@ -84,7 +87,7 @@ pub struct LinkStatus {
     /// The age of the oldest group sync on any broker; `None` if one has not completed a sync.
     pub groups_age: Option<Duration>,
     /// Groups whose offsets are not synced, with the reason.
-    pub group_problems: BTreeMap<String, String>,
+    pub group_problems: BTreeMap<String, GroupProblem>,
     /// The age of the last complete sync of topics and their settings.
     pub topics_age: Option<Duration>,
     /// Topics that are not mirrored, or not completely.
@@ -195,17 +198,23 @@ impl LinkStatus {
 
     /// The lag of one mirror; unknown for a topic that is not a mirror.
     pub fn topic_lag(&self, topic: &str) -> Lag {
-        self.mirrors.get(topic).map_or(UNKNOWN, |partitions| Lag::of(partitions.values()))
+        self.mirrors.get(topic).map_or(Lag::UNKNOWN, |partitions| Lag::of(partitions.values()))
     }
 
-    /// The lag of all mirrors. A link without mirrors has none only if it has seen the source's topics.
+    /// The lag of the whole link. It is unknown while a topic that should be mirrored is not. A link
+    /// without mirrors has no lag only if it has seen the source's topics.
     pub fn lag(&self) -> Lag {
+        let lag = Lag::of(self.partitions());
         let is_synced = self.state == LinkState::Active && self.topics_age.is_some();
-        if self.mirrors.is_empty() && !is_synced { UNKNOWN } else { Lag::of(self.partitions()) }
+        let lacks_a_mirror = self.topic_problems.iter().any(|(name, problem)| {
+            problem.kind == ProblemKind::Failed && !self.mirrors.contains_key(name)
+        });
+        match lacks_a_mirror || (self.mirrors.is_empty() && !is_synced) {
+            true => Lag { records_min: lag.records_min, ..Lag::UNKNOWN },
+            false => lag,
+        }
     }
 }
-
-const UNKNOWN: Lag = Lag { records: None, records_min: 0, time: None };
 
 #[cfg(test)]
 pub(crate) mod tests {
@@ -245,9 +254,19 @@ pub(crate) mod tests {
     fn a_partition_that_no_broker_reports_makes_the_lag_unknown() {
         let lines = vec![link(0), Report::Partition(complete(0, 5, 300))];
         assert_eq!(merged(1, lines.clone()).lag().to_string(), "0 records, 0.3 s");
-        assert_eq!(merged(2, lines.clone()).lag(), UNKNOWN);
+        assert_eq!(merged(2, lines.clone()).lag(), Lag::UNKNOWN);
         let grown = Report::Mirror { topic: "orders".to_owned(), partitions: 2 };
-        assert_eq!(merged(1, [lines, vec![grown]].concat()).topic_lag("orders"), UNKNOWN);
+        assert_eq!(merged(1, [lines, vec![grown]].concat()).topic_lag("orders"), Lag::UNKNOWN);
+    }
+
+    #[test]
+    fn a_topic_whose_mirror_cannot_be_created_makes_the_lag_unknown() {
+        let lag = |kind| {
+            let problem = TopicProblem { kind, message: "why".to_owned() };
+            let topic = Report::Topic { name: "new".to_owned(), problem };
+            merged(1, vec![link(0), topic, Report::Partition(complete(0, 5, 300))]).lag().records
+        };
+        assert_eq!((lag(ProblemKind::Failed), lag(ProblemKind::Taken)), (None, Some(0)));
     }
 
     #[test]
@@ -262,6 +281,6 @@ pub(crate) mod tests {
     fn a_link_without_reports_is_not_active() {
         let status = LinkStatus::merge(BTreeMap::new(), [(BrokerId::new(1), Ok(Vec::new()))]);
         assert_eq!((status.state, status.groups_age), (LinkState::Connecting, None));
-        assert_eq!(status.lag(), UNKNOWN);
+        assert_eq!(status.lag(), Lag::UNKNOWN);
     }
 }

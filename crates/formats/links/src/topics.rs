@@ -183,7 +183,7 @@ fn follow(
     epoch: LeaderEpoch,
 ) -> Result<Option<Step>, SkipReason> {
     let is_told = topic.id != TopicId::ZERO;
-    if held.source_id.is_some_and(|id| is_told && id != topic.id) {
+    if held.source_id.is_some_and(|id| is_told && id != TopicId::ZERO && id != topic.id) {
         return Err(SkipReason::Recreated);
     }
     // Before the source id is recorded, so that a failback that cannot complete truncates nothing.
@@ -253,6 +253,9 @@ mod tests {
         assert_eq!(outcome("", &[source("orders", 1, 1, 5)], &here), ["orders: Larger"]);
         assert_eq!(outcome("", &[source("orders", 2, 2, 5)], &here), ["orders: Recreated"]);
         assert_eq!(outcome("", &[], &here), ["orders: Gone"]);
+        let without_id = [("orders", mirror(Some("west"), Some(0), 1_000_000))];
+        let upgraded = outcome("", &[source("orders", 2, 2, 5)], &without_id);
+        assert!(upgraded.is_empty(), "the source got topic ids: {upgraded:?}");
         let long = outcome(&"w".repeat(249), &[source("oil", 3, 1, 0)], &[]);
         assert!(matches!(&long[..], [only] if only.ends_with("oil: InvalidName")), "{long:?}");
         let failed_over = [source("orders", 1, 2, 1_000_001)];

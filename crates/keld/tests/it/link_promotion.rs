@@ -1,12 +1,13 @@
 //! Promotion, failover and failback of cluster links, between two development brokers.
 
 use std::fs;
-use std::process::Command;
+use std::io::Write;
+use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
 use crate::link_groups::{produce, run, wait_for};
-use crate::{Dev, keld, text};
+use crate::{Dev, KELD, keld, text};
 
 /// The standard error of a command that must fail.
 #[track_caller]
@@ -78,6 +79,25 @@ fn promote_names_a_topic_that_cannot_complete_and_changes_nothing() {
     assert!(waited.contains("waiting for topic orders: deleted and created anew"), "{waited}");
     assert_eq!(link_json(&mirror, "describe west")["topics"][0]["partitions"], 1);
     assert_eq!(setting(&mirror, "retention.ms"), "604800000", "not the new topic's");
+}
+
+#[test]
+fn promote_waits_for_an_open_transaction_instead_of_aborting_it() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let (source, mirror) = mirrored(dir.path(), &[]);
+    let mut producer = Command::new(KELD);
+    producer.args(["produce", "orders", "--transactional-id", "till", "-b", &source.address]);
+    let mut producer = producer.stdin(Stdio::piped()).spawn().expect("keld produce starts");
+    let mut input = producer.stdin.take().expect("its input");
+    input.write_all(b"100\n").expect("written");
+    wait_for(&101, || values(&mirror, "orders").len());
+    let waited = refused(&mirror, "link promote west --timeout 1");
+    assert!(waited.contains("the transaction that began at offset 100 is still open"), "{waited}");
+
+    drop(input);
+    assert!(producer.wait().expect("its end").success());
+    run(&mirror, "link promote west");
+    assert!(run(&mirror, "consume orders -o beginning -e --read-committed").ends_with("\n100\n"));
 }
 
 /// The effective value of a setting of `orders`.
@@ -158,6 +178,10 @@ fn failback_refuses_an_unrelated_topic_and_the_link_does_not_follow_one() {
         produce(&own, topic, 0..count);
     }
     run(&own, &format!("link create home --from {}", source.address));
+    run(&own, "link pause home");
+    let error = refused(&own, "link failback home equal");
+    assert!(error.contains("cannot be compared with the source"), "{error}");
+    run(&own, "link resume home");
     for (topic, _) in topics {
         let error = refused(&own, &format!("link failback home {topic}"));
         assert!(error.contains("different histories"), "{error}");

@@ -13,7 +13,7 @@ use keld_links::History;
 use keld_log::EpochEndOffset;
 use keld_replication::{Fetched, Partition, PartitionError, Truncated};
 use keld_types::{
-    BrokerId, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName,
+    BrokerId, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName,
     TopicPartition,
 };
 use keld_wire::messages::fetch_response::PartitionData;
@@ -164,6 +164,17 @@ impl Fetcher {
 
     async fn handle(&self, fetch: PartitionFetch, data: PartitionData) {
         match data.error_code {
+            // Without topic ids, a recreated topic looks like the loss of the whole log.
+            ErrorCode::NONE
+                if data.diverging_epoch.epoch >= 0
+                    && fetch.leader.topic_id == TopicId::ZERO
+                    && fetch.position.fetch_offset > fetch.position.log_start
+                    && data.diverging_epoch.end_offset <= fetch.position.log_start.get() =>
+            {
+                let reason = "the source has none of the mirror's records, so the topic may have been \
+                              recreated; fail it over to keep them, or delete it to mirror the source's";
+                self.fail(&fetch, reason);
+            }
             ErrorCode::NONE if data.diverging_epoch.epoch >= 0 => {
                 let diverging = EpochEndOffset {
                     leader_epoch: LeaderEpoch::new(data.diverging_epoch.epoch),

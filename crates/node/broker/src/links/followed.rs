@@ -213,6 +213,7 @@ impl Followed {
 
     pub(super) fn report(&mut self, now: Monotonic) -> PartitionReport {
         let end = self.note_high_watermark();
+        let offsets = self.partition.offsets();
         let name = self.partition.topic_partition();
         let mut causes =
             self.target.as_ref().err().into_iter().chain([&self.failure, &self.unconfirmed]);
@@ -225,6 +226,9 @@ impl Followed {
             end: end.map(Offset::get),
             lag: self.progress.lag(now),
             confirmation_age: self.progress.confirmation_age(now),
+            open_transaction: offsets
+                .filter(|offsets| offsets.last_stable < offsets.high_watermark)
+                .map(|offsets| offsets.last_stable.get()),
             bytes: i64::try_from(self.bytes).unwrap_or(i64::MAX),
             problem: problems.map(String::as_str).collect::<Vec<_>>().join("; "),
         }

@@ -18,7 +18,7 @@ use super::source::Source;
 use crate::controller::OFFSETS_TOPIC;
 use futures_util::{StreamExt as _, stream};
 use keld_coordinator::{GroupShard, OffsetOrigin};
-use keld_links::NameFilter;
+use keld_links::{GroupProblem, NameFilter};
 use keld_types::{BrokerId, GroupId, LeaderEpoch, PartitionIndex, TopicName};
 use listing::GroupKind;
 use mirrors::Mirrors;
@@ -34,7 +34,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const CONCURRENT_GROUPS: usize = 16;
 
 /// Groups whose offsets here are not the source's, each with the reason and the next step.
-pub(super) type Problems = BTreeMap<GroupId, String>;
+pub(super) type Problems = BTreeMap<GroupId, GroupProblem>;
 
 /// The reason why a pass could not visit every group that this node coordinates.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,7 +63,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source) {
             Ok(problems) => {
                 for (group, reason) in &problems {
                     if logged_groups.insert(group.clone()) {
-                        tracing::warn!(link = %link.name, %group, reason, "group offsets are not in sync");
+                        tracing::warn!(link = %link.name, %group, %reason, "group offsets are not in sync");
                     }
                 }
                 logged_reason.clear();
@@ -122,7 +122,7 @@ pub(super) async fn sync_once(
                 let reason = format!(
                     "it has no coordinator in this cluster: start a broker of {OFFSETS_TOPIC}-{index}"
                 );
-                problems.insert(group.clone(), reason);
+                problems.insert(group.clone(), reason.into());
             }
         }
     }
@@ -165,7 +165,7 @@ fn is_serving(shared: &Shared, before: &Coordinators) -> bool {
 }
 
 impl Pass<'_> {
-    async fn sync(&self, visit: Visit) -> (GroupId, Result<(), String>) {
+    async fn sync(&self, visit: Visit) -> (GroupId, Result<(), GroupProblem>) {
         let result = match visit.kind {
             GroupKind::Consumer => consumers::sync(self, &visit).await,
             GroupKind::Share => shares::sync(self, &visit).await,

@@ -4,7 +4,10 @@ use super::followed::{FetchTarget, Followed, PartitionFetch};
 use super::source::Source;
 use keld_config::LinkConfig;
 use keld_env::{Env, Monotonic};
-use keld_links::{LinkState, Marks, PartitionReport, Report, SourceLeader, TopicProblem};
+use keld_links::{
+    GroupProblem, LinkState, Marks, PartitionReport, ProblemKind, Report, SourceLeader,
+    TopicProblem,
+};
 use keld_replication::Partition;
 use keld_types::{BrokerId, GroupId, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +15,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
+
+/// The group name under which a problem of the whole offset sync is reported.
+const ALL_GROUPS: &str = "*";
 
 /// Topics that are not mirrored, or not completely, by their names in this cluster.
 pub(super) type TopicProblems = BTreeMap<TopicName, TopicProblem>;
@@ -44,7 +50,7 @@ struct State {
     /// When a partition of `__consumer_offsets` last changed. An earlier sync may have missed groups.
     coordinators_changed: Monotonic,
     /// Groups whose offsets the last sync could not copy, with the reason.
-    group_problems: BTreeMap<GroupId, String>,
+    group_problems: BTreeMap<GroupId, GroupProblem>,
     /// When the last complete sync of topics and their settings began, if this broker manages topics.
     topics_at: Option<Monotonic>,
     topic_problems: TopicProblems,
@@ -145,16 +151,20 @@ impl Link {
 
     /// Records an offset sync that began at `began` and visited every group that this node
     /// coordinates. All of them have the source's offsets, except those in `problems`.
-    pub(super) fn groups_synced(&self, began: Monotonic, problems: BTreeMap<GroupId, String>) {
+    pub(super) fn groups_synced(
+        &self,
+        began: Monotonic,
+        problems: BTreeMap<GroupId, GroupProblem>,
+    ) {
         let mut state = self.state();
         state.groups_at = Some(began);
         state.group_problems = problems;
     }
 
-    /// Records that an offset sync could not list the source's groups. It is reported as group `*`.
+    /// Records that an offset sync could not list the source's groups.
     pub(super) fn group_listing_failed(&self, reason: &str) {
         let problem = format!("cannot list all groups of the source: {reason}");
-        self.state().group_problems.insert(GroupId::new("*"), problem);
+        self.state().group_problems.insert(GroupId::new(ALL_GROUPS), problem.into());
     }
 
     /// Records that groups may have moved between coordinators.
@@ -282,12 +292,25 @@ impl Link {
         })
     }
 
-    /// The report's lines on the link, its topics and its groups.
-    pub(super) fn report(&self, now: Monotonic, has_all_coordinators: bool) -> Vec<Report> {
+    /// The topics that the link should mirror and cannot.
+    pub(super) fn failed_topics(&self) -> Vec<TopicName> {
         let state = self.state();
+        let failed = state.topic_problems.iter().filter(|(_, it)| it.kind == ProblemKind::Failed);
+        failed.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The report's lines on the link, its topics and its groups. `coordinator_problem` says why some
+    /// groups have no coordinator in this cluster.
+    pub(super) fn report(
+        &self,
+        now: Monotonic,
+        coordinator_problem: Option<String>,
+    ) -> Vec<Report> {
+        let state = self.state();
+        let coordinator_problem = coordinator_problem.filter(|_| !self.config.groups.is_empty());
         let groups_at = state.groups_at.filter(|at| {
             self.config.groups.is_empty()
-                || (has_all_coordinators && *at >= state.coordinators_changed)
+                || (coordinator_problem.is_none() && *at >= state.coordinators_changed)
         });
         let link = Report::Link {
             state: state.state,
@@ -307,6 +330,8 @@ impl Link {
             name: name.to_string(),
             problem: problem.clone(),
         });
-        [link].into_iter().chain(topics).chain(groups).collect()
+        let all_groups = coordinator_problem
+            .map(|problem| Report::Group { name: ALL_GROUPS.to_owned(), problem: problem.into() });
+        [link].into_iter().chain(topics).chain(groups).chain(all_groups).collect()
     }
 }

@@ -32,12 +32,22 @@ pub(crate) struct FailoverStats {
 /// This broker's report on `link`, without the failovers.
 pub(super) fn report(shared: &Shared, link: &Link) -> Vec<Report> {
     let image = shared.node_context.image();
-    // No broker syncs the groups of a leaderless partition of `__consumer_offsets`.
-    let has_all_coordinators = image
-        .topic(&TopicName::new(OFFSETS_TOPIC))
-        .is_none_or(|topic| topic.partitions.values().all(|it| it.leader != BrokerId::NONE));
-    let mut lines = link.report(shared.node_context.env.clock.monotonic(), has_all_coordinators);
     let mirrors = shared.mirrors(&link.name);
+    let coordinator_problem = match image.topic(&TopicName::new(OFFSETS_TOPIC)) {
+        // The offset sync creates the topic once there is a mirror.
+        None => (!mirrors.is_empty()).then(|| {
+            format!(
+                "{OFFSETS_TOPIC} does not exist here yet; if this lasts, compare \
+                 offsets.topic.replication.factor with the number of brokers"
+            )
+        }),
+        Some(topic) => {
+            let leaderless = topic.partitions.iter().find(|(_, it)| it.leader == BrokerId::NONE);
+            leaderless
+                .map(|(index, _)| format!("{OFFSETS_TOPIC}-{index} has no leader in this cluster"))
+        }
+    };
+    let mut lines = link.report(shared.node_context.env.clock.monotonic(), coordinator_problem);
     let partitions = partitions(shared, &mirrors, |_| Some(link));
     let reported: BTreeSet<&str> = partitions.iter().map(|it| it.topic.as_str()).collect();
     let manages_topics = shared.manages_topics();
@@ -50,7 +60,8 @@ pub(super) fn report(shared: &Shared, link: &Link) -> Vec<Report> {
     lines
 }
 
-/// The metrics of every mirror of which this broker reports a partition.
+/// The metrics of every mirror of which this broker reports a partition, and of every topic whose
+/// mirror it failed to create.
 pub(super) fn mirror_stats(
     shared: &Shared,
     links: &BTreeMap<String, Arc<Link>>,
@@ -68,7 +79,16 @@ pub(super) fn mirror_stats(
             topic,
         })
     });
-    stats.collect()
+    let unmirrored = links.iter().flat_map(|(name, link)| {
+        let topics = link.failed_topics().into_iter().filter(|topic| !mirrors.contains_key(topic));
+        topics.map(|topic| MirrorStats {
+            link: name.clone(),
+            topic: topic.to_string(),
+            lag: Lag::UNKNOWN,
+            bytes: 0,
+        })
+    });
+    stats.chain(unmirrored).collect()
 }
 
 /// Reports on the partitions of `mirrors` that this broker leads. The broker that manages topics also

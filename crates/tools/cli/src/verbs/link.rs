@@ -73,7 +73,7 @@ pub(super) enum Link {
     Failover(LinkTopics),
     /// Turn local topics into mirrors, truncating records that the source lacks.
     #[command(after_help = FAILBACK_EXAMPLES)]
-    Failback(LinkTopics),
+    Failback(failback::Failback),
     /// Compare mirrors with the source record by record.
     Verify(verify::Verify),
     /// Delete a link that has no mirrors left.
@@ -130,7 +130,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Link) -> Outcom
         Link::Resume(one) => change::pause(console, env, one, false).await,
         Link::Promote(promote) => promote::promote(console, env, promote).await,
         Link::Failover(target) => promote::failover(console, env, target).await,
-        Link::Failback(target) => failback::run(console, env, target).await,
+        Link::Failback(failback) => failback::run(console, env, failback).await,
         Link::Verify(verify) => verify::run(console, env, verify).await,
         Link::Delete(one) => change::delete(console, env, one).await,
     }

@@ -6,6 +6,7 @@ use super::pass::{PENDING, Pass, Visit, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
 use keld_client::{ApiError, GroupOffset};
 use keld_coordinator::{GroupShard, OffsetOrigin, Reply, StoredOffset};
+use keld_links::GroupProblem;
 use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ struct Inputs {
 }
 
 /// `Err` has the group's problem.
-pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), String> {
+pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), GroupProblem> {
     let inputs = gather(pass, visit).await?;
     let group = &visit.group;
     let mut problem = None;
@@ -29,8 +30,8 @@ pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), String> {
     });
     match asked.reply().await {
         Reply::Done => problem.map_or(Ok(()), Err),
-        Reply::Error(code) => Err(write_problem(code)),
-        _other => Err(write_problem(ErrorCode::UNKNOWN_SERVER_ERROR)),
+        Reply::Error(code) => Err(write_problem(code).into()),
+        _other => Err(write_problem(ErrorCode::UNKNOWN_SERVER_ERROR).into()),
     }
 }
 
@@ -71,7 +72,7 @@ fn decide(
     group: &GroupId,
     inputs: &Inputs,
     now_ms: i64,
-) -> (BTreeMap<TopicPartition, StoredOffset>, Option<String>) {
+) -> (BTreeMap<TopicPartition, StoredOffset>, Option<GroupProblem>) {
     let stored = shard.stored_offsets(group);
     let at_source = |at: &TopicPartition| inputs.source.as_ref().ok()?.get(at);
     let sources = inputs.source.iter().flat_map(BTreeMap::keys);
@@ -100,11 +101,11 @@ fn decide(
     }
     // A pass that began before a pause or a deletion must not write after it.
     if pass.link.stop.is_cancelled() {
-        return (BTreeMap::new(), Some("the link was changed during the sync".to_owned()));
+        return (BTreeMap::new(), Some("the link was changed during the sync".to_owned().into()));
     }
     let plan = plan(&positions);
     let unread = inputs.source.as_ref().err().filter(|_| positions.is_empty());
-    let problem = plan.problem.or(unread.cloned());
+    let problem = plan.problem.or(unread.cloned().map(GroupProblem::from));
 
     // An unchanged offset is rewritten long before it would expire here.
     let refresh_ms =

@@ -5,6 +5,7 @@
 
 use super::mirrors::History;
 use keld_coordinator::{OffsetOrigin, StoredOffset};
+use keld_links::GroupProblem;
 use keld_types::{InjectedBug, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -60,8 +61,9 @@ pub(super) struct Position {
 pub(super) struct Plan {
     /// The positions that the link owns, whether or not they differ from the stored ones.
     pub(super) targets: BTreeMap<TopicPartition, Offset>,
-    /// The first reason why the group will not have the source's positions.
-    pub(super) problem: Option<String>,
+    /// The first reason why the group will not have the source's positions, and every topic on which
+    /// it will not.
+    pub(super) problem: Option<GroupProblem>,
 }
 
 pub(super) fn plan(positions: &BTreeMap<TopicPartition, Position>) -> Plan {
@@ -76,7 +78,9 @@ pub(super) fn plan(positions: &BTreeMap<TopicPartition, Position>) -> Plan {
         // A moved group gets a missing position only once, so it must not be a clamped one.
         let target = target.filter(|_| !(has_moved && here.is_none() && problem.is_some()));
         plan.targets.extend(target.map(|target| (at.clone(), target)));
-        plan.problem = plan.problem.or(problem);
+        if let Some(problem) = problem {
+            plan.problem.get_or_insert(problem.into()).topics.insert(at.topic.to_string());
+        }
     }
     plan
 }

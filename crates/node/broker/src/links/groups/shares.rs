@@ -13,6 +13,7 @@ use super::plan::{Owner, Position, plan};
 use crate::share_state::StateApi;
 use keld_client::ApiError;
 use keld_coordinator::{Reply, ShareStateResult, Step};
+use keld_links::GroupProblem;
 use keld_types::{ErrorCode, GroupId, Offset, TopicIdPartition, TopicName, TopicPartition};
 use keld_wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -30,21 +31,19 @@ type SourceOffsets = BTreeMap<TopicPartition, Result<Option<Offset>, ApiError>>;
 type States = BTreeMap<TopicPartition, ShareStateResult>;
 
 /// `Err` has the group's problem.
-pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), String> {
+pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), GroupProblem> {
     let group = &visit.group;
     let source = source_offsets(pass, visit).await;
     let (group_epoch, states) = local_states(pass, group).await?;
     let source = match source {
         Ok(source) => source,
         Err(_) if states.iter().any(|(at, state)| has_fetched(pass, at, state)) => return Ok(()),
-        Err(problem) => return Err(problem),
+        Err(problem) => return Err(problem.into()),
     };
     if !source.is_empty() && !pass.shared.groups.serve_share_groups() {
-        return Err(
-            "share groups are disabled here: upgrade the feature `share.version`, or add the \
-                    group to the link's `groups.exclude`"
-                .to_owned(),
-        );
+        let message = "share groups are disabled here: upgrade the feature `share.version`, or add the \
+                       group to the link's `groups.exclude`";
+        return Err(message.to_owned().into());
     }
     let positions = positions(pass, &source, &states).await;
     let plan = plan(&positions);
@@ -64,11 +63,12 @@ pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), String> {
         } else if target > state.start_offset {
             advances.insert(at, target);
         } else if target < state.start_offset {
-            problem = problem.or(Some(format!(
+            let message = format!(
                 "its start offset on {at} is {} here and {target} at the source, and a link never \
                  moves a share group backwards: reset the group's offsets here",
                 state.start_offset
-            )));
+            );
+            problem.get_or_insert(message.into()).topics.insert(at.topic.to_string());
         }
     }
     // Without state, the first member would read these from 0 instead of `share.auto.offset.reset`.

@@ -114,8 +114,10 @@ fn as_json(name: &str, source: &str, status: &LinkStatus) -> Value {
     let failovers = status.failovers.iter().map(|(topic, it)| {
         json!({ "topic": topic, "ago_s": seconds(it.age), "took_s": seconds(it.downtime) })
     });
-    let groups =
-        status.group_problems.iter().map(|(group, why)| json!({ "group": group, "what": why }));
+    let groups = status
+        .group_problems
+        .iter()
+        .map(|(group, why)| json!({ "group": group, "what": why.message }));
     let lag = status.lag();
     json!({
         "link": name,

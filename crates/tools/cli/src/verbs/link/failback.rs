@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use clap::Args;
 use keld_client::{Admin, ConfigOperation};
 use keld_env::Env;
 use keld_links::{History, MIRROR_LINK, MIRROR_SOURCE_ID, ProblemKind, history_option};
@@ -17,8 +18,23 @@ use crate::failure::{Failure, Outcome};
 
 /// How long a broker may take to compare a topic. Longer than its own timeout for the source.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long a comparison that gave no verdict is retried. A new link takes a moment to connect.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, target: LinkTopics) -> Outcome {
+const REPLACE: &str = "to replace the topic with a mirror of the source's, delete it here";
+
+#[derive(Debug, Args)]
+pub(in crate::verbs) struct Failback {
+    #[command(flatten)]
+    target: LinkTopics,
+    /// Fail back even if a topic cannot be compared with the source now.
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) async fn run(console: &mut Terminal, env: &Env, failback: Failback) -> Outcome {
+    let Failback { target, force } = failback;
     let (admin, link) = (target.connect.admin(env)?, &target.link);
     query::link(&admin, link).await?;
     let mirrors = query::mirrors(&admin).await?;
@@ -37,7 +53,24 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, target: LinkTopics) -
             .with_hint(format!("name the topics: keld link failback {link} TOPIC")));
     }
     for topic in &topics {
-        check_history(console, &admin, link, topic).await?;
+        let (reason, hint) = match compare(&admin, link, topic).await? {
+            History::Shared | History::Compatible => continue,
+            History::Unknown(reason) if force => {
+                console
+                    .error(format!("warning: {topic} was not compared with the source: {reason}"));
+                continue;
+            }
+            History::Unknown(reason) => (
+                format!("it cannot be compared with the source: {reason}"),
+                "try again when the link is active, or add --force if the topics are related",
+            ),
+            History::Disjoint => {
+                ("it has no record in common with the source's".to_owned(), REPLACE)
+            }
+            History::Conflict(reason) => (reason, REPLACE),
+        };
+        return Err(Failure::failed(format!("cannot fail back {topic}: {reason}"))
+            .with_hint(format!("nothing was changed; {hint}")));
     }
     let names = topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
     let action = format!("mirror {names} from {link} and truncate records that the source lacks");
@@ -59,31 +92,23 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, target: LinkTopics) -
     Ok(())
 }
 
-/// Refuses a topic that is unrelated to the source's. If that cannot be told now, the failback goes
-/// ahead: each leader repeats the comparison before it changes its log.
-async fn check_history(
-    console: &mut Terminal,
-    admin: &Admin,
-    link: &str,
-    topic: &TopicName,
-) -> Outcome {
+/// Has the leaders of `topic` compare it with the source's.
+async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History, Failure> {
     let partitions = query::partition_count(admin, topic).ok_or_else(|| {
         Failure::failed(format!("topic {topic} does not exist")).with_hint("see `keld topic list`")
     })?;
     let option = history_option(link, topic.as_str());
-    let responses = query::ask_brokers(admin, &option, COMPARE_TIMEOUT).await?;
-    let lines = responses.into_iter().filter_map(|(_, lines)| lines.ok()).flatten();
-    let verdicts = lines.filter_map(|line| History::parse(&line)).collect();
-    let reason = match History::of_topic(partitions, &verdicts) {
-        History::Shared | History::Compatible => return Ok(()),
-        History::Unknown(reason) => {
-            console.error(format!("warning: cannot compare {topic} with the source yet: {reason}"));
-            return Ok(());
+    let clock = &admin.client().env().clock;
+    let deadline = clock.monotonic() + RETRY_TIMEOUT;
+    loop {
+        let responses = query::ask_brokers(admin, &option, COMPARE_TIMEOUT).await?;
+        let lines = responses.into_iter().filter_map(|(_, lines)| lines.ok()).flatten();
+        let verdicts = lines.filter_map(|line| History::parse(&line)).collect();
+        match History::of_topic(partitions, &verdicts) {
+            History::Unknown(_) if clock.monotonic() < deadline => {
+                clock.sleep_until(clock.monotonic() + RETRY_INTERVAL).await;
+            }
+            verdict => return Ok(verdict),
         }
-        History::Disjoint => "it has no record in common with the source's topic".to_owned(),
-        History::Conflict(reason) => reason,
-    };
-    Err(Failure::failed(format!("cannot fail back {topic}: {reason}")).with_hint(
-        "nothing was changed; to replace the topic with a mirror of the source's, delete it here",
-    ))
+    }
 }
