@@ -63,7 +63,7 @@ fn promote_includes_partitions_and_topics_that_were_just_added_at_the_source() {
     );
     assert_eq!(values(&mirror, "orders"), Vec::from_iter(0..112));
     assert_eq!(values(&mirror, "offers"), Vec::from_iter(0..5));
-    assert!(run(&mirror, "kafka-topics --describe --topic orders").contains("PartitionCount: 3"));
+    run(&mirror, "consume orders -p 2 -o beginning -e");
 }
 
 #[test]
@@ -102,7 +102,8 @@ fn promote_waits_for_an_open_transaction_instead_of_aborting_it() {
 
 /// The effective value of a setting of `orders`.
 fn setting(dev: &Dev, name: &str) -> String {
-    let described = run(dev, "kafka-configs --describe --all --topic orders");
+    let words = ["kafka-configs", "--describe", "--all", "--topic", "orders", "--bootstrap-server"];
+    let described = text(&keld(&[&words[..], &[&dev.address]].concat()).stdout);
     let prefix = format!("{name}=");
     let value = described.split_whitespace().find_map(|word| word.strip_prefix(&prefix));
     value.unwrap_or_default().to_owned()

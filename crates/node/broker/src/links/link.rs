@@ -131,11 +131,11 @@ impl Link {
         cluster_id.clone_into(&mut state.cluster_id);
     }
 
-    /// Records that this broker leads no mirror and does not manage topics, so it has no opinion on
-    /// the source.
+    /// Records that this broker has stopped contacting the source, because it leads no mirror and does
+    /// not manage topics. What it knew about the source is out of date from now on.
     pub(super) fn set_idle(&self) {
         let mut state = self.state();
-        state.state = LinkState::Active;
+        state.state = LinkState::Connecting;
         state.problem.clear();
     }
 
@@ -304,6 +304,7 @@ impl Link {
     pub(super) fn report(
         &self,
         now: Monotonic,
+        is_idle: bool,
         coordinator_problem: Option<String>,
     ) -> Vec<Report> {
         let state = self.state();
@@ -313,7 +314,11 @@ impl Link {
                 || (coordinator_problem.is_none() && *at >= state.coordinators_changed)
         });
         let link = Report::Link {
-            state: state.state,
+            // An idle broker must not make a working link look as if it were still connecting.
+            state: match state.state {
+                LinkState::Connecting if is_idle => LinkState::Active,
+                state => state,
+            },
             cluster_id: state.cluster_id.clone(),
             groups_age: groups_at.map(|at| now.saturating_sub(at)),
             topics_age: state.topics_at.map(|at| now.saturating_sub(at)),

@@ -47,10 +47,12 @@ pub(super) fn report(shared: &Shared, link: &Link) -> Vec<Report> {
                 .map(|(index, _)| format!("{OFFSETS_TOPIC}-{index} has no leader in this cluster"))
         }
     };
-    let mut lines = link.report(shared.node_context.env.clock.monotonic(), coordinator_problem);
     let partitions = partitions(shared, &mirrors, |_| Some(link));
     let reported: BTreeSet<&str> = partitions.iter().map(|it| it.topic.as_str()).collect();
     let manages_topics = shared.manages_topics();
+    let is_idle = !manages_topics && partitions.is_empty();
+    let now = shared.node_context.env.clock.monotonic();
+    let mut lines = link.report(now, is_idle, coordinator_problem);
     let listed = mirrors.keys().filter(|name| manages_topics || reported.contains(name.as_str()));
     lines.extend(listed.filter_map(|name| {
         let partitions = i32::try_from(image.topic(name)?.partitions.len()).ok()?;
