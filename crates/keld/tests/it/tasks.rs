@@ -1,6 +1,5 @@
 //! The tasks of `docs/cli.md`, each a line of shell, done one after the other on any cluster.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -32,8 +31,8 @@ fn search_path(binary: &Path) -> std::ffi::OsString {
 
 /// Does them in `folder`, with the cluster at `address` instead of the usual place.
 pub(crate) fn do_all(binary: &Path, folder: &Path, address: &str) {
-    let document = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/cli.md");
-    let document = fs::read_to_string(document).expect("the document");
+    // Relative to this file, because the testkit's suites include it too.
+    let document = include_str!("../../../../docs/cli.md");
     let rows = document.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix("` |"));
     let tasks: Vec<(String, String)> = rows
         .filter_map(|row| row.split_once(" | `"))

@@ -245,7 +245,13 @@ fn producers_are_known_after_the_move() {
         driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
         let batch = |sequence: i32| crate::raw::idempotent_batch(77, sequence);
         let send = |node: &TestNode, sequence: i32| {
-            crate::raw::produce(&node.bootstrap(), &topic, batch(sequence))
+            // Kafka reports a topic or a start as done before its replica has become the leader.
+            eventually("the partition has its leader", || {
+                match crate::raw::produce(&node.bootstrap(), &topic, batch(sequence)) {
+                    (code @ (3 | 6), _) => Err(format!("error {code}")),
+                    result => Ok(result),
+                }
+            })
         };
         assert_eq!(send(&node, 0), (0, 0));
         assert_eq!(send(&node, 1), (0, 1));

@@ -115,6 +115,9 @@ pub(crate) fn read(
 #[track_caller]
 pub(crate) fn poll(driver: &mut Driver, consumer: &str, count: usize) -> Vec<Value> {
     let mut found = Vec::new();
+    if count == 0 {
+        return found;
+    }
     eventually(&format!("{count} records by {}", driver.name()), || {
         let left = count - found.len().min(count);
         let more =

@@ -67,6 +67,12 @@ fn a_followers_segment_is_cut_short() {
     let file = OpenOptions::new().write(true).open(&segment).expect("opens");
     // Truncate well before the end, most likely in the middle of a batch.
     file.set_len(length * 2 / 3 - 1).expect("is cut");
+    // Only bytes above the recovery point can be a torn tail, and a slow run has checkpointed one.
+    let checkpoint =
+        stage.cluster.node(follower).log_dir().join("recovery-point-offset-checkpoint");
+    if checkpoint.exists() {
+        fs::remove_file(checkpoint).expect("is removed");
+    }
     stage.cluster.restart(follower);
     stage.await_in_sync(follower, true);
     stage.finish();
