@@ -356,9 +356,10 @@ mod tests {
 
     #[test]
     fn parts_of_the_broker_use_what_comes_before_them() {
-        let good = files(&[("facts", ""), ("apis", "use crate::facts::Facts;")]);
+        let good =
+            files(&[("node_context", ""), ("apis", "use crate::node_context::NodeContext;")]);
         assert!(check_broker(&good).is_empty());
-        let bad = files(&[("facts", "use crate::apis::Apis;"), ("apis", "impl Node {}")]);
+        let bad = files(&[("node_context", "use crate::apis::Apis;"), ("apis", "impl Node {}")]);
         assert_eq!(check_broker(&bad).len(), 2);
         assert_eq!(check_broker(&files(&[("attic", "")])).len(), 1);
     }

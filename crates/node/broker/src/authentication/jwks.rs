@@ -105,6 +105,7 @@ impl JwksValidator {
         let stopped = until.clone();
         let task = async move {
             tokio::select! {
+                biased;
                 () = stopped.cancelled() => {}
                 () = refresher.run() => {}
             }
@@ -170,6 +171,7 @@ impl JwksRefresher {
             };
             let asked_at = clock.monotonic();
             tokio::select! {
+                biased;
                 () = clock.sleep_until(asked_at + pause) => {}
                 // Rate-limit refreshes, however many tokens ask for one.
                 () = self.wanted.notified() => {

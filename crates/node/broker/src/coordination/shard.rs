@@ -5,7 +5,7 @@ use super::common::Common;
 use keld_coordinator::{CoordinatorMachine, CoordinatorRecord, Now, Reply, ReplyToken, Step};
 use keld_replication::{Partition, PartitionError};
 use keld_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(crate) struct Shard<M: CoordinatorMachine> {
 }
 
 /// The requests waiting for a reply.
-type Waiting<R> = HashMap<ReplyToken, oneshot::Sender<R>>;
+type Waiting<R> = BTreeMap<ReplyToken, oneshot::Sender<R>>;
 
 /// ```text
 /// Loading → Serving → GivenUp
@@ -101,7 +101,7 @@ impl<M: CoordinatorMachine> Shard<M> {
         let first = machine.finish_loading(common.now());
         let mut serving = Box::new(Serving {
             machine,
-            waiting: HashMap::new(),
+            waiting: BTreeMap::new(),
             committed: Offset::NONE,
             is_watching: false,
         });

@@ -16,7 +16,7 @@ use super::link::Link;
 use super::shared::Shared;
 use super::source::Source;
 use crate::controller::OFFSETS_TOPIC;
-use futures_util::{StreamExt as _, stream};
+use futures_util::future::join_all;
 use keld_coordinator::{GroupShard, OffsetOrigin};
 use keld_links::{GroupProblem, NameFilter};
 use keld_types::{BrokerId, GroupId, LeaderEpoch, PartitionIndex, TopicName};
@@ -24,7 +24,7 @@ use listing::GroupKind;
 use mirrors::Mirrors;
 use pass::{Pass, Visit};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
@@ -134,12 +134,19 @@ pub(super) async fn sync_once(
         visits.extend(local.into_iter().filter(is_unlisted));
     }
 
-    let syncs: Vec<_> = visits.into_iter().map(|visit| pass.sync(visit)).collect();
-    let mut results = stream::iter(syncs).buffer_unordered(CONCURRENT_GROUPS);
     let was_ready = is_serving(shared, &coordinators);
-    while let Some((group, result)) = results.next().await {
-        problems.extend(result.err().map(|reason| (group, reason)));
-    }
+    // Workers instead of `buffer_unordered`, whose polling order would make simulations irreproducible.
+    let queue = Mutex::new(visits.into_iter());
+    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let worker = || async {
+        let mut problems = Vec::new();
+        while let Some(visit) = next() {
+            let (group, result) = pass.sync(visit).await;
+            problems.extend(result.err().map(|reason| (group, reason)));
+        }
+        problems
+    };
+    problems.extend(join_all((0..CONCURRENT_GROUPS).map(|_| worker())).await.into_iter().flatten());
     match listing.gap {
         _ if !was_ready || !is_serving(shared, &coordinators) => Err(Incomplete::NotReady),
         Some(reason) => Err(Incomplete::Source(reason)),

@@ -172,6 +172,7 @@ impl Liveness {
                 }
             }
             tokio::select! {
+                biased;
                 () = self.node_context.stopped() => return,
                 _ = controllers.changed() => {}
                 () = self.has_changes.notified() => {}
@@ -219,6 +220,7 @@ impl Liveness {
                 return;
             }
             tokio::select! {
+                biased;
                 () = self.node_context.stopped() => return,
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
@@ -262,6 +264,7 @@ impl Liveness {
                 return;
             }
             tokio::select! {
+                biased;
                 () = self.node_context.stopped() => return,
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }

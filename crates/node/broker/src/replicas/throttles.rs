@@ -119,6 +119,7 @@ impl Throttle {
     pub(crate) async fn wait(&self, clock: &dyn Clock, pause: Duration) {
         let until = clock.monotonic() + pause;
         tokio::select! {
+            biased;
             () = clock.sleep_until(until) => {}
             () = self.changed.notified() => {}
         }
