@@ -29,8 +29,8 @@ const INJECTED_BUGS: [(InjectedBug, u64); 16] = [
 
 /// The same for the simulation of links.
 const INJECTED_LINK_BUGS: [(InjectedBug, u64); 5] = [
-    (InjectedBug::SourceLeaderTrusted, 117),
-    (InjectedBug::AddedPartitionsIgnored, 1),
+    (InjectedBug::SourceLeaderTrusted, 163),
+    (InjectedBug::AddedPartitionsIgnored, 73),
     (InjectedBug::UnfollowedPartitionsSkipped, 1),
     (InjectedBug::UnknownLagIsZero, 1),
     (InjectedBug::LinkOverwritesOffsets, 1),
