@@ -120,7 +120,7 @@ impl Settings {
     }
 }
 
-/// What an environment variable means to the node.
+/// The role of an environment variable in the configuration.
 #[derive(PartialEq, Eq, Debug)]
 enum Kind {
     /// It sets this option, which may be unknown.

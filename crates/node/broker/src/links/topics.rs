@@ -34,7 +34,7 @@ const SETTINGS_INTERVAL_MAX: Duration = Duration::from_secs(30);
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// What the topic sync remembers between passes.
+/// The state of the topic sync between passes.
 #[derive(Default)]
 pub(super) struct TopicSync {
     settings_due: Monotonic,

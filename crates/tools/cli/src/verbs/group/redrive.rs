@@ -34,7 +34,7 @@ use intent::Intent;
 
 /// The group's option that names the topic of its letters.
 pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
-/// What the names of the headers begin with that say what a letter is about.
+/// The prefix of the headers that describe a dead-letter record's origin.
 const ABOUT: &str = "__dlq.errors.";
 /// How long a record of the source may take.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ pub(in crate::verbs) struct Redrive {
     shown: Shown,
 }
 
-/// What a letter says of its record.
+/// The origin of a dead-letter record, from its headers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct About {
     group: String,

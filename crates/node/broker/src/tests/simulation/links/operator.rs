@@ -199,7 +199,7 @@ impl Operator {
         Ok(moved)
     }
 
-    /// What happens while the mirror follows: new partitions, a moving group, a pause.
+    /// Randomly adds a partition, moves a group, pauses the link or replaces a source leader.
     async fn operate(&self, source: &Cluster, mirror: &Cluster) -> Result<Option<i64>, String> {
         self.sleep_up_to(6000).await;
         let mut moved = None;

@@ -1,4 +1,4 @@
-//! What the clients were told, and the check of the reported lag against it.
+//! The acknowledged records and commits, and the check of the reported lag against them.
 
 use super::super::nodes::Slot;
 use crate::node::Node;
