@@ -7,9 +7,6 @@ use crate::{Dev, free_port};
 const QUICK_START: &str = include_str!("../../../../docs/get-started/quick-start.md");
 const SECURE_CLUSTER: &str = include_str!("../../../../docs/security/secure-cluster.md");
 
-/// How long the retry loops of a page may run.
-const RETRY_TIMEOUT_SECONDS: u32 = 120;
-
 /// Printed after each block, to tell the output of one block from the next.
 const SEPARATOR: &str = "--- end of block ---";
 
@@ -35,11 +32,9 @@ fn examples(page: &str) -> Vec<Example<'_>> {
 ///
 /// Each must print every line of its output. Order is not compared, because partitions have none.
 fn run(setup: &str, examples: &[Example<'_>]) {
-    // The pages retry with `sleep 1`. Here that does not wait, and ends the loop at the timeout.
-    let retry = format!("sleep() {{ [ $SECONDS -lt {RETRY_TIMEOUT_SECONDS} ] || exit 1; }}");
     let end = format!("\necho '{SEPARATOR}'\n");
     let scripts: String = examples.iter().flat_map(|example| [example.script, &end]).collect();
-    let printed = typed(&format!("exec 2>&1\nset -euo pipefail\n{retry}\n{setup}\n{scripts}"));
+    let printed = typed(&format!("exec 2>&1\nset -euo pipefail\n{setup}\n{scripts}"));
     assert_eq!(printed.matches(SEPARATOR).count(), examples.len(), "{printed}");
     for (Example { script, output }, printed) in examples.iter().zip(printed.split(SEPARATOR)) {
         for line in output.lines() {

@@ -1,17 +1,16 @@
-//! What `docs/operations` tells people to type, typed.
+//! Runs the shell blocks of `docs/operations`.
 
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::tasks::FREE_MIN;
 use crate::{KELD, free_port, text};
 
-/// Tries to find ports that follow each other.
-const PORT_TRIES: usize = 100;
+/// How long the retry loops of a page may run.
+const RETRY_TIMEOUT_SECONDS: u32 = 120;
 
-/// Looks at the cluster until it should be healthy.
+/// Health checks after which the cluster must be healthy.
 const LOOKS_MAX: usize = 300;
 
 /// The first fenced block below a heading of a page.
@@ -23,15 +22,12 @@ fn block(page: &str, heading: &str) -> String {
     block.split_once("```").expect("its end").0.to_owned()
 }
 
-/// A number that the next three ports are free after.
+/// The port before three free ones, for a page that adds a node's ID to a base port.
 fn free_base() -> u16 {
-    (0..PORT_TRIES)
-        .map(|_| free_port())
-        .find(|base| (1..=3).all(|n| TcpListener::bind((Ipv4Addr::LOCALHOST, base + n)).is_ok()))
-        .expect("three free ports in a row")
+    keld_env::os::free_ports(3).expect("three free ports").start - 1
 }
 
-/// Runs a script in a folder of its own, and gives what it prints.
+/// Runs a script in a temporary directory, and returns its standard output.
 pub(crate) fn typed(script: &str) -> String {
     let dir = tempfile::tempdir().expect("temporary directory");
     let bin = Path::new(KELD).parent().expect("a folder");
@@ -39,8 +35,10 @@ pub(crate) fn typed(script: &str) -> String {
         std::iter::once(bin.to_owned())
             .chain(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())),
     );
+    // The pages retry with `sleep 1`. Here that does not wait, and ends the script at the timeout.
+    let retry = format!("sleep() {{ [ $SECONDS -lt {RETRY_TIMEOUT_SECONDS} ] || exit 1; }}");
     let output = Command::new("bash")
-        .args(["-c", script])
+        .args(["-c", &format!("{retry}\n{script}")])
         .current_dir(dir.path())
         .env("PATH", path.expect("a path"))
         .env(FREE_MIN, "0")
@@ -56,9 +54,7 @@ pub(crate) fn typed(script: &str) -> String {
 fn three_nodes_by_hand_are_a_cluster() {
     let block = block("running.md", "## Start three nodes manually\n");
     assert_eq!(block.lines().count(), 10, "the document promises ten lines");
-    let clients = free_base();
-    let mut others = (0..PORT_TRIES).map(|_| free_base());
-    let controllers = others.find(|base| base.abs_diff(clients) > 3).expect("three more");
+    let (clients, controllers) = (free_base(), free_base());
     let written = ["9090 + n", "9190 + $1", "127.0.0.1:9091"];
     let port = format!("127.0.0.1:{}", clients + 1);
     let wanted = [format!("{clients} + n"), format!("{controllers} + $1"), port.clone()];

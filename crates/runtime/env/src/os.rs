@@ -3,13 +3,15 @@
 mod clock;
 mod disk;
 mod network;
+mod ports;
 mod random;
 mod reclaim;
 mod spawn;
 
 pub use clock::OsClock;
 pub use disk::{OsDisk, PageCacheEvictor};
-pub use network::{OsNetwork, free_port};
+pub use network::OsNetwork;
+pub use ports::{free_port, free_ports};
 pub use random::OsRandom;
 pub use spawn::{OsRuntime, OsSpawn, run_when_idle};
 

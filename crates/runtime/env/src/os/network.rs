@@ -10,8 +10,7 @@ use std::io::{self, IoSlice};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd};
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
@@ -106,33 +105,6 @@ impl Datagrams for OsDatagrams {
         let mut buffer = ReadBuf::new(buffer);
         let sender = ready!(self.socket.poll_recv_from(context, &mut buffer))?;
         Poll::Ready(Ok((buffer.filled().len(), sender)))
-    }
-}
-
-/// Returns a loopback port that was free a moment ago. The port is below the default ephemeral
-/// range (32768 and up), so that an outgoing connection cannot take it first. It also differs from
-/// the ports returned earlier in this process, which may not be bound yet.
-pub fn free_port() -> io::Result<u16> {
-    const FIRST: u16 = 10_768;
-    const COUNT: u16 = 22_000;
-    static NEXT: OnceLock<AtomicU16> = OnceLock::new();
-    let next = match NEXT.get() {
-        Some(next) => next,
-        None => {
-            // Start each process at a different port.
-            let drawn = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
-            NEXT.get_or_init(|| AtomicU16::new(drawn % COUNT))
-        }
-    };
-    loop {
-        let step = |last: u16| Some((last + 1) % COUNT);
-        let place = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, step);
-        let port = FIRST + place.unwrap_or_default();
-        match std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
-            Ok(_) => return Ok(port),
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
-            Err(error) => return Err(error),
-        }
     }
 }
 
