@@ -16,7 +16,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
     ("keld", &["tools", "services", "node", "sdk", "runtime", "formats"]),
     ("tools", &["services", "sdk", "runtime", "formats"]),
     ("services", &["sdk", "runtime", "formats"]),
-    ("node", &["services", "sdk", "runtime", "formats"]),
+    ("node", &["sdk", "runtime", "formats"]),
     ("sdk", &["runtime", "formats"]),
     ("runtime", &["formats"]),
     ("formats", &[]),
@@ -24,7 +24,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// Each crate with its layer.
-const LAYERS: [(&str, u8); 33] = [
+const LAYERS: [(&str, u8); 39] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
     ("keld-events", 0),
@@ -42,29 +42,35 @@ const LAYERS: [(&str, u8); 33] = [
     ("keld-shares", 3),
     ("keld-links", 1),
     ("keld-diagnostics", 2),
-    ("keld-pipes", 2),
-    ("keld-tables", 3),
+    ("keld-filter", 2),
+    ("keld-pipes", 3),
+    ("keld-tables", 4),
     ("keld-transport", 3),
     ("keld-replication", 4),
     ("keld-client", 4),
     ("keld-net", 4),
     ("keld-quorum", 4),
     ("keld-http", 4),
+    ("keld-object-store", 4),
     ("keld-broker", 5),
-    ("keld-cli", 5),
     ("keld-registry", 5),
     ("keld-connect", 5),
     ("keld-streams", 5),
-    ("keld-console", 6),
-    ("keld", 7),
-    ("keld-testkit", 8),
+    ("keld-ops", 6),
+    ("keld-terminal", 7),
+    ("keld-rest-proxy", 7),
+    ("keld-kafka-tools", 8),
+    ("keld-cli", 9),
+    ("keld-console", 10),
+    ("keld", 11),
+    ("keld-testkit", 12),
 ];
 
 /// Members that stand outside the layers: tools and measurements.
 const OUTSIDE: [&str; 3] = ["xtask", "keld-bench", "keld-guard"];
 
 /// Sans-IO crates, by directory name.
-pub(crate) const SANS_IO: [&str; 15] = [
+pub(crate) const SANS_IO: [&str; 16] = [
     "types",
     "record",
     "wire",
@@ -78,13 +84,14 @@ pub(crate) const SANS_IO: [&str; 15] = [
     "shares",
     "links",
     "diagnostics",
+    "filter",
     "pipes",
     "tables",
 ];
 
 /// What sans-IO crates may not depend on.
 const WORLDLY: [&str; 9] =
-    ["tokio", "tokio-util", "rand", "uuid", "rustix", "jiff", "axum", "keld-env", "signal-hook"];
+    ["tokio", "tokio-util", "rand", "uuid", "rustix", "hyper", "axum", "keld-env", "signal-hook"];
 
 /// Runs the verb.
 pub(crate) fn run() -> anyhow::Result<()> {

@@ -10,7 +10,6 @@ mod bound;
 mod gzip;
 mod lz4;
 mod snappy;
-mod xxh32;
 mod zstd;
 
 pub(crate) use bound::OutputBound;

@@ -5,7 +5,6 @@
 //! recursion and sizes are bounded.
 
 pub mod avro;
-pub mod base64;
 mod compatibility;
 pub mod json;
 pub mod json_schema;

@@ -200,7 +200,7 @@ impl ProtobufSchema {
     /// Returns the file as a base64 `FileDescriptorProto`, as `protoc` would produce it.
     pub fn serialized(&self) -> String {
         let bytes = descriptor::encode(&self.file, &self.names());
-        crate::base64::encode(&bytes)
+        keld_types::base64::encode(&bytes)
     }
 
     /// The full name of the first message.
@@ -229,7 +229,7 @@ fn read(text: &str) -> Result<File, SchemaError> {
     let trimmed = text.trim_start_matches('\u{feff}').trim();
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte);
     if !trimmed.is_empty() && trimmed.bytes().all(is_base64) {
-        let bytes = crate::base64::decode(trimmed);
+        let bytes = keld_types::base64::decode_lenient(trimmed);
         let reason = "this is neither a .proto file nor a descriptor in base64";
         let bytes = bytes.ok_or_else(|| SchemaError::new("", reason))?;
         let file = descriptor::decode(&bytes);

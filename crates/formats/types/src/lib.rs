@@ -1,10 +1,12 @@
 //! Core Kafka types: offsets, epochs, IDs and names.
 //!
-//! This crate depends only on the standard library, and every other crate builds on it. Numbers
+//! Every other crate builds on this one. Numbers
 //! that could be confused have distinct types, which are converted to plain integers only for
 //! encoding and decoding.
 
 mod acks;
+mod backoff;
+pub mod base64;
 mod epoch;
 mod error_code;
 mod ids;
@@ -17,6 +19,7 @@ mod topic;
 mod uuid;
 
 pub use acks::RequiredAcks;
+pub use backoff::Backoff;
 pub use epoch::{
     BrokerEpoch, ControllerEpoch, Generation, LeaderEpoch, PartitionEpoch, ProducerEpoch,
 };

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::base64;
+
 /// A 128-bit id in Kafka's order (most significant half first).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Uuid([u8; 16]);
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 impl Uuid {
     /// All zero: "no id" in every Kafka format.
@@ -70,16 +70,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut value = u128::from_be_bytes(self.0);
-        let mut text = [0u8; 22];
-        // 128 bits are 21 characters of six bits and one of two: the last is padded on the right.
-        text[21] = ALPHABET[((value & 0x3) << 4) as usize];
-        value >>= 2;
-        for slot in text[..21].iter_mut().rev() {
-            *slot = ALPHABET[(value & 0x3f) as usize];
-            value >>= 6;
-        }
-        f.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
+        f.write_str(&base64::encode_url(&self.0))
     }
 }
 
@@ -106,17 +97,9 @@ impl FromStr for Uuid {
 
     /// Accepts what Java's decoder accepts: 22 characters, or 24 with padding.
     fn from_str(text: &str) -> Result<Self, InvalidUuid> {
-        let invalid = || InvalidUuid(text.to_owned());
-        let digits = text.strip_suffix("==").unwrap_or(text).as_bytes();
-        if digits.len() != 22 {
-            return Err(invalid());
-        }
-        let mut value: u128 = 0;
-        for (position, digit) in digits.iter().enumerate() {
-            let six = ALPHABET.iter().position(|c| c == digit).ok_or_else(invalid)? as u128;
-            value = if position == 21 { (value << 2) | (six >> 4) } else { (value << 6) | six };
-        }
-        Ok(Self(value.to_be_bytes()))
+        let bytes = base64::decode_url_lenient(text).filter(|_| matches!(text.len(), 22 | 24));
+        let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
+        bytes.map(Self).ok_or_else(|| InvalidUuid(text.to_owned()))
     }
 }
 

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use keld_types::Uuid;
+use keld_types::base64;
 use serde_json::{Map, Number, Value};
 
 use crate::{DecodeError, Decoder, VersionRange};
@@ -233,7 +234,7 @@ impl Reader<'_> {
                 .map_or(Value::Null, |text| Value::String(text.to_string())),
             Kind::Bytes => input
                 .bytes_or_null(flexible, nullable, name)?
-                .map_or(Value::Null, |bytes| Value::String(base64(&bytes))),
+                .map_or(Value::Null, |bytes| Value::String(base64::encode(&bytes))),
             Kind::Array(element) => {
                 let Some(count) = input.length(flexible)? else {
                     if nullable {
@@ -263,44 +264,7 @@ fn not_finite(number: f64) -> &'static str {
     }
 }
 
-/// Base64 with padding, as Jackson writes bytes.
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let at = |index: usize| u32::from(chunk.get(index).copied().unwrap_or(0));
-        let group = at(0) << 16 | at(1) << 8 | at(2);
-        for (index, shift) in [18, 12, 6, 0].into_iter().enumerate() {
-            let letter = ALPHABET[(group >> shift & 0x3f) as usize];
-            out.push(if index <= chunk.len() { char::from(letter) } else { '=' });
-        }
-    }
-    out
-}
-
 /// Decodes padded Base64. Returns `None` if the text is invalid.
 pub fn bytes_of_base64(text: &str) -> Option<Bytes> {
-    if !text.len().is_multiple_of(4) {
-        return None;
-    }
-    let mut out = Vec::with_capacity(text.len() / 4 * 3);
-    let digits = text.trim_end_matches('=');
-    let (mut group, mut bits) = (0_u32, 0_u32);
-    for letter in digits.bytes() {
-        let six = match letter {
-            b'A'..=b'Z' => letter - b'A',
-            b'a'..=b'z' => letter - b'a' + 26,
-            b'0'..=b'9' => letter - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        group = group << 6 | u32::from(six);
-        bits += 6;
-        if bits >= 8 {
-            bits -= 8;
-            out.push(u8::try_from(group >> bits & 0xff).ok()?);
-        }
-    }
-    Some(out.into())
+    base64::decode(text).map(Bytes::from)
 }

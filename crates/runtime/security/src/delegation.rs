@@ -3,8 +3,8 @@
 //!
 //! The HMAC is derived from the ID and a key shared by all nodes, so no metadata record stores it.
 
-use crate::base64;
 use crate::sasl::constant_time_eq;
+use keld_types::base64;
 use ring::hmac;
 use std::fmt;
 

@@ -3,7 +3,7 @@
 //! A token needs a signature from a known key with a supported algorithm, the expected issuer and
 //! audience, and valid timestamps. `none` and HMAC algorithms are never accepted.
 
-use crate::base64;
+use keld_types::base64;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
 

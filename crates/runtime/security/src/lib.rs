@@ -9,7 +9,6 @@
 //! Callers pass in bytes, configuration and the current time, and get back responses and decisions.
 
 pub mod acl;
-pub mod base64;
 pub mod certificate;
 pub mod delegation;
 mod der;

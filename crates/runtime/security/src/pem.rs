@@ -3,7 +3,9 @@
 //! Line breaks, whitespace and text between blocks are ignored, because a properties file may hold
 //! a block on one line.
 
-use crate::{base64, pkcs8};
+use keld_types::base64;
+
+use crate::pkcs8;
 
 /// A DER-encoded private key.
 #[derive(Clone, PartialEq, Eq)]

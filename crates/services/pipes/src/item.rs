@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::condition::{Condition, Content, RecordView};
+use keld_filter::{Condition, Content, RecordView};
 
 /// A record in a pipe, with its log level and event class.
 #[derive(Clone, PartialEq, Debug, Default)]

@@ -8,8 +8,8 @@
 //! | record | 1 time, 2 severity number, 3 severity text, 5 body, 6 attributes, 9 trace, 10 span, 11 observed time, 12 event name |
 //! | value | 1 string, 2 bool, 3 int, 4 double, 5 array (1 values), 6 key-value list (1 attributes), 7 bytes |
 
-use keld_schemas::base64;
 use keld_schemas::protobuf::wire::{Malformed, Raw, fields};
+use keld_types::base64;
 use serde_json::{Map, Value};
 
 use crate::event::Event;

@@ -21,11 +21,11 @@ use std::collections::BTreeMap;
 use regex::Regex;
 use serde_json::{Map, Value};
 
-use crate::condition::{Condition, InvalidCondition};
 use crate::did_you_mean::did_you_mean;
 use crate::item::{Item, Payload};
-use crate::json_path::JsonPath;
 use crate::lookup_tables::LookupTables;
+use keld_filter::JsonPath;
+use keld_filter::{Condition, InvalidCondition};
 
 /// A parsed transform of a pipe.
 #[derive(Clone, Debug)]

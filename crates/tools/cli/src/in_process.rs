@@ -4,10 +4,10 @@ use keld_env::Env;
 use serde_json::{Value, json};
 
 use crate::CliBackends;
-use crate::console::Terminal;
-use crate::failure::{Failure, Refused};
-use crate::stop::Stop;
 use crate::verbs;
+use keld_ops::failure::{Failure, Refused};
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
 
 /// The result of a subcommand that ran in-process.
 #[derive(Clone, PartialEq, Debug, Default)]

@@ -13,54 +13,28 @@
 //! Subcommands (called verbs in the code) print tables or JSON and suggest a fix when they fail.
 //! The scripts accept Kafka's flags and print Kafka's output, so existing automation keeps working.
 
-mod archive;
-mod console;
-mod diagnostics;
-mod failure;
-mod files;
-mod format;
-mod hanging;
 mod in_process;
-mod input;
-mod json_record;
 mod manual;
-mod measure;
-mod moment;
-mod options;
-mod output;
-mod pipes;
 mod profiles;
-mod progress;
-mod receiving;
-mod registry;
-mod schemas;
-mod scripts;
-mod search;
-mod sending;
-mod shared;
-mod sharing;
-mod slow;
-mod stop;
-mod throttle;
 mod verbs;
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-pub use console::{Buffer, Terminal};
-pub use failure::Refused;
-pub use files::SURROUNDINGS;
 pub use in_process::{CommandOutput, answer};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
+pub use keld_ops::failure::Refused;
+pub use keld_ops::files::SURROUNDINGS;
+pub use keld_ops::pipes::{OpenPipes, PipeRefusal, Pipes};
+pub use keld_ops::registry::{OpenRegistry, RegistryCall, RegistryRefusal, SchemaRegistry};
+pub use keld_ops::stop::{Stop, StopSignals, Stopper};
+pub use keld_terminal::console::{Buffer, Terminal};
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
-pub use pipes::{OpenPipes, PipeRefusal, Pipes};
-pub use registry::{OpenRegistry, RegistryCall, RegistryRefusal, SchemaRegistry};
-pub use stop::{Stop, StopSignals, Stopper};
 pub use verbs::{RecordChunk, RecordQuery, Records, Tail, write_record};
 
-use crate::scripts::Script;
+use keld_kafka_tools::scripts::Script;
 
 /// Services from other crates of the same layer, injected by the binary.
 #[derive(Clone, Copy, Debug)]

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use clap::{Arg, Command};
 
-use crate::options::{Argument, OptionSpec, help_order};
-use crate::scripts::Script;
+use keld_kafka_tools::options::{Argument, OptionSpec, help_order};
+use keld_kafka_tools::scripts::Script;
 
 /// A section 1 man page.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use keld_config::Properties;
 
-use crate::failure::{Failure, Outcome};
-use crate::files::properties;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files::properties;
 
 /// The property that marks a production cluster. Kafka's clients ignore it.
 pub(crate) const PRODUCTION: &str = "keld.production";

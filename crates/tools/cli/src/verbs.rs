@@ -33,11 +33,13 @@ use keld_types::TopicName;
 
 pub use self::consume::{RecordChunk, RecordQuery, Records, Tail, write_record};
 use crate::CliBackends;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::Form;
 use crate::profiles;
-use crate::shared::{DEFAULT_BOOTSTRAP, add_pairs, admin, client_config, properties, topic_name};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{
+    DEFAULT_BOOTSTRAP, add_pairs, admin, client_config, properties, topic_name,
+};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Form;
 
 /// The name and summary of each subcommand.
 pub(crate) const NAMES: [(&str, &str); 19] = [

@@ -17,7 +17,6 @@ mod http_error;
 mod pagination;
 mod rebalance;
 mod records;
-mod rest;
 mod runtime;
 mod search_pool;
 mod sessions;

@@ -10,8 +10,8 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::broker_access::BrokerAccess;
 use crate::http_error::HttpError;
 use crate::rebalance::Rebalances;
-use crate::rest::{Consumers, SchemaCaches};
 use crate::sessions::{Session, Sessions, secret};
+use keld_rest_proxy::{Consumers, SchemaCaches};
 
 const BLOCKING_THREADS_MAX: usize = 2;
 

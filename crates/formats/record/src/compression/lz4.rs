@@ -5,12 +5,12 @@
 //! and legacy frames. It ignores the content checksum and any bytes after the first frame.
 
 use super::OutputBound;
-use super::xxh32::xxh32;
 use super::{Piece, ensure_len, invalid};
 use bytes::{Buf, Bytes};
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 use std::cell::Cell;
 use std::io;
+use twox_hash::XxHash32;
 
 const MAGIC: u32 = 0x184D_2204;
 const UNCOMPRESSED_BLOCK: u32 = 0x8000_0000;
@@ -110,7 +110,7 @@ impl Descriptor {
         let length = if flags & 0x08 == 0 { 2 } else { 10 };
         let descriptor = input.get(4..4 + length).ok_or_else(truncated)?;
         let checksum = input.get(4 + length).ok_or_else(truncated)?;
-        if *checksum != (xxh32(descriptor) >> 8) as u8 {
+        if *checksum != (XxHash32::oneshot(0, descriptor) >> 8) as u8 {
             return Err(invalid("LZ4 frame header checksum mismatch"));
         }
         Ok(Self {
@@ -137,7 +137,7 @@ impl Descriptor {
         }
         let (data, rest) = input.split_at_checked(length).ok_or_else(truncated)?;
         *input = rest;
-        if self.has_block_checksums && take_word(input)? != xxh32(data) {
+        if self.has_block_checksums && take_word(input)? != XxHash32::oneshot(0, data) {
             return Err(invalid("LZ4 block checksum mismatch"));
         }
         Ok(Some((data, word & UNCOMPRESSED_BLOCK == 0)))
@@ -173,7 +173,7 @@ pub(super) fn with_fixed_header_checksum(frame: &[u8]) -> Vec<u8> {
     let mut frame = frame.to_vec();
     let has_size = frame.get(4).is_some_and(|flags| flags & 0x08 != 0);
     let end = if has_size { 14 } else { 6 };
-    let right = frame.get(4..end).map(|descriptor| (xxh32(descriptor) >> 8) as u8);
+    let right = frame.get(4..end).map(|descriptor| (XxHash32::oneshot(0, descriptor) >> 8) as u8);
     if let (Some(right), Some(checksum)) = (right, frame.get_mut(end)) {
         *checksum = right;
     }

@@ -6,8 +6,9 @@
 use super::names::{Names, ResolvedType, within};
 use super::wire::{Malformed, Raw, Writer, fields};
 use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema, SCALARS};
+use crate::SchemaError;
 use crate::json::{DEPTH_MAX, Json, Object};
-use crate::{SchemaError, base64};
+use keld_types::base64;
 
 impl ProtobufSchema {
     /// Decodes the message selected by `indexes` to JSON.
@@ -268,7 +269,7 @@ fn write_one(
         "double" => out.fixed(number, &real()?.to_le_bytes()),
         "string" => out.text(number, value.as_str().ok_or_else(refused)?),
         "bytes" => {
-            let bytes = value.as_str().and_then(base64::decode).ok_or_else(refused)?;
+            let bytes = value.as_str().and_then(base64::decode_lenient).ok_or_else(refused)?;
             out.bytes(number, &bytes);
         }
         name => match names.find(name, scope) {

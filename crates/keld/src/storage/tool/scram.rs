@@ -8,8 +8,8 @@
 use keld_env::Env;
 use keld_metadata::{MetadataRecord, VersionedRecord};
 use keld_quorum::StorageError;
-use keld_security::base64;
 use keld_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramHash};
+use keld_types::base64;
 use keld_wire::Str;
 use keld_wire::metadata_records::UserScramCredentialRecord;
 use std::collections::BTreeMap;

@@ -63,7 +63,7 @@ impl Acl {
         let words = format!("{resource_type} {pattern} {operation} {permission}");
         let text = [&words, name, principal, host].map(|part| format!("{}:{part}", part.len()));
         let digest = ring::digest::digest(&ring::digest::SHA256, text.concat().as_bytes());
-        crate::base64::encode(digest.as_ref().get(..9).unwrap_or_default())
+        keld_types::base64::encode(digest.as_ref().get(..9).unwrap_or_default())
     }
 
     /// The role that this ACL grants, if it is a role binding.

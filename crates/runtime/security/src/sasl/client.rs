@@ -2,7 +2,7 @@
 
 use super::Mechanism;
 use super::scram::{ScramHash, to_sasl_name};
-use crate::base64;
+use keld_types::base64;
 use std::fmt;
 use std::num::NonZeroU32;
 

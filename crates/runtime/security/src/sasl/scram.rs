@@ -11,8 +11,8 @@
 //! that is stable for the life of the process.
 
 use super::{AuthenticatedUser, CredentialStore, Denied, Step, constant_time_eq};
-use crate::base64;
 use crate::jwt::TokenOwner;
+use keld_types::base64;
 use ring::{digest, hmac, pbkdf2};
 use std::fmt;
 use std::num::NonZeroU32;

@@ -2,7 +2,7 @@
 
 use super::scram::{ITERATIONS_MIN, ScramCredential, ScramHash};
 use super::*;
-use crate::base64;
+use keld_types::base64;
 use std::num::NonZeroU32;
 
 struct Known;

@@ -1,7 +1,7 @@
 //! Converts between PostgreSQL values and Debezium's JSON encoding with
 //! `decimal.handling.mode=string`.
 
-use keld_schemas::base64;
+use keld_types::base64;
 use serde_json::Value;
 
 use crate::time;
@@ -122,7 +122,7 @@ impl Type {
             TIMESTAMP => Some(moment()?.replace('T', " ").replace('Z', "").into()),
             JSON | JSONB => serde_json::from_str(value.as_str()?).ok(),
             BYTES => {
-                let bytes = base64::decode(value.as_str()?)?;
+                let bytes = base64::decode_lenient(value.as_str()?)?;
                 let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
                 Some(format!("\\x{digits}").into())
             }

@@ -2,8 +2,8 @@
 
 use crate::console::{ask, http, keld};
 use crate::registry::registry;
-use keld_schemas::base64;
 use keld_testkit::{Broker, NodeOptions, Serializer, TestNode, eventually, from_hex, to_hex};
+use keld_types::base64;
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;

@@ -10,10 +10,10 @@ use keld_security::acl::{
 use serde_json::json;
 
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::scripts::{operation, principal};
+use keld_kafka_tools::scripts::{operation, principal};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -25,9 +25,9 @@ use self::folder::Folder;
 use self::plan::{Plan, PlanOptions, plan};
 use super::{Connect, Shown};
 use crate::CliBackends;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

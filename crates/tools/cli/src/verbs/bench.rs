@@ -17,13 +17,13 @@ use keld_types::{IsolationLevel, PartitionIndex, TopicName, TopicPartition};
 
 use self::report::Measured;
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::measure::{Figures, Letters, Load, Tally, consume, produce};
-use crate::progress::rate;
-use crate::scripts::{apply_settings, compression, producer_config};
-use crate::shared::{topic_name, words};
-use crate::stop::Stop;
+use keld_kafka_tools::scripts::{apply_settings, compression, producer_config};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::measure::{Figures, Letters, Load, Tally, consume, produce};
+use keld_ops::shared::{topic_name, words};
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
+use keld_terminal::progress::rate;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

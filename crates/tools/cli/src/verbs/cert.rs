@@ -15,9 +15,9 @@ use ring::rand::SystemRandom;
 use serde_json::json;
 
 use super::Shown;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::Rows;
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Rows;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

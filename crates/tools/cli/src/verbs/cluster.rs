@@ -18,10 +18,10 @@ use serde_json::json;
 
 use super::watch::Watch;
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::Outcome;
-use crate::output::{Form, Rows};
-use crate::scripts::{of_all_brokers, usable};
+use keld_kafka_tools::scripts::{of_all_brokers, usable};
+use keld_ops::failure::Outcome;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

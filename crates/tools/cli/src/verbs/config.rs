@@ -10,10 +10,10 @@ use serde_json::json;
 
 use super::confirm::deletes;
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows, beside};
-use crate::shared::{meant, settings, words};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{meant, settings, words};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows, beside};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -3,9 +3,9 @@
 use std::io::BufRead as _;
 
 use super::Connect;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
 use crate::profiles;
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
 
 /// Configs that control record deletion.
 const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];

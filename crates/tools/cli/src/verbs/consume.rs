@@ -30,17 +30,17 @@ pub use self::query::{RecordChunk, RecordQuery};
 pub use self::tail::Tail;
 pub use self::write::write_record;
 use super::{Connect, Topics};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::format::Format;
-use crate::json_record::{self, Binary};
-use crate::moment::{self, Moment};
-use crate::progress::{Progress, part, rate};
-use crate::receiving::{self, Receiving};
-use crate::schemas::{Schemas, ValueFormat};
-use crate::scripts::{apply_settings, isolation_level};
-use crate::search::Search;
-use crate::stop::Stop;
+use keld_kafka_tools::scripts::{apply_settings, isolation_level};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::format::Format;
+use keld_ops::json_record::{self, Binary};
+use keld_ops::moment::{self, Moment};
+use keld_ops::schemas::{Schemas, ValueFormat};
+use keld_ops::search::Search;
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
+use keld_terminal::progress::{Progress, part, rate};
+use keld_terminal::receiving::{self, Receiving};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -23,11 +23,11 @@ use self::kinds::{Offsets, committed, set};
 use super::consume::{Start, within};
 use super::watch::Watch;
 use super::{Connect, Shown, Topics};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::moment::duration_ms;
-use crate::output::{Form, Rows};
-use crate::shared::words;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::moment::duration_ms;
+use keld_ops::shared::words;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -14,8 +14,8 @@ use keld_env::Env;
 use self::create::Create;
 use super::watch::Watch;
 use super::{Connect, Shown, Topics};
-use crate::console::Terminal;
-use crate::failure::Outcome;
+use keld_ops::failure::Outcome;
+use keld_terminal::console::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

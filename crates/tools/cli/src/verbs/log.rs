@@ -3,9 +3,9 @@
 use clap::Subcommand;
 
 use super::Shown;
-use crate::console::Terminal;
-use crate::failure::Outcome;
-use crate::scripts::dump_files;
+use keld_kafka_tools::scripts::dump_files;
+use keld_ops::failure::Outcome;
+use keld_terminal::console::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

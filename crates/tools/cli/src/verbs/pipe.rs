@@ -14,12 +14,12 @@ use keld_pipes::{Change, Classes, Pipe};
 use serde_json::json;
 
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::files;
-use crate::output::{Form, Rows};
-use crate::pipes::{OpenPipes, Pipes};
-use crate::stop::Stop;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files;
+use keld_ops::pipes::{OpenPipes, Pipes};
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -14,15 +14,15 @@ use serde_json::json;
 
 use self::records::Records;
 use super::{Connect, Topics};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::format::unescape;
-use crate::input::Pieces;
-use crate::output::{Form, Rows};
-use crate::schemas::{Schemas, ValueFormat};
-use crate::scripts::{compression, producer_config};
-use crate::sending::Sending;
-use crate::shared::number;
+use keld_kafka_tools::scripts::{compression, producer_config};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::format::unescape;
+use keld_ops::schemas::{Schemas, ValueFormat};
+use keld_ops::shared::number;
+use keld_terminal::console::Terminal;
+use keld_terminal::input::Pieces;
+use keld_terminal::output::{Form, Rows};
+use keld_terminal::sending::Sending;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -5,12 +5,12 @@ use keld_config::Properties;
 use serde_json::json;
 
 use super::Shown;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::files::properties;
-use crate::output::Rows;
 use crate::profiles::{self, PRODUCTION};
-use crate::shared::add_pairs;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files::properties;
+use keld_ops::shared::add_pairs;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Rows;
 
 /// Substrings that mark a property as secret, in the Java clients and librdkafka.
 const SECRET_WORDS: [&str; 7] =

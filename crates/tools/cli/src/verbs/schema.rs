@@ -10,11 +10,11 @@ use keld_env::Env;
 use serde_json::{Value, json};
 
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::files;
-use crate::output::{Form, Rows};
-use crate::registry::{OpenRegistry, RegistryRefusal, SchemaRegistry, ask};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files;
+use keld_ops::registry::{OpenRegistry, RegistryRefusal, SchemaRegistry, ask};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

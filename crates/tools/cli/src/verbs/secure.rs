@@ -17,11 +17,11 @@ use keld_types::ErrorCode;
 use serde_json::{Value, json};
 
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, beside};
-use crate::shared::properties;
 use audit::{Finding, Findings, Level};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::properties;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, beside};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

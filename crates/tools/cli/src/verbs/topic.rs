@@ -16,10 +16,10 @@ use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition}
 use serde_json::{Value, json};
 
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::shared::{meant, topic_name, words};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{meant, topic_name, words};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -7,11 +7,11 @@ use keld_types::{ErrorCode, Offset, PartitionIndex, TopicPartition, Transactiona
 use serde_json::json;
 
 use super::{Connect, Shown, Topics};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::hanging;
-use crate::output::Rows;
-use crate::shared::{topic_name, words};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::hanging;
+use keld_ops::shared::{topic_name, words};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Rows;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -7,10 +7,10 @@ use std::time::Duration;
 use clap::Args;
 use keld_env::{Clock, Env};
 
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::moment;
-use crate::stop::Stop;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::moment;
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
 
 /// Clears the terminal and moves the cursor to the top.
 const CLEAR: &str = "\x1b[H\x1b[2J";

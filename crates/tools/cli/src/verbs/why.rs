@@ -27,11 +27,11 @@ use self::history::Histories;
 use self::samples::Samples;
 use super::group::{self, Measure};
 use super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::moment;
-use crate::output::{Form, beside};
-use crate::slow;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::moment;
+use keld_ops::slow;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, beside};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -8,7 +8,7 @@
 use super::{RecordsApi, fetch};
 use crate::context::RequestContext;
 use crate::reply::{FileBackedResponse, FileRange, Reply};
-use keld_pipes::BatchFilter;
+use keld_filter::BatchFilter;
 use keld_record::{BatchHeader, HEADER_LENGTH};
 use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::messages::FetchRequest;

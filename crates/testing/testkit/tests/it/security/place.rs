@@ -256,6 +256,6 @@ impl Issuer {
 }
 
 fn url(bytes: &[u8]) -> String {
-    let text = keld_security::base64::encode(bytes);
+    let text = keld_types::base64::encode(bytes);
     text.trim_end_matches('=').replace('+', "-").replace('/', "_")
 }

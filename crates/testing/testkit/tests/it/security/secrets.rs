@@ -3,8 +3,8 @@
 use super::place::{PASSWORD, Place};
 use crate::console::{ask, http};
 use crate::registry::{call, node_with_registry, registry};
-use keld_security::base64;
 use keld_testkit::{Broker, NodeOptions, TestNode, eventually, free_port, setup};
+use keld_types::base64;
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;

@@ -20,10 +20,10 @@ use super::pipes::{self, PipeChange};
 use super::plan::{ClusterState, Present};
 use super::schemas;
 use super::users::{Quotas, User};
-use crate::failure::{Failure, Outcome};
-use crate::pipes::Pipes;
-use crate::registry::{SchemaRegistry, ask};
-use crate::shared::words;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::pipes::Pipes;
+use keld_ops::registry::{SchemaRegistry, ask};
+use keld_ops::shared::words;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::failure::Failure;
+use keld_ops::failure::Failure;
 
 /// A file with its parsed name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -8,8 +8,8 @@
 
 use std::path::Path;
 
-use crate::failure::Failure;
-use crate::files;
+use keld_ops::failure::Failure;
+use keld_ops::files;
 
 /// A type of resource that can be pruned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

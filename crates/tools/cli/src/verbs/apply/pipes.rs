@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use keld_pipes::{Change, Classes, ConnectorTypes, Pipe, State};
 
 use super::setting::Setting;
-use crate::failure::Failure;
+use keld_ops::failure::Failure;
 
 type Settings = BTreeMap<String, String>;
 

@@ -15,7 +15,7 @@ use super::owned::Kind;
 use super::pipes::{self, Differences};
 use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
-use crate::failure::Failure;
+use keld_ops::failure::Failure;
 
 /// The prefix of internal topics and subjects, such as `_schemas`. They are never pruned.
 const OF_PROGRAMS: char = '_';

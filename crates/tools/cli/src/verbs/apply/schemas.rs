@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use super::super::schema::{Format, may_follow};
 use super::names;
-use crate::failure::{Failure, Outcome};
-use crate::files;
-use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files;
+use keld_ops::registry::{RegistryRefusal, SchemaRegistry, ask};
 
 /// A subject's declaration.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

@@ -11,7 +11,7 @@ use keld_config::nearest;
 use super::folder::Folder;
 use super::names::is_skipped;
 use super::users::Secret;
-use crate::failure::Failure;
+use keld_ops::failure::Failure;
 
 /// Subdirectories with one file per resource.
 const RESOURCE_DIRECTORIES: [&str; 5] = ["topics", "users", "clients", "schemas", "pipes"];

@@ -16,8 +16,8 @@ use keld_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramHash};
 
 use super::super::acl::{fitting, pattern};
 use super::names::decoded;
-use crate::failure::Failure;
-use crate::scripts::QUOTAS_OF_CLIENTS;
+use keld_kafka_tools::scripts::QUOTAS_OF_CLIENTS;
+use keld_ops::failure::Failure;
 
 /// Quota values by Kafka's quota names.
 pub(super) type Quotas = BTreeMap<String, f64>;

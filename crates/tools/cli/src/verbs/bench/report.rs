@@ -3,8 +3,8 @@
 use indicatif::HumanCount;
 use serde_json::{Value, json};
 
-use crate::console::Terminal;
-use crate::output::{Form, Rows};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 /// The width of a cluster's column. A longer cluster name is printed on its own line.
 const COLUMN: usize = 24;

@@ -13,10 +13,10 @@ use super::execute::PlanExecutor;
 use super::plan::{self, Layout, Move};
 use super::report::{self, Plan};
 use super::survey::Survey;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::Form;
 use crate::verbs::{Connect, Shown};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Form;
 
 #[derive(Debug, Args)]
 #[command(

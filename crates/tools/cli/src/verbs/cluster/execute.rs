@@ -14,11 +14,11 @@ use keld_env::{Env, Monotonic};
 use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 
 use super::plan::Move;
-use crate::console::Terminal;
-use crate::failure::Failure;
-use crate::shared::words;
-use crate::stop::Stop;
-use crate::throttle;
+use keld_ops::failure::Failure;
+use keld_ops::shared::words;
+use keld_ops::stop::Stop;
+use keld_ops::throttle;
+use keld_terminal::console::Terminal;
 
 /// Maximum concurrent incoming replicas per broker. More would only compete for its disk and
 /// network.

@@ -19,9 +19,9 @@ use keld_wire::messages::DescribeQuorumResponse;
 use serde_json::{Value, json};
 
 use super::survey::{self, Survey};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, beside};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, beside};
 
 /// Maximum partitions listed per finding in text output. JSON output lists all.
 const NAMED_MAX: usize = 5;

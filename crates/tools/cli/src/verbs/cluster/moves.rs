@@ -7,12 +7,12 @@ use keld_types::{BrokerId, ErrorCode, TopicPartition};
 use serde_json::{Value, json};
 
 use super::survey::sizes;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::shared::words;
-use crate::throttle;
 use crate::verbs::Shown;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::words;
+use keld_ops::throttle;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) async fn run(console: &mut Terminal, admin: &Admin, form: Form) -> Outcome {
     let moving = admin.list_reassignments(None).await?;

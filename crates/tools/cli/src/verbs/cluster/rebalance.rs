@@ -11,10 +11,10 @@ use super::execute::PlanExecutor;
 use super::plan::{self, Layout};
 use super::report::{self, Plan};
 use super::survey::Survey;
-use crate::console::Terminal;
-use crate::failure::Outcome;
-use crate::output::Form;
 use crate::verbs::{Connect, Shown};
+use keld_ops::failure::Outcome;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Form;
 
 #[derive(Debug, Args)]
 #[command(

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::execute::ExecutionReport;
 use super::plan::{Layout, Move, estimate};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 /// The copy rate assumed without a throttle, in bytes per second per broker.
 const RATE_ASSUMED: u64 = 100_000_000;

@@ -3,11 +3,11 @@
 use keld_client::Admin;
 use serde_json::{Value, json};
 
-use crate::console::Terminal;
-use crate::failure::Outcome;
-use crate::moment;
-use crate::output::{Form, Rows};
-use crate::slow::{slowest, spent};
+use keld_ops::failure::Outcome;
+use keld_ops::moment;
+use keld_ops::slow::{slowest, spent};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) async fn run(console: &mut Terminal, admin: &Admin, form: Form) -> Outcome {
     admin.client().refresh_topics([], false).await?;

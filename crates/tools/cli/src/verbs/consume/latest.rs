@@ -10,7 +10,7 @@ use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicPartition};
 
 use super::Reading;
-use crate::failure::{Failure, Outcome};
+use keld_ops::failure::{Failure, Outcome};
 
 /// The growth factor between successive ranges.
 const GROWTH: i64 = 8;

@@ -17,10 +17,10 @@ use keld_types::{IsolationLevel, TopicPartition};
 use super::latest::detached;
 use super::positions::{Bounds, Start, described, read_stands, write_stands};
 use super::query::{RecordChunk, RecordQuery, Shown};
-use crate::failure::{Failure, Refused};
-use crate::moment::{self, Moment};
-use crate::search::{Search, Stretch, stretches};
-use crate::shared::topic_name;
+use keld_ops::failure::{Failure, Refused};
+use keld_ops::moment::{self, Moment};
+use keld_ops::search::{Search, Stretch, stretches};
+use keld_ops::shared::topic_name;
 
 /// The number of partitions scanned concurrently, each on its own connection.
 const LANES: usize = 4;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use keld_client::{Admin, Consumer, OffsetSpec};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use crate::failure::{Failure, Outcome};
-use crate::scripts::parse_datetime;
-use crate::shared::words;
+use keld_kafka_tools::scripts::parse_datetime;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::words;
 
 /// A start position in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

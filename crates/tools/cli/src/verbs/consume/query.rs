@@ -7,8 +7,8 @@ use keld_client::{Client, ConsumerRecord};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use crate::json_record::{self, Binary};
-use crate::schemas::{Schemas, ValueFormat};
+use keld_ops::json_record::{self, Binary};
+use keld_ops::schemas::{Schemas, ValueFormat};
 
 /// A record query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

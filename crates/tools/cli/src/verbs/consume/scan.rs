@@ -5,8 +5,8 @@ use keld_client::{Client, SharedLog};
 use keld_types::IsolationLevel;
 
 use super::Reading;
-use crate::failure::Outcome;
-use crate::search::{Stretch, stretches};
+use keld_ops::failure::Outcome;
+use keld_ops::search::{Stretch, stretches};
 
 /// Maximum number of partitions scanned concurrently.
 const PARTITIONS_MAX: usize = 4;

@@ -8,13 +8,13 @@ use keld_env::Env;
 use keld_types::{GroupId, TopicName};
 
 use super::Consume;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::format::Format;
-use crate::schemas::Schemas;
-use crate::scripts::{apply_share_settings, take_no_more_than};
-use crate::sharing::Sharing;
-use crate::stop::Stop;
+use keld_kafka_tools::scripts::{apply_share_settings, take_no_more_than};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::format::Format;
+use keld_ops::schemas::Schemas;
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
+use keld_terminal::sharing::Sharing;
 
 /// Consumes from a share group and accepts each printed record.
 pub(super) async fn run(

@@ -10,9 +10,9 @@ use keld_types::Offset;
 use super::latest::detached;
 use super::positions::{partitions, read_stands, write_stands};
 use super::query::{RecordChunk, RecordQuery, Shown};
-use crate::failure::{Failure, Refused};
-use crate::search::Search;
-use crate::shared::topic_name;
+use keld_ops::failure::{Failure, Refused};
+use keld_ops::search::Search;
+use keld_ops::shared::topic_name;
 
 /// The time for which arriving records are batched.
 const GATHER: Duration = Duration::from_millis(250);

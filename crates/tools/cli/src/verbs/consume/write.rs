@@ -5,10 +5,10 @@ use std::time::Duration;
 use keld_client::{Client, Producer, ProducerConfig};
 use serde_json::{Value, json};
 
-use crate::failure::{Failure, Refused};
-use crate::json_record;
-use crate::schemas::{Schemas, ValueFormat};
-use crate::shared::topic_name;
+use keld_ops::failure::{Failure, Refused};
+use keld_ops::json_record;
+use keld_ops::schemas::{Schemas, ValueFormat};
+use keld_ops::shared::topic_name;
 
 /// Produces one record in the format of `keld produce -J` and returns its partition and offset.
 /// `by_schema` lists which of `key` and `value` to encode from JSON with their subject's latest

@@ -10,10 +10,10 @@ use keld_types::{GroupId, IsolationLevel, TopicPartition};
 use serde_json::{Value, json};
 
 use super::progress::{Pace, Progress, Unread, look_again, paces};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::shared::words;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::words;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 /// Maximum number of groups queried concurrently.
 const ASKED_MAX: usize = 8;

@@ -29,11 +29,11 @@ use serde_json::json;
 
 use super::describe::Measure;
 use super::progress::{Progress, Unread, look_again};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::hanging;
-use crate::output::Form;
-use crate::shared::words;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::hanging;
+use keld_ops::shared::words;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Form;
 
 /// A cause of lag and its suggested next step.
 #[derive(Clone, PartialEq, Eq, Debug)]

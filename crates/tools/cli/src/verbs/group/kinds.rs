@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use keld_client::{Admin, ApiError, ApiResult, ClientError, GroupDescription, GroupOffset};
 use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicPartition};
 
-use crate::failure::Failure;
+use keld_ops::failure::Failure;
 
 /// The protocol type of share groups.
 const SHARE: &str = "share";

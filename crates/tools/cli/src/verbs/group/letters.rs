@@ -6,10 +6,10 @@ use keld_types::{PartitionIndex, TopicName, TopicPartition};
 use serde_json::json;
 
 use super::redrive::{TOPIC_OPTION, reader};
-use crate::console::Terminal;
-use crate::failure::Outcome;
-use crate::output::{Form, Rows};
 use crate::verbs::consume::bounds;
+use keld_ops::failure::Outcome;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 pub(super) async fn run(console: &mut Terminal, admin: &Admin, form: Form) -> Outcome {
     let groups = admin.list_groups(&[], &["share".to_owned()]).await?;

@@ -15,7 +15,7 @@ use keld_env::Monotonic;
 use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
 
 use super::kinds::{committed, described};
-use crate::failure::Failure;
+use keld_ops::failure::Failure;
 
 /// Timeout for fetching the first unread records.
 const LOOK_MAX: Duration = Duration::from_secs(5);

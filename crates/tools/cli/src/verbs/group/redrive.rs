@@ -26,11 +26,11 @@ use keld_types::{
 use serde_json::json;
 
 use super::super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::shared::words;
 use intent::Intent;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::words;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 /// The group's option that names the topic of its letters.
 pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";

@@ -8,9 +8,9 @@ use keld_env::Env;
 
 use super::LinkName;
 use super::query::{self, all_brokers};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::shared::words;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::words;
+use keld_terminal::console::Terminal;
 
 pub(super) type Changes = BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>;
 

@@ -13,12 +13,12 @@ use serde_json::json;
 
 use super::describe;
 use super::query::{self, all_brokers};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::files;
-use crate::output::{Form, Rows};
-use crate::shared::{admin, client_config};
 use crate::verbs::{Connect, Shown};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files;
+use keld_ops::shared::{admin, client_config};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 /// How long the command waits for the first mirrors.
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);

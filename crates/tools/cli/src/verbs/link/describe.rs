@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::super::Shown;
 use super::query;
-use crate::console::Terminal;
-use crate::failure::Outcome;
-use crate::output::{Form, Rows};
+use keld_ops::failure::Outcome;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 /// Topics that became writable within this time belong to one failover.
 const SAME_FAILOVER: Duration = Duration::from_secs(60);

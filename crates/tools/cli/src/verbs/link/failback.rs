@@ -13,8 +13,8 @@ use keld_types::TopicName;
 use super::LinkTopics;
 use super::change::alter;
 use super::query;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
 
 /// How long a broker may take to compare a topic. Longer than its own timeout for the source.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(25);

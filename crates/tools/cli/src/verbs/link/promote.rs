@@ -12,10 +12,10 @@ use serde_json::json;
 use super::LinkTopics;
 use super::change::{Changes, alter};
 use super::query::{self, Mirrors};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::stop::Stop;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The least time between two progress messages.

@@ -9,7 +9,7 @@ use keld_config::links_of;
 use keld_links::{LinkStatus, MIRROR_LINK, Report, status_option};
 use keld_types::{BrokerId, TopicName};
 
-use crate::failure::Failure;
+use keld_ops::failure::Failure;
 
 /// How long a broker may take to report. A dead broker must not hold up a failover.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);

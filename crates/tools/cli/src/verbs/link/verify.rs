@@ -16,12 +16,12 @@ use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartiti
 use serde_json::json;
 
 use super::query;
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::files;
-use crate::output::Rows;
-use crate::shared::{admin, client_config};
 use crate::verbs::{Connect, Shown, Topics};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files;
+use keld_ops::shared::{admin, client_config};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Rows;
 
 /// Partitions that are read at the same time.
 const READERS_MAX: usize = 4;

@@ -10,11 +10,11 @@ use keld_pipes::{Classes, Item, LookupTables, Pipe, PipeDirection};
 use serde_json::{Value, json};
 
 use super::super::{Connect, Shown};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::files;
-use crate::output::Form;
-use crate::pipes::OpenPipes;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files;
+use keld_ops::pipes::OpenPipes;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Form;
 
 /// Maximum bytes read from standard input.
 const SAMPLE_BYTES_MAX: u64 = 16 << 20;

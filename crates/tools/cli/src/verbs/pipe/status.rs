@@ -4,11 +4,11 @@ use keld_client::Admin;
 use keld_pipes::{Counts, Kind, Pipe, State, Status};
 use serde_json::json;
 
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::moment;
-use crate::output::{Form, Rows};
-use crate::pipes::Pipes;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::moment;
+use keld_ops::pipes::Pipes;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 /// The hint for a pipe that no node is running.
 pub(super) const NOBODY: &str = "hint: no node has taken it up yet; nodes with keld.pipes.enable=true run pipes, and \

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use keld_client::ProducerRecord;
 
 use super::Produce;
-use crate::failure::Failure;
-use crate::format::unescape;
-use crate::json_record;
+use keld_ops::failure::Failure;
+use keld_ops::format::unescape;
+use keld_ops::json_record;
 
 /// The line parser, with statistics for warnings.
 #[derive(Debug)]

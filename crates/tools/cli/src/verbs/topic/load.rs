@@ -24,14 +24,14 @@ use keld_types::{ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde_json::json;
 
 pub(super) use self::sending::{Place, Sending};
-use crate::archive::{Contents, SavedTopic, survey};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::progress::{Progress, part, rate};
-use crate::shared::{topic_name, words};
-use crate::stop::Stop;
 use crate::verbs::{Connect, Shown};
+use keld_ops::archive::{Contents, SavedTopic, survey};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{topic_name, words};
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
+use keld_terminal::progress::{Progress, part, rate};
 
 /// Set only after loading, because `LogAppendTime` would overwrite the saved timestamps.
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";

@@ -13,13 +13,13 @@ use keld_wire::messages::offset_fetch_request::{
 };
 use serde_json::{Value, json};
 
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::Rows;
-use crate::shared::{topic_name, words};
 use crate::verbs::consume::bounds;
 use crate::verbs::group::described;
 use crate::verbs::{Connect, Shown};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{topic_name, words};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Rows;
 
 /// Maximum number of groups queried concurrently.
 const ASKED_MAX: usize = 16;

@@ -15,12 +15,12 @@ use keld_types::{GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
 
 use super::load::{Place, Sending, TIMESTAMP_TYPE, set_timestamp_type};
 use super::{readers, save};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::progress::{Progress, part};
-use crate::shared::{topic_name, words};
-use crate::stop::Stop;
 use crate::verbs::{Connect, Shown};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{topic_name, words};
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
+use keld_terminal::progress::{Progress, part};
 
 #[derive(Debug, Args)]
 #[command(

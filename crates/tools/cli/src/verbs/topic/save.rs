@@ -24,14 +24,14 @@ use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::archive::{Contents, SavedTopic, Writer};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::progress::{Progress, part, rate};
-use crate::shared::{topic_name, words};
-use crate::stop::Stop;
 use crate::verbs::{Connect, Shown};
+use keld_ops::archive::{Contents, SavedTopic, Writer};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{topic_name, words};
+use keld_ops::stop::Stop;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
+use keld_terminal::progress::{Progress, part, rate};
 
 /// Maximum number of partitions read concurrently.
 const READERS_MAX: usize = 4;

@@ -6,12 +6,12 @@ use keld_env::Env;
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 use serde_json::json;
 
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::output::Rows;
-use crate::shared::{topic_name, words};
 use crate::verbs::group::target;
 use crate::verbs::{Connect, Shown};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{topic_name, words};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::Rows;
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Trim {

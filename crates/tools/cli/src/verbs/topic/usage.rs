@@ -13,13 +13,13 @@ use keld_env::{Env, Monotonic};
 use keld_types::{BrokerId, IsolationLevel, TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use crate::console::Terminal;
-use crate::diagnostics;
-use crate::failure::{Failure, Outcome};
-use crate::output::{Form, Rows};
-use crate::shared::words;
 use crate::verbs::watch::Watch;
 use crate::verbs::{Connect, Shown};
+use keld_ops::diagnostics;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::words;
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, Rows};
 
 #[derive(Debug, Args)]
 pub(in crate::verbs) struct Usage {

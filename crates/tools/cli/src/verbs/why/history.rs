@@ -5,8 +5,8 @@ use keld_client::Admin;
 use keld_diagnostics::{DiagnosticsQuery, MINUTE_MS, Merge, MetricSeries, Subject};
 use serde_json::{Value, json};
 
-use crate::diagnostics;
-use crate::moment;
+use keld_ops::diagnostics;
+use keld_ops::moment;
 
 /// Sparkline characters, lowest first.
 const SIGNS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];

@@ -6,7 +6,7 @@ use std::time::Duration;
 use keld_client::{Admin, Consumer, ConsumerConfig, OffsetSpec};
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 
-use crate::failure::Failure;
+use keld_ops::failure::Failure;
 
 /// The number of records sampled.
 const RECORDS: i64 = 1_000;

@@ -7,8 +7,8 @@ use keld_diagnostics::{DiagnosticsQuery, Subject};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
-use crate::diagnostics;
-use crate::failure::Failure;
+use keld_ops::diagnostics;
+use keld_ops::failure::Failure;
 
 /// A hot partition has at least this percentage of the writes, and `HOT_TIMES` times the mean of
 /// the others.

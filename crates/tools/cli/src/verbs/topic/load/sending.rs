@@ -16,10 +16,10 @@ use keld_types::{PartitionIndex, RequiredAcks, TopicName, TopicPartition};
 use tokio::sync::mpsc;
 
 use super::coalesce::{bytes_max, joined};
-use crate::archive::{Entry, Reader};
-use crate::console::Terminal;
-use crate::failure::{Failure, Outcome};
-use crate::progress::{Progress, part, rate};
+use keld_ops::archive::{Entry, Reader};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+use keld_terminal::progress::{Progress, part, rate};
 
 /// The producer's buffer size in bytes.
 const BUFFER_BYTES: usize = 64 << 20;

@@ -1,0 +1,209 @@
+//! Paths into JSON values, such as `.customer.orders[0]`.
+//!
+//! Field names may contain dots, as in OpenTelemetry. If there is no object `http` with a field
+//! `method`, then `.http.method` selects the field named `http.method`.
+
+use serde_json::{Map, Value};
+
+/// A path into a JSON value. The empty path selects the whole value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct JsonPath(Vec<Segment>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Segment {
+    Field(String),
+    Item(usize),
+}
+
+/// The maximum number of segments, which bounds how many dotted names are tried.
+const SEGMENTS_MAX: usize = 16;
+
+impl JsonPath {
+    /// Parses a path.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let mut steps = Vec::new();
+        let mut rest = text;
+        while !rest.is_empty() {
+            let wrong = || format!("`{text}` is no path: write .name and [0]");
+            if let Some(item) = rest.strip_prefix('[') {
+                let (index, after) = item.split_once(']').ok_or_else(wrong)?;
+                steps.push(Segment::Item(index.parse().map_err(|_| wrong())?));
+                rest = after;
+            } else {
+                let field = rest.strip_prefix('.').ok_or_else(wrong)?;
+                let end = field.find(['.', '[']).unwrap_or(field.len());
+                let (name, after) = field.split_at(end);
+                if name.is_empty() {
+                    return Err(wrong());
+                }
+                steps.push(Segment::Field(name.to_owned()));
+                rest = after;
+            }
+        }
+        if steps.len() > SEGMENTS_MAX {
+            return Err(format!("`{text}` has more than {SEGMENTS_MAX} steps"));
+        }
+        Ok(Self(steps))
+    }
+
+    /// The value at this path.
+    pub fn get<'a>(&self, value: &'a Value) -> Option<&'a Value> {
+        find(value, &self.0)
+    }
+
+    /// Removes and returns the value at this path.
+    pub fn take(&self, value: &mut Value) -> Option<Value> {
+        let mut steps = located(value, &self.0)?;
+        let last = steps.pop()?;
+        match (last, follow(value, &steps)?) {
+            (Segment::Field(name), Value::Object(members)) => members.shift_remove(&name),
+            (Segment::Item(index), Value::Array(items)) if index < items.len() => {
+                Some(items.remove(index))
+            }
+            _ => None,
+        }
+    }
+
+    /// Moves the value at this path from `from` to the same path in `to`.
+    pub fn move_to(&self, from: &mut Value, to: &mut Value) -> Result<(), String> {
+        let Some(steps) = located(from, &self.0) else { return Ok(()) };
+        let exact = Self(steps);
+        exact.take(from).map_or(Ok(()), |taken| exact.put(to, taken))
+    }
+
+    /// Whether the path has an array index.
+    pub fn has_items(&self) -> bool {
+        self.0.iter().any(|step| matches!(step, Segment::Item(_)))
+    }
+
+    /// The mutable value at this path.
+    pub fn get_mut<'a>(&self, value: &'a mut Value) -> Option<&'a mut Value> {
+        let steps = located(value, &self.0)?;
+        follow(value, &steps)
+    }
+
+    /// Sets the value at this path, creating missing objects. Fails if a segment meets the wrong
+    /// type or a short array.
+    pub fn put(&self, value: &mut Value, new: Value) -> Result<(), String> {
+        let mut place = value;
+        for step in &self.0 {
+            let in_the_way = |kind: &str| format!("{} is in the way: {kind}", shown(step));
+            if place.is_null() && matches!(step, Segment::Field(_)) {
+                *place = Map::new().into();
+            }
+            place = match (step, place) {
+                (Segment::Field(name), Value::Object(members)) => {
+                    members.entry(name.clone()).or_insert(Value::Null)
+                }
+                (Segment::Item(index), Value::Array(items)) => {
+                    items.get_mut(*index).ok_or_else(|| in_the_way("the list is shorter"))?
+                }
+                (Segment::Field(_), _) => {
+                    return Err(in_the_way("what it would be in is no object"));
+                }
+                (Segment::Item(_), _) => return Err(in_the_way("what it would be in is no list")),
+            };
+        }
+        *place = new;
+        Ok(())
+    }
+}
+
+fn shown(step: &Segment) -> String {
+    match step {
+        Segment::Field(name) => format!(".{name}"),
+        Segment::Item(index) => format!("[{index}]"),
+    }
+}
+
+/// The candidate field names for the leading segments (`a`, `a.b`, and so on), each with the
+/// remaining segments.
+fn members(steps: &[Segment]) -> impl Iterator<Item = (String, &[Segment])> {
+    let mut name = String::new();
+    let fields = steps.iter().enumerate().map_while(|(at, step)| match step {
+        Segment::Field(field) => Some((at, field)),
+        Segment::Item(_) => None,
+    });
+    fields.map(move |(at, field)| {
+        if at > 0 {
+            name.push('.');
+        }
+        name.push_str(field);
+        (name.clone(), steps.get(at + 1..).unwrap_or_default())
+    })
+}
+
+fn find<'a>(value: &'a Value, steps: &[Segment]) -> Option<&'a Value> {
+    match steps.split_first() {
+        None => Some(value),
+        Some((Segment::Item(index), rest)) => find(value.get(index)?, rest),
+        Some((Segment::Field(name), rest)) => {
+            let object = value.as_object()?;
+            let direct = object.get(name).and_then(|inner| find(inner, rest));
+            direct.or_else(|| {
+                members(steps).skip(1).find_map(|(name, rest)| find(object.get(&name)?, rest))
+            })
+        }
+    }
+}
+
+/// Resolves dotted field names against `value`, and returns the exact segments.
+fn located(value: &Value, steps: &[Segment]) -> Option<Vec<Segment>> {
+    let before = |step: Segment, mut rest: Vec<Segment>| {
+        rest.insert(0, step);
+        rest
+    };
+    match steps.split_first() {
+        None => Some(Vec::new()),
+        Some((Segment::Item(index), rest)) => {
+            located(value.get(index)?, rest).map(|rest| before(Segment::Item(*index), rest))
+        }
+        Some((Segment::Field(_), _)) => members(steps).find_map(|(name, rest)| {
+            let rest = located(value.get(&name)?, rest)?;
+            Some(before(Segment::Field(name), rest))
+        }),
+    }
+}
+
+fn follow<'a>(value: &'a mut Value, steps: &[Segment]) -> Option<&'a mut Value> {
+    steps.iter().try_fold(value, |value, step| match step {
+        Segment::Field(name) => value.get_mut(name),
+        Segment::Item(index) => value.get_mut(index),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn path(text: &str) -> JsonPath {
+        JsonPath::parse(text).expect(text)
+    }
+
+    #[test]
+    fn names_with_dots_are_found_changed_and_taken() {
+        let mut value = json!({ "a": { "b.c": [1, { "d": 2 }] }, "a.x": 3 });
+        assert_eq!(path(".a.b.c[1].d").get(&value), Some(&json!(2)));
+        assert_eq!(path(".a.x").get(&value), Some(&json!(3)));
+        assert_eq!(path(".a.y").get(&value), None);
+        *path(".a.b.c[0]").get_mut(&mut value).expect("there") = json!("one");
+        assert_eq!(path(".a.b.c[1]").take(&mut value), Some(json!({ "d": 2 })));
+        assert_eq!(path(".a.x").take(&mut value), Some(json!(3)));
+        assert_eq!(value, json!({ "a": { "b.c": ["one"] } }));
+        assert_eq!(path(".a.b.c[7]").take(&mut value), None);
+    }
+
+    #[test]
+    fn what_is_missing_on_the_way_is_made_and_nothing_is_replaced() {
+        let mut value = json!({ "a": 1 });
+        path(".b.c").put(&mut value, json!(2)).expect("made");
+        assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));
+        let refused = path(".a.b").put(&mut value, json!(2)).expect_err("in the way");
+        assert!(refused.contains(".b is in the way"), "{refused}");
+        assert!(path(".b[0]").put(&mut value, json!(2)).is_err());
+        assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));
+        assert!(JsonPath::parse(&".a".repeat(17)).is_err());
+    }
+}

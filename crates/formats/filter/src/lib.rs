@@ -1,0 +1,14 @@
+//! Record filters: `--where` conditions, text searches and JSON paths, without I/O.
+//!
+//! `keld consume`, the console, the broker's filtered fetch and the transforms of pipes all use
+//! this one language.
+
+mod batch_filter;
+mod condition;
+mod json_path;
+mod search;
+
+pub use batch_filter::BatchFilter;
+pub use condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions};
+pub use json_path::JsonPath;
+pub use search::{BatchScan, Search};

@@ -1,0 +1,4 @@
+//! Kafka's command-line scripts, with the same flags and output.
+
+pub mod options;
+pub mod scripts;

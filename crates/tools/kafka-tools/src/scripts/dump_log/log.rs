@@ -1,0 +1,250 @@
+//! Dumps a `.log` file or a metadata snapshot.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use bytes::Bytes;
+use keld_record::{
+    BatchError, BatchHeader, HEADER_LENGTH, LOG_OVERHEAD, Record, RecordBatch, convert_legacy,
+    increment_sequence,
+};
+
+use super::{Choice, Findings, absolute, base_offset, control};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+
+pub(super) fn dump(
+    console: &mut Terminal,
+    path: &Path,
+    choice: Choice,
+    findings: &mut Findings,
+) -> Outcome {
+    console.line(title(path)?);
+    let mut batches = BatchReader::open(path, choice.bytes_max)?;
+    let mut last_offset = -1_i64;
+    while let Some((position, batch)) = batches.next_batch()? {
+        let old = batches.old;
+        console.line(match old {
+            Some(old) => old_line(&old, position),
+            None => batch_line(batch.header(), position, batch.verify_crc().is_ok()),
+        });
+        if !choice.deep {
+            continue;
+        }
+        let records = batch.records().map_err(|error| Failure::failed(error.to_string()))?;
+        for record in records {
+            let record = record.map_err(|error| Failure::failed(error.to_string()))?;
+            let offset = record.offset.get();
+            if offset != last_offset + 1 {
+                findings.gaps.entry(absolute(path)).or_default().push((last_offset, offset));
+            }
+            last_offset = offset;
+            console.write(&record_line(batch.header(), &record, old, choice)?);
+        }
+    }
+    let trailing = batches.length - batches.position;
+    if trailing > 0 && choice.bytes_max == u64::MAX {
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        console.line(format!("Found {trailing} invalid bytes at the end of {name}"));
+    }
+    Ok(())
+}
+
+fn title(path: &Path) -> Result<String, Failure> {
+    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    if name.ends_with(".log") {
+        return Ok(format!("Log starting offset: {}", base_offset(path)?));
+    }
+    if name == "bootstrap.checkpoint" {
+        return Ok("KRaft bootstrap snapshot".to_owned());
+    }
+    let stem = name.split('.').next().unwrap_or_default();
+    let ids = stem.split_once('-').and_then(|(offset, epoch)| {
+        Some((offset.parse::<i64>().ok()?, epoch.parse::<i32>().ok()?))
+    });
+    match ids {
+        Some((offset, epoch)) => Ok(format!("Snapshot end offset: {offset}, epoch: {epoch}")),
+        None => Err(Failure::failed("is not named as a snapshot, offset-epoch.checkpoint")),
+    }
+}
+
+/// Upper bound on the preallocated zeros at the end of an active segment (`keld.disk.zeros.ahead`).
+const ZEROS_AHEAD_MAX: u64 = 3 << 20;
+
+/// Reads batches sequentially and stops before an incomplete one.
+pub(in crate::scripts) struct BatchReader {
+    file: File,
+    /// The number of bytes to read.
+    pub(super) length: u64,
+    /// The position after the last complete batch.
+    pub(super) position: u64,
+    /// The original header, if the last batch was converted from a legacy message.
+    old: Option<Old>,
+}
+
+/// A message of format 0 or 1.
+#[derive(Clone, Copy)]
+struct Old {
+    header: BatchHeader,
+    magic: u8,
+}
+
+impl BatchReader {
+    pub(in crate::scripts) fn open(path: &Path, bytes_max: u64) -> Result<Self, Failure> {
+        let file = File::open(path)?;
+        let length = file.metadata()?.len().min(bytes_max);
+        Ok(Self { file, length, position: 0, old: None })
+    }
+
+    pub(super) fn seek(&mut self, position: u64) -> Outcome {
+        use std::io::Seek;
+        self.file.seek(std::io::SeekFrom::Start(position))?;
+        self.position = position;
+        Ok(())
+    }
+
+    /// The next batch with its position.
+    pub(in crate::scripts) fn next_batch(&mut self) -> Result<Option<(u64, RecordBatch)>, Failure> {
+        use std::io::{Seek, SeekFrom};
+        let left = self.length.saturating_sub(self.position);
+        let head_length = left.min(u64::try_from(HEADER_LENGTH).unwrap_or(u64::MAX));
+        let mut bytes = vec![0; usize::try_from(head_length).unwrap_or(0)];
+        self.file.read_exact(&mut bytes)?;
+        let damaged = |error: &dyn std::fmt::Display| {
+            Failure::failed(format!("at position {}: {error}", self.position))
+                .with_hint("the file may be damaged here")
+        };
+        let header = match BatchHeader::parse_stored(&bytes) {
+            Ok(header) => header,
+            Err(BatchError::Incomplete { .. }) => return Ok(None),
+            Err(_) if left <= ZEROS_AHEAD_MAX && bytes.iter().all(|byte| *byte == 0) => {
+                return Ok(None);
+            }
+            Err(error) => return Err(damaged(&error)),
+        };
+        let size = u64::try_from(header.size()).unwrap_or(u64::MAX);
+        if size > left {
+            return Ok(None);
+        }
+        // The check above bounds this allocation by the file size.
+        bytes.resize(header.size(), 0);
+        self.file.seek(SeekFrom::Start(self.position))?;
+        self.file.read_exact(&mut bytes)?;
+        let magic = bytes.get(16).copied().unwrap_or_default();
+        let bytes = Bytes::from(bytes);
+        let old = (magic < 2).then_some(Old { header, magic });
+        let batch = match old {
+            Some(_) => convert_legacy(&bytes, true).map(|(batch, _)| batch),
+            None => RecordBatch::parse(&bytes),
+        };
+        let batch = batch.map_err(|error| damaged(&error))?;
+        self.old = old;
+        let position = self.position;
+        self.position += size;
+        Ok(Some((position, batch)))
+    }
+}
+
+/// Formats a legacy message whose checksum has been verified.
+fn old_line(old: &Old, position: u64) -> String {
+    let Old { header, magic } = old;
+    format!(
+        "offset: {} position: {position} {}: {} size: {} magic: {magic} compresscodec: {} crc: {} \
+         isvalid: true",
+        header.base_offset,
+        old.timestamp_type(),
+        header.max_timestamp,
+        header.size(),
+        header.compression().map_or("unknown", |codec| codec.name()),
+        header.crc,
+    )
+}
+
+impl Old {
+    fn timestamp_type(&self) -> &'static str {
+        if self.magic == 0 { "NoTimestampType" } else { self.header.timestamp_type().name() }
+    }
+}
+
+pub(super) fn batch_line(header: &BatchHeader, position: u64, is_valid: bool) -> String {
+    let last_sequence = if header.base_sequence < 0 { -1 } else { header.last_sequence() };
+    let horizon = header
+        .delete_horizon_ms()
+        .map_or_else(|| "OptionalLong.empty".to_owned(), |ms| format!("OptionalLong[{ms}]"));
+    let codec = header.compression().map_or("unknown", |codec| codec.name());
+    format!(
+        "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {last_sequence} \
+         producerId: {} producerEpoch: {} partitionLeaderEpoch: {} isTransactional: {} \
+         isControl: {} deleteHorizonMs: {horizon} position: {position} {}: {} size: {} magic: 2 \
+         compresscodec: {codec} crc: {} isvalid: {is_valid}",
+        header.base_offset,
+        header.last_offset(),
+        header.record_count,
+        header.base_sequence,
+        header.producer_id,
+        header.producer_epoch,
+        header.partition_leader_epoch,
+        header.is_transactional(),
+        header.is_control(),
+        header.timestamp_type().name(),
+        header.max_timestamp,
+        u64::try_from(header.length).unwrap_or(0) + u64::try_from(LOG_OVERHEAD).unwrap_or(0),
+        header.crc,
+    )
+}
+
+fn record_line(
+    header: &BatchHeader,
+    record: &Record,
+    old: Option<Old>,
+    choice: Choice,
+) -> Result<Vec<u8>, Failure> {
+    let mut line = Vec::new();
+    if !choice.skip_metadata {
+        let size = |field: &Option<Bytes>| {
+            field.as_ref().map_or_else(|| "-1".to_owned(), |bytes| bytes.len().to_string())
+        };
+        let delta = record.offset.get() - header.base_offset.get();
+        let sequence = match i32::try_from(delta) {
+            Ok(delta) if header.base_sequence >= 0 => {
+                increment_sequence(header.base_sequence, delta)
+            }
+            _ => -1,
+        };
+        let keys: Vec<_> = record.headers.iter().map(|header| header.key_text()).collect();
+        let timestamp_type =
+            old.map_or_else(|| header.timestamp_type().name(), |old| old.timestamp_type());
+        line.extend_from_slice(
+            format!(
+                "| offset: {} {timestamp_type}: {} keySize: {} valueSize: {}",
+                record.offset,
+                record.timestamp,
+                size(&record.key),
+                size(&record.value),
+            )
+            .as_bytes(),
+        );
+        if old.is_none() {
+            let more = format!(" sequence: {sequence} headerKeys: [{}]", keys.join(","));
+            line.extend_from_slice(more.as_bytes());
+        }
+        if header.is_control() {
+            line.extend_from_slice(control::describe(record).as_bytes());
+        }
+    }
+    if choice.contents && !header.is_control() {
+        let mut prefix = if choice.skip_metadata { "| " } else { " " };
+        let contents = choice.shown.contents(record)?;
+        for (name, text) in [("key: ", contents.key), ("payload: ", contents.payload)] {
+            if let Some(text) = text {
+                for part in [prefix, name, &text] {
+                    line.extend_from_slice(part.as_bytes());
+                }
+                prefix = " ";
+            }
+        }
+    }
+    line.push(b'\n');
+    Ok(line)
+}

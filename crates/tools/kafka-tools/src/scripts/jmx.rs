@@ -1,0 +1,29 @@
+//! `kafka-jmx`: points the user to the metrics endpoint, because Keld has no JVM.
+
+use crate::options::{OptionSpec, flag, value};
+use keld_ops::failure::{Failure, Outcome};
+
+pub(super) const PURPOSE: &str = "This tool asks a JVM for its figures. Nodes of Keld have none: they \
+    serve theirs at http://HOST:9464/metrics.";
+
+/// The original tool's options, accepted so that existing command lines get the hint instead of a
+/// usage error.
+pub(super) const SPECS: &[OptionSpec] = &[
+    value("object-name", "name", "No effect."),
+    value("attributes", "name", "No effect."),
+    value("reporting-interval", "ms", "No effect."),
+    flag("one-time", "No effect."),
+    value("date-format", "format", "No effect."),
+    value("jmx-url", "service-url", "No effect."),
+    value("report-format", "format", "No effect."),
+    value("jmx-auth-prop", "user=password", "No effect."),
+    value("jmx-ssl-enable", "ssl-enable", "No effect."),
+    flag("wait", "No effect."),
+];
+
+pub(super) fn run() -> Outcome {
+    Err(Failure::failed("there is no JMX: Keld's nodes run without a JVM").with_hint(
+        "curl http://HOST:9464/metrics has their figures, for Prometheus as well \
+         (keld.http.listeners); a broker of Apache Kafka answers to its own kafka-jmx.sh",
+    ))
+}

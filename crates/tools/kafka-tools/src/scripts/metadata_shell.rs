@@ -1,0 +1,365 @@
+//! `kafka-metadata-shell`: browses a metadata snapshot or log as a file system.
+//!
+//! Unlike Kafka's tool it takes no directory lock, so it works next to a running node.
+
+mod tree;
+
+use std::io::BufRead as _;
+use std::path::Path;
+
+use keld_metadata::{BatchContent, ClusterImage, ImageLoader, Provenance, read_batch};
+use regex::Regex;
+
+use self::tree::{Node, tree};
+use super::dump_log::BatchReader;
+use crate::options::{OptionSpec, Options, value};
+use keld_ops::failure::{Failure, Outcome};
+use keld_terminal::console::Terminal;
+
+pub(super) const PURPOSE: &str = "The Apache Kafka metadata shell: what a metadata snapshot or log \
+    holds, by the commands cat, find, ls and tree; without a command it asks for them.";
+
+pub(super) const SPECS: &[OptionSpec] = &[
+    value("snapshot", "file", "REQUIRED: the metadata snapshot or log to read."),
+    value("command", "word", "A word of the command; also without this option in front."),
+];
+
+/// Commands and their descriptions. The later ones are only available interactively.
+const COMMANDS: [(&str, &str); 10] = [
+    ("cat", "Show the contents of metadata files."),
+    ("find", "Search for nodes in the directory hierarchy."),
+    ("ls", "List metadata nodes."),
+    ("tree", "Show the contents of metadata nodes in a tree structure."),
+    ("cd", "Set the current working directory."),
+    ("exit", "Exit the metadata shell."),
+    ("help", "Display this help message."),
+    ("history", "Print command history."),
+    ("man", "Show the help text for a specific command."),
+    ("pwd", "Print the current working directory."),
+];
+
+/// The number of leading `COMMANDS` that are also available non-interactively.
+const FOR_ALL: usize = 4;
+
+/// Rewrites each positional word as `--command=WORD`.
+pub(super) fn worded(arguments: &[String]) -> Vec<String> {
+    let (mut words, mut is_command) = (Vec::new(), false);
+    let mut arguments = arguments.iter();
+    while let Some(argument) = arguments.next() {
+        if is_command || !argument.starts_with('-') {
+            is_command = true;
+            words.push(format!("--command={argument}"));
+        } else if matches!(argument.as_str(), "-s" | "--snapshot") {
+            words.push("--snapshot".to_owned());
+            words.extend(arguments.next().cloned());
+        } else {
+            words.push(argument.clone());
+        }
+    }
+    words
+}
+
+pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
+    let Some(path) = options.get("snapshot") else {
+        return Err(Failure::usage("argument --snapshot/-s is required"));
+    };
+    let image = load(Path::new(path)).map_err(|failure| {
+        Failure::failed(format!("Unexpected error: {path}: {}", failure.message()))
+    })?;
+    let mut shell = Shell { root: tree(&image), place: Vec::new(), history: None };
+    let command = options.all("command");
+    if !command.is_empty() {
+        shell.carry_out(console, command);
+        return Ok(());
+    }
+    shell.history = Some(Vec::new());
+    console.line("[ Kafka Metadata Shell ]");
+    let Some(input) = console.take_input() else { return Ok(()) };
+    let mut lines = input.lines();
+    loop {
+        if console.is_interactive {
+            console.print(">> ");
+            console.flush();
+        }
+        let Some(line) = lines.next() else { return Ok(()) };
+        let line = line?;
+        let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        if words.first().is_some_and(|word| word == "exit") {
+            return Ok(());
+        }
+        shell.history.get_or_insert_default().push(line);
+        if !words.is_empty() {
+            shell.carry_out(console, &words);
+        }
+    }
+}
+
+/// Replays the file into a cluster image.
+fn load(path: &Path) -> Result<ClusterImage, Failure> {
+    let mut batches = BatchReader::open(path, u64::MAX)?;
+    let mut loader = ImageLoader::new(ClusterImage::empty());
+    while let Some((_, batch)) = batches.next_batch()? {
+        let header = batch.header();
+        let provenance = Provenance {
+            offset: header.last_offset(),
+            epoch: header.partition_leader_epoch,
+            timestamp_ms: header.max_timestamp,
+        };
+        let content = read_batch(&batch).map_err(|error| Failure::failed(error.to_string()))?;
+        if let BatchContent::Data(records) = content {
+            let loaded = loader.load(&records, provenance);
+            loaded.map_err(|error| Failure::failed(error.to_string()))?;
+        }
+    }
+    Ok(loader.image().clone())
+}
+
+/// The shell's state.
+struct Shell {
+    root: Node,
+    place: Vec<String>,
+    /// The command history. `None` in non-interactive mode.
+    history: Option<Vec<String>>,
+}
+
+impl Shell {
+    fn carry_out(&mut self, console: &mut Terminal, words: &[String]) {
+        let Some((command, targets)) = words.split_first() else { return };
+        let known = if self.history.is_some() { &COMMANDS[..] } else { &COMMANDS[..FOR_ALL] };
+        if !known.iter().any(|(name, _)| name == command) {
+            let mut names: Vec<String> =
+                known.iter().map(|(name, _)| format!("'{name}'")).collect();
+            names.sort();
+            let names = names.join(", ");
+            return console.line(format!("invalid choice: '{command}' (choose from {names})"));
+        }
+        let here = [".".to_owned()];
+        let all = if targets.is_empty() { &here[..] } else { targets };
+        match command.as_str() {
+            "cat" | "tree" if targets.is_empty() => console.line("too few arguments"),
+            "cat" => targets.iter().for_each(|target| self.cat(console, target)),
+            "tree" => targets.iter().for_each(|target| self.tree(console, target)),
+            "find" => all.iter().for_each(|target| self.find(console, target)),
+            "ls" => self.list(console, all),
+            "cd" => self.go(console, targets.first().map_or("/", String::as_str)),
+            "pwd" => console.line(format!("/{}", self.place.join("/"))),
+            "history" => {
+                for (at, line) in self.history.iter().flatten().enumerate() {
+                    console.line(format!("{at:>5}  {line}"));
+                }
+            }
+            _help => {
+                console.line("Welcome to the Apache Kafka metadata shell.\n");
+                let wanted = |name: &str| command == "help" || targets.iter().any(|it| it == name);
+                for (name, help) in COMMANDS.iter().filter(|(name, _)| wanted(name)) {
+                    console.line(format!("{name:<10}{help}"));
+                }
+            }
+        }
+    }
+
+    /// Expands a path that may contain `*`, `?` and `{a,b}` into the matching paths and nodes.
+    fn matching(&self, path: &str) -> Vec<(Vec<String>, &Node)> {
+        let mut parts = if path.starts_with('/') { Vec::new() } else { self.place.clone() };
+        for part in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
+            if part == ".." {
+                parts.pop();
+            } else {
+                parts.push(part.to_owned());
+            }
+        }
+        let mut found = vec![(Vec::new(), &self.root)];
+        for part in parts {
+            let pattern = pattern(&part);
+            let mut next = Vec::new();
+            for (path, node) in found {
+                let Node::Folder(children) = node else { continue };
+                let is_match = |name: &&String| match &pattern {
+                    Some(pattern) => pattern.is_match(name),
+                    None => **name == part,
+                };
+                for name in children.keys().filter(is_match) {
+                    let Some(child) = children.get(name) else { continue };
+                    next.push(([&path[..], std::slice::from_ref(name)].concat(), child));
+                }
+            }
+            found = next;
+        }
+        found
+    }
+
+    fn cat(&self, console: &mut Terminal, target: &str) {
+        let found = self.matching(target);
+        if found.is_empty() {
+            console.line(format!("cat: {target}: No such file or directory."));
+        }
+        for (_, node) in found {
+            match node {
+                Node::Text(text) => console.line(text),
+                Node::Folder(_) => console.line(format!("cat: {target}: Is a directory")),
+            }
+        }
+    }
+
+    fn tree(&self, console: &mut Terminal, target: &str) {
+        let found = self.matching(target);
+        if found.is_empty() {
+            console.line(format!("tree: {target}: No such file or directory."));
+        }
+        found.into_iter().for_each(|(_, node)| print(console, node, 0));
+    }
+
+    fn find(&self, console: &mut Terminal, target: &str) {
+        let found = self.matching(target);
+        if found.is_empty() {
+            console.line(format!("find: {target}: no such file or directory."));
+        }
+        found.into_iter().for_each(|(_, node)| walk(console, node, target));
+    }
+
+    fn list(&self, console: &mut Terminal, targets: &[String]) {
+        let (mut files, mut folders) = (Vec::new(), Vec::new());
+        for target in targets {
+            let found = self.matching(target);
+            if found.is_empty() {
+                console.line(format!("ls: {target}: no such file or directory."));
+            }
+            for (path, node) in found {
+                let name = path.last().map_or("/", String::as_str).to_owned();
+                match node {
+                    Node::Folder(children) => folders.push((name, children)),
+                    Node::Text(_) => files.push(name),
+                }
+            }
+        }
+        files.iter().for_each(|file| console.line(file));
+        let needs_names = !files.is_empty() || folders.len() > 1;
+        let mut is_first = files.is_empty();
+        for (name, children) in folders {
+            if needs_names {
+                let before = if is_first { "" } else { "\n" };
+                is_first = false;
+                if !children.is_empty() {
+                    console.line(format!("{before}{name}:"));
+                }
+            }
+            children.keys().for_each(|child| console.line(child));
+        }
+    }
+
+    fn go(&mut self, console: &mut Terminal, target: &str) {
+        let found = self.matching(target).pop();
+        match found.map(|(path, node)| (path, matches!(node, Node::Folder(_)))) {
+            Some((path, true)) => self.place = path,
+            Some((_, false)) => console.line(format!("cd: {target}: not a directory.")),
+            None => console.line(format!("cd: {target}: no such directory.")),
+        }
+    }
+}
+
+fn print(console: &mut Terminal, node: &Node, depth: usize) {
+    let indent = "  ".repeat(depth);
+    match node {
+        Node::Text(text) => console.line(format!("{indent}{text}")),
+        Node::Folder(children) => {
+            for (name, child) in children {
+                console.line(format!("{indent}{name}:"));
+                print(console, child, depth + 1);
+            }
+        }
+    }
+}
+
+fn walk(console: &mut Terminal, node: &Node, path: &str) {
+    console.line(path);
+    let Node::Folder(children) = node else { return };
+    let between = if path == "/" { "" } else { "/" };
+    for (name, child) in children {
+        walk(console, child, &format!("{path}{between}{name}"));
+    }
+}
+
+/// Compiles a glob path segment. Returns `None` for a plain name.
+fn pattern(part: &str) -> Option<Regex> {
+    if !part.contains(['*', '?', '{']) {
+        return None;
+    }
+    let (mut text, mut is_group) = (String::from("^"), false);
+    for letter in part.chars() {
+        match letter {
+            '*' => text.push_str(".*"),
+            '?' => text.push('.'),
+            '{' if !is_group => {
+                text.push_str("(?:");
+                is_group = true;
+            }
+            '}' if is_group => {
+                text.push(')');
+                is_group = false;
+            }
+            ',' if is_group => text.push('|'),
+            other => text.push_str(&regex::escape(other.encode_utf8(&mut [0; 4]))),
+        }
+    }
+    text.push('$');
+    Regex::new(&text).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn shell() -> Shell {
+        let text = |text: &str| Node::Text(text.to_owned());
+        let folder = |children: Vec<(&str, Node)>| {
+            Node::Folder(children.into_iter().map(|(name, it)| (name.to_owned(), it)).collect())
+        };
+        let topics = folder(vec![
+            ("a.b", folder(vec![("0", text("zero")), ("id", text("x"))])),
+            ("b", folder(vec![("0", text("null"))])),
+        ]);
+        Shell {
+            root: folder(vec![("topics", topics), ("version", text("4"))]),
+            place: Vec::new(),
+            history: Some(Vec::new()),
+        }
+    }
+
+    fn said(shell: &mut Shell, line: &str) -> String {
+        let (mut console, out, _) = Terminal::buffers("");
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        shell.carry_out(&mut console, &words);
+        out.text()
+    }
+
+    #[test]
+    fn paths_name_folders_and_files() {
+        let mut shell = shell();
+        for (line, answer) in [
+            ("ls", "topics\nversion\n"),
+            ("ls topics version", "version\n\ntopics:\na.b\nb\n"),
+            ("ls topics/*", "a.b:\n0\nid\n\nb:\n0\n"),
+            ("cat /topics/{a.b,c}/0", "zero\n"),
+            ("cat topics", "cat: topics: Is a directory\n"),
+            ("cat /topics/a?b/7", "cat: /topics/a?b/7: No such file or directory.\n"),
+            ("find topics/b", "topics/b\ntopics/b/0\n"),
+            ("tree topics/a.b", "0:\n  zero\nid:\n  x\n"),
+            ("cd topics/b", ""),
+            ("pwd", "/topics/b\n"),
+            ("cat 0 ../a.b/id", "null\nx\n"),
+            ("cd 0", "cd: 0: not a directory.\n"),
+        ] {
+            assert_eq!(said(&mut shell, line), answer, "{line}");
+        }
+        shell.history = None;
+        assert!(said(&mut shell, "cd /").starts_with("invalid choice: 'cd' (choose from 'cat'"));
+    }
+
+    #[test]
+    fn the_command_follows_the_options() {
+        let words =
+            |line: &str| worded(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).join(" ");
+        assert_eq!(words("-s x ls -a"), "--snapshot x --command=ls --command=-a");
+        assert_eq!(words("--snapshot=x cat y"), "--snapshot=x --command=cat --command=y");
+    }
+}

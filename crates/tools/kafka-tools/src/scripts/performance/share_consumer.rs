@@ -1,0 +1,170 @@
+//! `kafka-share-consumer-perf-test`: measures share consumer throughput.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use keld_client::{Client, ShareConsumer, ShareConsumerConfig};
+use keld_env::Env;
+use keld_types::GroupId;
+
+use crate::options::{OptionSpec, Options, flag, maybe, value};
+use crate::scripts::apply_share_settings;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::moment;
+use keld_ops::shared::{add_pairs, client_config, properties, topic_name};
+use keld_terminal::console::Terminal;
+
+pub(in crate::scripts) const PURPOSE: &str =
+    "This tool is used to verify the share consumer performance.";
+
+pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
+    value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
+    value("topic", "topic", "REQUIRED: the topic to read."),
+    value("num-records", "count", "REQUIRED: how many records."),
+    value("messages", "count", "Deprecated: --num-records."),
+    value("group", "group", "The share group; perf-share-consumer."),
+    value("threads", "count", "How many consumers share the records; 1."),
+    value("fetch-size", "bytes", "The most of one answer; 1048576."),
+    value("socket-buffer-size", "bytes", "Buffer of the connection; the system's choice here."),
+    value("consumer.config", "file", "Deprecated: --command-config."),
+    value("command-config", "file", "Properties file with settings of the consumer."),
+    value("command-property", "key=value", "A setting of the consumer."),
+    flag("print-metrics", "Of Java's consumer; nothing here."),
+    flag("show-consumer-stats", "A line for each consumer, too."),
+    flag("show-detailed-stats", "A line for each interval, too."),
+    maybe("timeout", "ms", "End when no record comes for so long; 10000."),
+    value("reporting-interval", "ms", "Between two such lines; 5000."),
+    value("date-format", "format", "Only the default one works here: yyyy-MM-dd HH:mm:ss:SSS."),
+    flag("hide-header", "Leave the names of the columns out."),
+];
+
+/// Byte and record counts.
+#[derive(Clone, Copy, Debug, Default)]
+struct Read {
+    bytes: u64,
+    records: u64,
+}
+
+/// Formats the statistics of a time interval.
+fn figures(read: Read, all: Read, from_ms: i64, to_ms: i64) -> String {
+    let megabytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
+    let seconds = (to_ms - from_ms).max(1) as f64 / 1000.0;
+    format!(
+        "{}, {}, {:.4}, {:.4}, {:.4}, {}, {}",
+        time(from_ms),
+        time(to_ms),
+        megabytes(all.bytes),
+        megabytes(read.bytes) / seconds,
+        read.records as f64 / seconds,
+        all.records,
+        to_ms - from_ms
+    )
+}
+
+fn time(ms: i64) -> String {
+    let now = moment::now(ms);
+    format!("{}:{:03}", now.strftime("%Y-%m-%d %H:%M:%S"), ms.rem_euclid(1000))
+}
+
+pub(in crate::scripts) async fn run(
+    console: &mut Terminal,
+    env: &Env,
+    options: &Options,
+) -> Outcome {
+    let count = options.exactly_one(
+        &["messages", "num-records"],
+        "Exactly one of the following arguments is required: [messages], [num-records]",
+    )?;
+    let wanted: u64 = options.number(count)?.unwrap_or(0);
+    let topic = topic_name(options.required("topic")?)?;
+    let bootstrap = options.required("bootstrap-server")?;
+    let mut settings =
+        properties(options.get("command-config").or(options.get("consumer.config")))?;
+    add_pairs(&mut settings, options.all("command-property"));
+    settings.set("fetch.max.bytes", options.get("fetch-size").unwrap_or("1048576"));
+    let group = GroupId::new(options.get("group").unwrap_or("perf-share-consumer"));
+    let consumers: usize = options.number("threads")?.unwrap_or(1).max(1);
+    let patience: i64 = options.number("timeout")?.unwrap_or(10_000);
+    let interval: i64 = options.number("reporting-interval")?.unwrap_or(5_000);
+    if interval <= 0 {
+        return Err(Failure::failed("Reporting interval must be greater than 0."));
+    }
+    if !options.has("hide-header") {
+        console.line(
+            "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, data.consumed.in.nMsg, \
+             fetch.time.ms",
+        );
+    }
+    let config = client_config(bootstrap, &settings, "perf-share-consumer-client")?;
+    let client = Client::lazy(env.clone(), config);
+    let total = AtomicU64::new(0);
+    let start_ms = env.clock.wall_ms();
+    let mut readings = Vec::new();
+    for index in 1..=consumers {
+        let mut config = ShareConsumerConfig::new(group.clone());
+        apply_share_settings(&mut config, &settings)?;
+        config.accepts_by_itself = true;
+        let mut consumer = ShareConsumer::new(&client, config)?;
+        consumer.subscribe([topic.clone()]);
+        readings.push(read(env, consumer, (index, wanted, &total), (patience, interval)));
+    }
+    let readings = try_join_all(readings).await?;
+    let end_ms = env.clock.wall_ms();
+    let mut all = Read::default();
+    for (index, (read, progress)) in (1..).zip(readings) {
+        if options.has("show-detailed-stats") {
+            progress.iter().for_each(|line| console.line(line));
+        }
+        if options.has("show-consumer-stats") {
+            console.line(format!(
+                "Share consumer {index} having client id perf-share-consumer-client consumption \
+                 metrics- {}",
+                figures(read, read, start_ms, end_ms)
+            ));
+        }
+        all.bytes += read.bytes;
+        all.records += read.records;
+    }
+    if all.records < wanted {
+        console.line(format!(
+            "WARNING: Exiting before consuming the expected number of records: timeout ({patience} ms) \
+             exceeded. You can use the --timeout option to increase the timeout."
+        ));
+    }
+    console.line(figures(all, all, start_ms, end_ms));
+    Ok(())
+}
+
+/// Runs one share consumer until all of them together have read `wanted` records.
+async fn read(
+    env: &Env,
+    mut consumer: ShareConsumer,
+    (index, wanted, total): (usize, u64, &AtomicU64),
+    (patience, interval): (i64, i64),
+) -> Result<(Read, Vec<String>), Failure> {
+    let (mut read, mut told, mut progress) = (Read::default(), Read::default(), Vec::new());
+    let mut now_ms = env.clock.wall_ms();
+    let (mut heard_ms, mut told_ms) = (now_ms, now_ms);
+    while total.load(Ordering::SeqCst) < wanted && now_ms - heard_ms <= patience {
+        let found = consumer.poll(Duration::from_millis(100)).await?;
+        now_ms = env.clock.wall_ms();
+        if !found.is_empty() {
+            heard_ms = now_ms;
+        }
+        total.fetch_add(found.len() as u64, Ordering::SeqCst);
+        read.records += found.len() as u64;
+        let parts = found.iter().flat_map(|it| it.record.key.iter().chain(&it.record.value));
+        read.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
+        if now_ms - told_ms >= interval {
+            let since =
+                Read { bytes: read.bytes - told.bytes, records: read.records - told.records };
+            let line = figures(since, read, told_ms, now_ms);
+            progress.push(format!("{line} for share consumer {index}"));
+            (told, told_ms) = (read, now_ms);
+        }
+    }
+    consumer.commit().await?;
+    consumer.close(Duration::from_secs(10)).await?;
+    Ok((read, progress))
+}

@@ -1,0 +1,138 @@
+//! Parses the CSV file of `--from-file`: `topic,partition,offset`, optionally preceded by the
+//! group.
+//!
+//! Spreadsheet exports are accepted: semicolons or tabs, quotes, and empty rows and columns.
+//! Offsets that a spreadsheet rounded are rejected.
+
+use keld_types::{GroupId, PartitionIndex, TopicName, TopicPartition};
+
+use super::Plan;
+use keld_ops::failure::Failure;
+
+/// Returns the offsets of `group`, or `None` if it has none. With `single` the group column is
+/// optional.
+pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<Plan>, Failure> {
+    let mut plan: Option<Plan> = None;
+    let text = text.replace("\r\n", "\n");
+    for (number, line) in (1..).zip(text.split(['\n', '\r'])) {
+        let fields = fields(line);
+        if fields.is_empty() || is_heading(&fields) {
+            continue;
+        }
+        let wrong = |what: String| {
+            Failure::failed(format!("line {number}: {what}"))
+                .with_hint("write topic,partition,offset or group,topic,partition,offset")
+        };
+        let (name, [topic, partition, offset]) = match &fields[..] {
+            [topic, partition, offset] if single => (group.as_str(), [topic, partition, offset]),
+            [name, topic, partition, offset] => (name.as_str(), [topic, partition, offset]),
+            _ => return Err(wrong(format!("`{line}` is not a reset plan"))),
+        };
+        if name != group.as_str() {
+            continue;
+        }
+        let index = partition.parse().map(PartitionIndex::new);
+        let index = index.map_err(|_| wrong(format!("`{partition}` is no partition")))?;
+        let offset = offset.parse().map_err(|_| {
+            wrong(format!("`{offset}` is no offset, which is a whole number with all its digits"))
+        })?;
+        let partition = TopicPartition::new(TopicName::new(topic.as_str()), index);
+        plan.get_or_insert_with(Plan::new).insert(partition, offset);
+    }
+    Ok(plan)
+}
+
+/// Splits a line at the separator that yields three or four fields, ignoring empty trailing fields.
+/// A blank line has no fields.
+fn fields(line: &str) -> Vec<String> {
+    let split = |separator| {
+        let mut fields = split(line, separator);
+        while fields.last().is_some_and(String::is_empty) {
+            fields.pop();
+        }
+        fields
+    };
+    let fits = |fields: &Vec<String>| matches!(fields.len(), 0 | 3 | 4);
+    [',', ';', '\t'].into_iter().map(split).find(fits).unwrap_or_else(|| vec![line.to_owned()])
+}
+
+/// Splits at unquoted separators. A doubled quote inside quotes is a literal quote.
+fn split(line: &str, separator: char) -> Vec<String> {
+    let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
+    let mut letters = line.chars().peekable();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '"' if is_quoted && letters.next_if_eq(&'"').is_some() => field.push('"'),
+            '"' => is_quoted = !is_quoted,
+            _ if letter == separator && !is_quoted => fields.push(std::mem::take(&mut field)),
+            _ => field.push(letter),
+        }
+    }
+    fields.push(field);
+    fields.iter().map(|field| field.trim().to_owned()).collect()
+}
+
+/// Whether the line is a header row or a spreadsheet's `sep=` directive.
+fn is_heading(fields: &[String]) -> bool {
+    let is_name = |field: &String| {
+        let name = field.to_lowercase().replace(['-', '_', ' '], "");
+        matches!(name.as_str(), "group" | "topic" | "partition" | "offset" | "newoffset")
+    };
+    fields.iter().all(is_name) || matches!(fields, [only] if only.trim().starts_with("sep="))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn partition(topic: &str, index: i32) -> TopicPartition {
+        TopicPartition::new(TopicName::new(topic), PartitionIndex::new(index))
+    }
+
+    fn read(text: &str, single: bool) -> Result<Option<Plan>, String> {
+        parse(text, &GroupId::new("g"), single).map_err(|failure| failure.message().to_owned())
+    }
+
+    #[test]
+    fn plans_are_read_from_files_of_both_forms() {
+        let both = Plan::from([(partition("t", 0), 5), (partition("t", 1), 7)]);
+        assert_eq!(read("t,0,5\nt,1,7\n", true), Ok(Some(both)));
+        let of_group = Plan::from([(partition("t", 0), 5)]);
+        assert_eq!(read("g,t,0,5\nh,t,0,6\n", false), Ok(Some(of_group)));
+        assert_eq!(read("h,t,0,6\n", false), Ok(None));
+        assert_eq!(read("", true), Ok(None));
+    }
+
+    #[test]
+    fn what_spreadsheets_make_of_a_plan_reads_the_same() {
+        let plan = read("t,0,5\nt,1,7\n", true);
+        for text in [
+            "t;0;5\r\nt;1;7\r\n",
+            "t\t0\t5\rt\t1\t7",
+            "\"t\",\"0\",\"5\"\n\n\"t\", \"1\", \"7\"",
+            "t,0,5,\nt,1,7,\n,,,\n",
+            "sep=;\nTopic;Partition;New-Offset\nt;0;5\nt;1;7",
+        ] {
+            assert_eq!(read(text, true), plan, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_plan_is_named() {
+        for (text, message) in [
+            ("t,x,5", "line 1: `x` is no partition"),
+            ("t,5", "line 1: `t,5` is not a reset plan"),
+            ("Offsets\n\nt,0,5", "line 1: `Offsets` is not a reset plan"),
+            (
+                "t,0,5\nt,1,1.23457E+11",
+                "line 2: `1.23457E+11` is no offset, which is a whole number with all its digits",
+            ),
+            (
+                "t,0,\"1,234\"",
+                "line 1: `1,234` is no offset, which is a whole number with all its digits",
+            ),
+        ] {
+            assert_eq!(read(text, true), Err(message.to_owned()));
+        }
+    }
+}

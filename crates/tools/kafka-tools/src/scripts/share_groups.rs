@@ -1,0 +1,356 @@
+//! `kafka-share-groups`: list, describe, delete share groups; reset and delete their offsets.
+
+mod tables;
+
+use std::collections::BTreeMap;
+
+use keld_client::{Admin, ClientError, GroupDescription, GroupListing};
+use keld_env::Env;
+use keld_types::{ErrorCode, GroupId, Offset, TopicName};
+
+use self::tables::{listing, member_table, offset_table, state_table};
+use super::group_options::{
+    ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_places, with,
+};
+use super::reset::{Kind, Plan, Resetter, csv, table};
+use crate::options::{OptionSpec, Options};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{admin, client_config, exception, number, properties, words};
+use keld_terminal::console::Terminal;
+
+pub(super) const PURPOSE: &str = "This tool helps to list, describe, delete and manage the offsets \
+    of share groups.";
+
+pub(super) const SPECS: &[OptionSpec] = &with::<2, { all(2) }>([TOPIC, ALL_TOPICS]);
+
+const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
+const STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
+/// The reset strategies. Exactly one must be given.
+const SCENARIOS: [&str; 6] =
+    ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
+/// The reset scopes. Exactly one must be given.
+const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
+
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+    check(options)?;
+    let action = options.exactly_one(
+        &ACTIONS,
+        "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, \
+         --delete-offsets.",
+    )?;
+    let file = properties(options.get("command-config"))?;
+    let mut config =
+        client_config(options.required("bootstrap-server")?, &file, "kafka-share-groups")?;
+    let timeout = number("timeout", options.get("timeout").unwrap_or("30000"))?;
+    config.api_timeout = std::time::Duration::from_millis(timeout);
+    let admin = admin(env, config);
+    let mut command = Command { console, env, admin: &admin, options };
+    let outcome = match action {
+        "list" => command.list().await,
+        "describe" => command.describe().await,
+        "delete" => command.delete().await,
+        "reset-offsets" => command.reset().await,
+        _ => command.delete_offsets().await,
+    };
+    match outcome {
+        // Kafka's tool prints the error on standard output and exits with 0.
+        Err(Failure::Failed { message, hint }) => {
+            let message = format!("Executing share group command failed due to {message}");
+            print_error(console, &message);
+            if let Some(hint) = hint {
+                console.error(format!("hint: {hint}"));
+            }
+            Ok(())
+        }
+        other => other,
+    }
+}
+
+fn print_error(console: &mut Terminal, message: &str) {
+    console.line(format!("\nError: {message}"));
+}
+
+fn check(options: &Options) -> Outcome {
+    options.required("bootstrap-server")?;
+    let has_groups = options.has("group") || options.has("all-groups");
+    check_places(
+        options,
+        &[
+            ("members", &["describe"]),
+            ("offsets", &["describe"]),
+            ("state", &["describe", "list"]),
+            ("verbose", &["describe"]),
+        ],
+    )?;
+    if options.has("describe") && !has_groups {
+        return Err(Failure::usage(
+            "Option [describe] takes one of these options: [all-groups], [group]",
+        ));
+    }
+    check_description(options)?;
+    check_dry_run(options)?;
+    if options.has("delete") {
+        if !has_groups {
+            return Err(Failure::usage(
+                "Option [delete] takes the options [group] or [all-groups].",
+            ));
+        }
+        if options.has("topic") || options.has("all-topics") {
+            return Err(Failure::usage(
+                "Option [delete] does not take the options [all-topics] or [topic].",
+            ));
+        }
+    }
+    if options.has("delete-offsets") && !(options.has("group") && options.has("topic")) {
+        return Err(Failure::usage(
+            "Option [delete-offsets] takes the following options: [group], [topic]",
+        ));
+    }
+    if options.has("reset-offsets") {
+        check_reset(options)?;
+    }
+    options.exclude("group", &["all-groups", "list"])?;
+    options.exclude("topic", &["list", "describe"])
+}
+
+fn check_reset(options: &Options) -> Outcome {
+    match (options.has("dry-run"), options.has("execute")) {
+        (true, true) => {
+            return Err(Failure::usage(
+                "Option [reset-offsets] only accepts one of [execute] and [dry-run]",
+            ));
+        }
+        (false, false) => {
+            return Err(Failure::usage(
+                "Option [reset-offsets] takes the option: [execute] or [dry-run]",
+            ));
+        }
+        _one => {}
+    }
+    if !options.has("group") {
+        return Err(Failure::usage("Option [reset-offsets] takes the option: [group]"));
+    }
+    for choices in [&SCOPES[..], &SCENARIOS] {
+        if !choices.iter().any(|choice| options.has(choice)) {
+            let mut names: Vec<String> = choices.iter().map(|name| format!("[{name}]")).collect();
+            names.sort();
+            let names = names.join(", ");
+            return Err(Failure::usage(format!(
+                "Option [reset-offsets] takes one of these options: {names}"
+            )));
+        }
+        for choice in choices {
+            let others: Vec<&str> =
+                choices.iter().filter(|other| *other != choice).copied().collect();
+            options.exclude(choice, &others)?;
+        }
+    }
+    Ok(())
+}
+
+struct Command<'a> {
+    console: &'a mut Terminal,
+    env: &'a Env,
+    admin: &'a Admin,
+    options: &'a Options,
+}
+
+impl Command<'_> {
+    async fn listings(&self, states: &[String]) -> Result<Vec<GroupListing>, Failure> {
+        Ok(self.admin.list_groups(states, &["share".to_owned()]).await?)
+    }
+
+    async fn list(&mut self) -> Outcome {
+        let text = self.options.get("state").unwrap_or_default();
+        let mut states = Vec::new();
+        for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+            let known = STATES.iter().find(|known| known.eq_ignore_ascii_case(name));
+            let known = known.ok_or_else(|| {
+                let valid = STATES.join(", ");
+                Failure::usage(format!("Invalid state list '{text}'. Valid states are: {valid}"))
+            })?;
+            states.push((*known).to_owned());
+        }
+        let groups = self.listings(&states).await?;
+        if self.options.has("state") {
+            self.console.print(listing(&groups));
+        } else {
+            groups.iter().for_each(|group| self.console.line(group.group.as_str()));
+        }
+        Ok(())
+    }
+
+    async fn groups(&self) -> Result<Vec<GroupId>, Failure> {
+        if self.options.has("all-groups") {
+            let all = self.listings(&[]).await?;
+            return Ok(all.into_iter().map(|group| group.group).collect());
+        }
+        Ok(self.options.all("group").iter().map(|name| GroupId::new(name.as_str())).collect())
+    }
+
+    async fn describe(&mut self) -> Outcome {
+        let groups = self.groups().await?;
+        let mut described = Vec::new();
+        for description in self.admin.describe_share_groups(&groups).await?.into_values() {
+            described.push(description.map_err(|error| Failure::failed(exception(&error)))?);
+        }
+        let verbose = self.options.has("verbose");
+        for description in described {
+            if self.options.has("members") {
+                if self.introduce(&description) && !description.members.is_empty() {
+                    self.console.print(member_table(&description, verbose));
+                }
+            } else if self.options.has("state") {
+                self.introduce(&description);
+                self.state(&description, verbose);
+            } else {
+                let group = &description.group;
+                let offsets = self.admin.list_share_group_offsets(group, None).await?;
+                if offsets.is_empty() {
+                    self.console
+                        .line(format!("\nShare group '{group}' has no offset information."));
+                } else {
+                    self.console.print(offset_table(group, &offsets, verbose));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints any warning about the group's state. Returns `false` if the group is dead.
+    fn introduce(&mut self, description: &GroupDescription) -> bool {
+        let group = &description.group;
+        match description.state.as_str() {
+            "Dead" => print_error(self.console, &format!("Share group '{group}' does not exist.")),
+            "Empty" => {
+                self.console.error(format!("\nShare group '{group}' has no active members."));
+            }
+            _other => {}
+        }
+        description.state != "Dead"
+    }
+
+    fn state(&mut self, description: &GroupDescription, verbose: bool) {
+        let metadata = self.admin.client().metadata();
+        let broker = metadata.brokers.get(&description.coordinator);
+        let address = broker.map_or_else(|| "-".to_owned(), |broker| broker.address.to_string());
+        let coordinator = format!("{address}  ({})", description.coordinator);
+        self.console.print(state_table(description, &coordinator, verbose));
+    }
+
+    async fn delete(&mut self) -> Outcome {
+        let groups = self.groups().await?;
+        let known: BTreeMap<GroupId, String> =
+            self.listings(&[]).await?.into_iter().map(|it| (it.group, it.state)).collect();
+        let (mut wanted, mut failed) = (Vec::new(), Vec::new());
+        for group in groups {
+            let reason = match known.get(&group).map(String::as_str) {
+                None => format!(
+                    "org.apache.kafka.common.errors.GroupIdNotFoundException: Group '{group}' is not \
+                     a share group."
+                ),
+                Some("Empty") => {
+                    wanted.push(group);
+                    continue;
+                }
+                Some(_other) => format!(
+                    "org.apache.kafka.common.errors.GroupNotEmptyException: Share group '{group}' is \
+                     not EMPTY."
+                ),
+            };
+            failed.push((group, reason));
+        }
+        let mut deleted = Vec::new();
+        for (group, result) in self.admin.delete_groups(&wanted).await? {
+            match result {
+                Ok(()) => deleted.push(format!("'{group}'")),
+                Err(error) => failed.push((group, exception(&error))),
+            }
+        }
+        let deleted = deleted.join(", ");
+        if failed.is_empty() {
+            self.console
+                .line(format!("Deletion of requested share groups ({deleted}) was successful."));
+            return Ok(());
+        }
+        print_error(self.console, "Deletion of some share groups failed:");
+        for (group, reason) in failed {
+            self.console.line(format!("* Group '{group}' could not be deleted due to: {reason}"));
+        }
+        if !deleted.is_empty() {
+            self.console.line(format!("\nThese share groups were deleted successfully: {deleted}"));
+        }
+        Ok(())
+    }
+
+    async fn reset(&mut self) -> Outcome {
+        let group = GroupId::new(self.options.required("group")?);
+        let described = self.admin.describe_share_groups(std::slice::from_ref(&group)).await?;
+        match described.into_values().next() {
+            Some(Ok(found)) if !matches!(found.state.as_str(), "Empty" | "Dead") => {
+                self.console.error(format!("Share group '{group}' is not empty."));
+                return Err(Failure::Silent);
+            }
+            // A missing group is no error: setting offsets creates it.
+            Some(Err(error)) if error.code != ErrorCode::GROUP_ID_NOT_FOUND => {
+                self.console.error(words(&error));
+                return Err(Failure::Silent);
+            }
+            _inactive => {}
+        }
+        let (env, admin, options) = (self.env, self.admin, self.options);
+        let console = &mut *self.console;
+        let kind = Kind::Shares;
+        let mut resetter = Resetter { console, env, admin, options, kind };
+        let plan: Plan = resetter.plan(&group).await?;
+        if self.options.has("execute") {
+            let offsets = plan.iter().map(|(partition, it)| (partition.clone(), Offset::new(*it)));
+            let offsets = offsets.collect();
+            let altered = self.admin.alter_share_group_offsets(&group, &offsets).await?;
+            for result in altered.into_values() {
+                result.map_err(|error| Failure::failed(words(&error)))?;
+            }
+        }
+        let plans: BTreeMap<GroupId, Plan> = Some(plan)
+            .filter(|plan| !plan.is_empty())
+            .map(|plan| (group, plan))
+            .into_iter()
+            .collect();
+        if self.options.has("export") {
+            self.console.print(csv(&plans, true));
+        } else {
+            self.console.print(table(&plans));
+        }
+        Ok(())
+    }
+
+    async fn delete_offsets(&mut self) -> Outcome {
+        let group = GroupId::new(self.options.required("group")?);
+        let topics: Vec<TopicName> =
+            self.options.all("topic").iter().map(|name| TopicName::new(name.as_str())).collect();
+        let mut rows: BTreeMap<String, String> = BTreeMap::new();
+        match self.admin.delete_share_group_offsets(&group, &topics).await {
+            Ok(results) => rows.extend(results.into_iter().map(|(topic, result)| {
+                let status = match result {
+                    Ok(()) => "Successful".to_owned(),
+                    Err(error) => format!("Error: {}", words(&error)),
+                };
+                (topic.to_string(), status)
+            })),
+            Err(ClientError::Api { error, .. }) => {
+                let message = words(&error);
+                print_error(self.console, &message);
+                let status = format!("Error: {message}");
+                rows.extend(topics.iter().map(|topic| (topic.to_string(), status.clone())));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        let width = rows.keys().map(String::len).max().unwrap_or(0).max(15);
+        let mut text = format!("\n{:width$} STATUS", "TOPIC");
+        for (topic, status) in &rows {
+            text.push_str(&format!("\n{topic:width$} {status}"));
+        }
+        self.console.line(text);
+        Ok(())
+    }
+}

@@ -1,0 +1,279 @@
+//! `kafka-streams-application-reset`: resets a Kafka Streams application to reprocess its input.
+//!
+//! It rewinds the group's input offsets and deletes the application's internal topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use keld_client::{Admin, GroupOffset};
+use keld_env::Env;
+use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicName, TopicPartition};
+use regex::Regex;
+
+use super::reset::{Kind, Plan, Resetter, SCENARIOS};
+use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{DEFAULT_BOOTSTRAP, admin, client_config, exception, properties, words};
+use keld_terminal::console::Terminal;
+
+pub(super) const PURPOSE: &str = "This tool helps to quickly reset an application in order to reprocess its data from scratch. \
+     Stop all of its instances first, and clean their local state up afterwards.";
+
+pub(super) const SPECS: &[OptionSpec] = &[
+    value("application-id", "id", "REQUIRED: the application.id."),
+    value("bootstrap-server", "host:port,...", "The brokers to connect to; localhost:9092."),
+    value("input-topics", "topic,...", "Topics to read again: from the beginning, or see below."),
+    value("intermediate-topics", "topic,...", "Deprecated: topics to go to the end of."),
+    value("internal-topics", "topic,...", "Only these of the topics that would be deleted."),
+    value("to-offset", "offset", "Input: go on at this offset."),
+    value("shift-by", "count", "Input: so many offsets forwards, or backwards."),
+    value("to-datetime", "time", "Input: 2026-05-01T00:00:00.000."),
+    value("by-duration", "duration", "Input: so long ago, such as P1DT2H."),
+    flag("to-earliest", "Input: from the beginning."),
+    flag("to-latest", "Input: from the end."),
+    value("from-file", "file", "Input: offsets of a CSV file, topic,partition,offset."),
+    flag("force", "Remove members that are still in the group."),
+    flag("dry-run", "Only show what would be done."),
+    value("config-file", "file", "Deprecated: --command-config."),
+    value("command-config", "file", "Properties file with settings of the client."),
+];
+
+/// Matches the name of a Streams internal topic after the application ID.
+const INTERNAL: &str = "(-changelog|-repartition|-subscription-registration-topic|\
+                        -subscription-response-topic|\
+                        .-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-[0-9]+-topic)$";
+
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+    let id = options
+        .get("application-id")
+        .ok_or_else(|| Failure::usage("Missing required option(s) [application-id]"))?;
+    for scenario in SCENARIOS {
+        options.exclude(
+            scenario,
+            &SCENARIOS.iter().copied().filter(|one| *one != scenario).collect::<Vec<_>>(),
+        )?;
+    }
+    let bootstrap = options.get("bootstrap-server").unwrap_or(DEFAULT_BOOTSTRAP);
+    let file = properties(options.get("command-config").or(options.get("config-file")))?;
+    let admin = admin(env, client_config(bootstrap, &file, "admin-1")?);
+    let group = GroupId::new(id);
+    remove_members(console, &admin, &group, options).await?;
+    let listed = admin.list_topics(false).await?.into_iter().map(|topic| topic.name);
+    let topics: BTreeSet<TopicName> = listed.collect();
+    if options.has("dry-run") {
+        console.line(
+            "----Dry run displays the actions which will be performed when running Streams Reset \
+             Tool----",
+        );
+    }
+    if options.has("intermediate-topics") {
+        console.line(
+            "WARN: `--intermediate-topics` is deprecated and will be removed in a future release",
+        );
+    }
+    let mut resetting = Resetting { console, env, admin: &admin, options, group: &group };
+    let are_all_there = resetting.offsets(&topics).await?;
+    delete_internal(console, &admin, (id, options), &topics).await?;
+    if are_all_there { Ok(()) } else { Err(Failure::Silent) }
+}
+
+async fn remove_members(
+    console: &mut Terminal,
+    admin: &Admin,
+    group: &GroupId,
+    options: &Options,
+) -> Outcome {
+    let described = admin.describe_groups(std::slice::from_ref(group)).await?.remove(group);
+    let members = match described {
+        Some(Ok(found)) => found.members,
+        // Committing offsets creates the group.
+        Some(Err(error)) if error.code == ErrorCode::GROUP_ID_NOT_FOUND => Vec::new(),
+        Some(Err(error)) => return Err(Failure::failed(format!("ERROR: {}", exception(&error)))),
+        None => Vec::new(),
+    };
+    if members.is_empty() {
+        return Ok(());
+    }
+    if !options.has("force") {
+        let names: Vec<&str> = members.iter().map(|member| member.member_id.as_str()).collect();
+        let message = format!(
+            "ERROR: Consumer group '{group}' is still active and has following members: {}",
+            names.join(", ")
+        );
+        return Err(Failure::failed(message)
+            .with_hint("stop all instances of the application; --force removes what is left"));
+    }
+    if options.has("dry-run") {
+        console.line(format!("Would force delete all active members in the group: {group}"));
+        return Ok(());
+    }
+    console.line(format!("Force deleting all active members in the group: {group}"));
+    let members: Vec<(String, Option<String>)> =
+        members.into_iter().map(|member| (member.member_id, member.instance_id)).collect();
+    for (_, removed) in admin.remove_group_members(group, &members, None).await? {
+        removed?;
+    }
+    Ok(())
+}
+
+/// Parses an option's comma-separated topic names.
+fn list(options: &Options, name: &str) -> Vec<TopicName> {
+    let names = options.all(name).iter().flat_map(|names| names.split(','));
+    names.filter(|name| !name.is_empty()).map(TopicName::new).collect()
+}
+
+fn shown(names: &[TopicName]) -> String {
+    format!("[{}]", names.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", "))
+}
+
+struct Resetting<'a> {
+    console: &'a mut Terminal,
+    env: &'a Env,
+    admin: &'a Admin,
+    options: &'a Options,
+    group: &'a GroupId,
+}
+
+impl Resetting<'_> {
+    /// Resets the group's offsets. Returns whether all topics exist.
+    async fn offsets(&mut self, topics: &BTreeSet<TopicName>) -> Result<bool, Failure> {
+        let input = list(self.options, "input-topics");
+        let intermediate = list(self.options, "intermediate-topics");
+        if input.is_empty() && intermediate.is_empty() {
+            self.console.line("No input or intermediate topics specified. Skipping seek.");
+            return Ok(true);
+        }
+        for (what, names) in [
+            ("Reset-offsets for input topics", &input),
+            ("Seek-to-end for intermediate topics", &intermediate),
+        ] {
+            if !names.is_empty() {
+                self.console.line(format!("{what} {}", shown(names)));
+            }
+        }
+        let (input, no_input) = self.there("input", "Topic: ", input, topics);
+        let (intermediate, no_other) = self.there("intermediate", "Topic:", intermediate, topics);
+        let are_all_there = !no_input && !no_other;
+        if input.is_empty() && intermediate.is_empty() {
+            return Ok(are_all_there);
+        }
+        let mut plan = Plan::new();
+        if !input.is_empty() {
+            let group = self.group;
+            self.console.line(format!(
+                "Following input topics offsets will be reset to (for consumer group {group})"
+            ));
+            plan = self.plan(&input, None).await?;
+            for (TopicPartition { topic, partition }, offset) in &plan {
+                let line = format!("Topic: {topic} Partition: {partition} Offset: {offset}");
+                self.console.line(line);
+            }
+        }
+        if !intermediate.is_empty() {
+            let group = self.group;
+            self.console.line(format!(
+                "Following intermediate topics offsets will be reset to end (for consumer group \
+                 {group})"
+            ));
+            let ends = self.plan(&intermediate, Some("to-latest")).await?;
+            ends.keys().for_each(|one| self.console.line(format!("Topic: {}", one.topic)));
+            plan.extend(ends);
+        }
+        if !self.options.has("dry-run") {
+            self.commit(plan).await?;
+        }
+        self.console.line("Done.");
+        Ok(are_all_there)
+    }
+
+    /// Returns the topics that exist and whether any were missing.
+    fn there(
+        &mut self,
+        what: &str,
+        before: &str,
+        names: Vec<TopicName>,
+        topics: &BTreeSet<TopicName>,
+    ) -> (Vec<TopicName>, bool) {
+        let (there, missing): (Vec<TopicName>, Vec<TopicName>) =
+            names.into_iter().partition(|name| topics.contains(name));
+        if !missing.is_empty() {
+            self.console.line(format!("Following {what} topics are not found, skipping them"));
+            missing.iter().for_each(|name| self.console.line(format!("{before}{name}")));
+        }
+        (there, !missing.is_empty())
+    }
+
+    /// Plans offsets as `kafka-consumer-groups` would. Defaults to `--to-earliest`.
+    async fn plan(
+        &mut self,
+        topics: &[TopicName],
+        scenario: Option<&str>,
+    ) -> Result<Plan, Failure> {
+        let given = SCENARIOS.into_iter().find(|name| self.options.has(name));
+        let name = scenario.or(given).unwrap_or("to-earliest");
+        let mut words: Vec<String> =
+            topics.iter().flat_map(|topic| ["--topic".to_owned(), topic.to_string()]).collect();
+        words.push(match self.options.get(name) {
+            Some(value) => format!("--{name}={value}"),
+            None => format!("--{name}"),
+        });
+        let options = Options::parse(super::consumer_groups::SPECS, &words)?;
+        let Self { console, env, admin, group, .. } = self;
+        let kind = Kind::Consumers;
+        let mut resetter = Resetter { console, env, admin, options: &options, kind };
+        resetter.plan(group).await
+    }
+
+    async fn commit(&self, plan: Plan) -> Outcome {
+        let offsets: BTreeMap<TopicPartition, GroupOffset> = plan
+            .into_iter()
+            .map(|(partition, offset)| {
+                let offset = GroupOffset {
+                    offset: Offset::new(offset),
+                    leader_epoch: LeaderEpoch::NONE,
+                    metadata: String::new(),
+                };
+                (partition, offset)
+            })
+            .collect();
+        for (partition, result) in self.admin.alter_group_offsets(self.group, &offsets).await? {
+            result.map_err(|error| Failure::failed(format!("{partition}: {}", words(&error))))?;
+        }
+        Ok(())
+    }
+}
+
+async fn delete_internal(
+    console: &mut Terminal,
+    admin: &Admin,
+    (id, options): (&str, &Options),
+    topics: &BTreeSet<TopicName>,
+) -> Outcome {
+    let pattern = Regex::new(INTERNAL).expect("a pattern of our own");
+    let is_internal = |name: &&TopicName| {
+        let rest = name.as_str().strip_prefix(id).filter(|rest| rest.starts_with('-'));
+        rest.is_some_and(|rest| pattern.is_match(rest))
+    };
+    let inferred: Vec<TopicName> = topics.iter().filter(is_internal).cloned().collect();
+    let specified = list(options, "internal-topics");
+    let (what, names) = match specified.is_empty() {
+        true => ("inferred", inferred),
+        false if specified.iter().all(|name| inferred.contains(name)) => ("specified", specified),
+        false => {
+            return Err(Failure::failed(
+                "ERROR: Invalid topic specified in the --internal-topics option. Ensure that the \
+                 topics specified are all internal topics.",
+            )
+            .with_hint("--dry-run without --internal-topics lists them"));
+        }
+    };
+    console.line(format!("Deleting {what} internal topics {}", shown(&names)));
+    if !options.has("dry-run") && !names.is_empty() {
+        for (name, result) in admin.delete_topics(&names).await? {
+            result.map_err(|error| {
+                Failure::failed(format!("ERROR: deleting topic {name}: {}", words(&error)))
+            })?;
+        }
+    }
+    console.line("Done.");
+    Ok(())
+}

@@ -1,0 +1,444 @@
+//! `kafka-streams-groups`: list, describe and delete streams groups, reset and delete their
+//! offsets, and delete their internal topics.
+
+mod tables;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use keld_client::{
+    Admin, ApiError, GroupListing, ListedOffset, OffsetSpec, StreamsGroupDescription,
+};
+use keld_env::Env;
+use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicName, TopicPartition};
+
+use self::tables::{Place, listing, member_table, offset_table, plan_table, state_table};
+use super::delete_offsets::delete_offsets;
+use super::group_options::{BY_DURATION, SHIFT_BY, all, check_description, with};
+use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, input_offsets};
+use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::shared::{admin, client_config, exception, number, properties, words};
+use keld_terminal::console::Terminal;
+
+pub(super) const PURPOSE: &str = "This tool helps to list, describe, delete and manage the offsets \
+    of streams groups.";
+
+pub(super) const SPECS: &[OptionSpec] = &with::<6, { all(6) }>([
+    value("input-topic", "topic", "A topic that the application reads, or topic:0,1; repeatable."),
+    flag("all-input-topics", "All topics that the application reads and others write."),
+    BY_DURATION,
+    SHIFT_BY,
+    value(
+        "delete-internal-topic",
+        "topic",
+        "With --execute: a topic of the application to delete.",
+    ),
+    flag("delete-all-internal-topics", "With --execute or --delete: delete all of them."),
+]);
+
+const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
+const STATES: [&str; 6] = ["Empty", "NotReady", "Stable", "Assigning", "Reconciling", "Dead"];
+
+pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+    check(options)?;
+    let action = options.exactly_one(
+        &ACTIONS,
+        "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, or \
+         --delete-offsets.",
+    )?;
+    let file = properties(options.get("command-config"))?;
+    let bootstrap = options.required("bootstrap-server")?;
+    let mut config = client_config(bootstrap, &file, "kafka-streams-groups")?;
+    let timeout = number("timeout", options.get("timeout").unwrap_or("30000"))?;
+    config.api_timeout = std::time::Duration::from_millis(timeout);
+    let admin = admin(env, config);
+    let mut command = Command { console, env, admin: &admin, options };
+    let outcome = match action {
+        "list" => command.list().await,
+        "describe" => command.describe().await,
+        "delete" => command.delete().await,
+        "reset-offsets" => command.reset().await,
+        _ => command.delete_offsets().await,
+    };
+    match outcome {
+        Err(Failure::Failed { message, hint }) => {
+            let message = format!("Executing streams group command failed due to {message}");
+            print_error(console, &message);
+            if let Some(hint) = hint {
+                console.error(format!("hint: {hint}"));
+            }
+            Err(Failure::Silent)
+        }
+        other => other,
+    }
+}
+
+fn print_error(console: &mut Terminal, message: &str) {
+    console.line(format!("\nError: {message}"));
+}
+
+fn check(options: &Options) -> Outcome {
+    let refuse = |message: &str| Err(Failure::usage(message));
+    options.required("bootstrap-server")?;
+    for action in ["describe", "delete", "reset-offsets"] {
+        if options.has(action) && !options.has("group") && !options.has("all-groups") {
+            return Err(Failure::usage(format!(
+                "Option [{action}] takes one of these options: [all-groups], [group]"
+            )));
+        }
+    }
+    let has_topics = options.has("input-topic") || options.has("all-input-topics");
+    check_description(options)?;
+    if options.has("delete") && has_topics {
+        return refuse(
+            "Kafka Streams does not support topic-specific offset deletion from a streams group.",
+        );
+    }
+    if options.has("delete-offsets") && !(options.has("group") && has_topics) {
+        return refuse(
+            "Option [delete-offsets] takes the [group] and one of these options: [all-input-topics], \
+             [input-topic]",
+        );
+    }
+    if options.has("delete-offsets") && options.all("group").len() > 1 {
+        return refuse("Option [delete-offsets] supports only one [group] at a time");
+    }
+    let resets = options.has("reset-offsets");
+    if resets && options.has("dry-run") == options.has("execute") {
+        return refuse("Option [reset-offsets] takes the option: [execute] or [dry-run]");
+    }
+    if !resets && (options.has("dry-run") || options.has("execute")) {
+        return refuse("Only Option [reset-offsets] accepts [execute] or [dry-run]");
+    }
+    for scenario in SCENARIOS.iter().filter(|_| resets) {
+        let others: Vec<&str> =
+            SCENARIOS.iter().filter(|other| *other != scenario).copied().collect();
+        options.exclude(scenario, &others)?;
+    }
+    let executes = resets && options.has("execute");
+    if options.has("delete-internal-topic") && !executes {
+        return refuse(
+            "Option [delete-internal-topic] takes [reset-offsets] when [execute] is used.",
+        );
+    }
+    if options.has("delete-all-internal-topics") && !executes && !options.has("delete") {
+        return refuse(
+            "Option [delete-all-internal-topics] takes one of these options: [delete], [reset-offsets]",
+        );
+    }
+    options.exclude("list", &["members", "offsets"])?;
+    options.exclude("group", &["all-groups", "list"])?;
+    options.exclude("input-topic", &["list", "describe"])
+}
+
+struct Command<'a> {
+    console: &'a mut Terminal,
+    env: &'a Env,
+    admin: &'a Admin,
+    options: &'a Options,
+}
+
+impl Command<'_> {
+    async fn listings(&self, states: &[String]) -> Result<Vec<GroupListing>, Failure> {
+        Ok(self.admin.list_groups(states, &["streams".to_owned()]).await?)
+    }
+
+    async fn list(&mut self) -> Outcome {
+        let text = self.options.get("state").unwrap_or_default();
+        let mut states = Vec::new();
+        for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+            let known = STATES.iter().find(|known| known.eq_ignore_ascii_case(name));
+            let known = known.ok_or_else(|| {
+                let valid = STATES.join(", ");
+                Failure::usage(format!("Invalid state list '{text}'. Valid states are: {valid}"))
+            })?;
+            states.push((*known).to_owned());
+        }
+        let groups = self.listings(&states).await?;
+        if self.options.has("state") {
+            self.console.print(listing(&groups));
+        } else {
+            groups.iter().for_each(|group| self.console.line(group.group.as_str()));
+        }
+        Ok(())
+    }
+
+    async fn groups(&self) -> Result<Vec<GroupId>, Failure> {
+        if self.options.has("all-groups") {
+            let all = self.listings(&[]).await?;
+            return Ok(all.into_iter().map(|group| group.group).collect());
+        }
+        Ok(self.options.all("group").iter().map(|name| GroupId::new(name.as_str())).collect())
+    }
+
+    async fn described(&self, group: &GroupId) -> Result<StreamsGroupDescription, Failure> {
+        let described = self.admin.describe_streams_groups(std::slice::from_ref(group)).await?;
+        let described = described.into_values().next().ok_or(Failure::Silent)?;
+        described.map_err(|error| Failure::failed(exception(&error)))
+    }
+
+    async fn describe(&mut self) -> Outcome {
+        let verbose = self.options.has("verbose");
+        for group in self.groups().await? {
+            let description = self.described(&group).await?;
+            if self.options.has("state") {
+                if description.state == "Empty" {
+                    let message = format!("Streams group '{group}' has no active members.");
+                    print_error(self.console, &message);
+                }
+                let metadata = self.admin.client().metadata();
+                let broker = metadata.brokers.get(&description.coordinator);
+                let address = broker.map_or_else(|| "-".to_owned(), |it| it.address.to_string());
+                let coordinator = format!("{address} ({})", description.coordinator);
+                self.console.print(state_table(&description, &coordinator, verbose));
+            } else if description.members.is_empty() {
+                // Nothing is assigned.
+            } else if self.options.has("members") {
+                self.console.print(member_table(&description, verbose));
+            } else {
+                let places = self.places(&description).await?;
+                self.console.print(offset_table(&group, &places, verbose));
+            }
+        }
+        Ok(())
+    }
+
+    /// The offsets and lag of each partition that the group's active tasks read.
+    async fn places(
+        &self,
+        description: &StreamsGroupDescription,
+    ) -> Result<BTreeMap<TopicPartition, Place>, Failure> {
+        let members = description.members.iter();
+        let read: BTreeSet<TopicPartition> =
+            members.flat_map(|member| description.partitions(&member.assignment.active)).collect();
+        let listed = |spec| {
+            let wanted = read.iter().map(|partition| (partition.clone(), spec)).collect();
+            async move { self.admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await }
+        };
+        let starts = listed(OffsetSpec::Earliest).await?;
+        let ends = listed(OffsetSpec::Latest).await?;
+        let committed = self.admin.list_group_offsets(&description.group, None).await?;
+        let mut places = BTreeMap::new();
+        for partition in read {
+            let offset = |found: &BTreeMap<TopicPartition, Result<ListedOffset, ApiError>>| {
+                let found = found.get(&partition).and_then(|found| found.as_ref().ok());
+                found.map_or(0, |found| found.offset.get())
+            };
+            let own = committed.get(&partition).and_then(|own| own.as_ref().ok());
+            let end = offset(&ends);
+            let current = own.map(|own| own.offset.get());
+            let place = Place {
+                current,
+                leader_epoch: own.map(|own| own.leader_epoch.get()).filter(|epoch| *epoch >= 0),
+                end,
+                lag: end.saturating_sub(current.unwrap_or_else(|| offset(&starts))),
+            };
+            places.insert(partition, place);
+        }
+        Ok(places)
+    }
+
+    async fn delete(&mut self) -> Outcome {
+        let groups = self.groups().await?;
+        let known: BTreeMap<GroupId, String> =
+            self.listings(&[]).await?.into_iter().map(|it| (it.group, it.state)).collect();
+        let (mut wanted, mut failed) = (Vec::new(), Vec::new());
+        for group in groups {
+            let reason = match known.get(&group).map(String::as_str) {
+                None => format!("Group '{group}' does not exist or is not a streams group."),
+                Some("Empty") => {
+                    wanted.push(group);
+                    continue;
+                }
+                Some(_other) => format!("Streams group '{group}' is not EMPTY."),
+            };
+            failed.push((group, reason));
+        }
+        let mut internal: BTreeMap<GroupId, Vec<TopicName>> = BTreeMap::new();
+        if self.options.has("delete-all-internal-topics") {
+            for group in &wanted {
+                internal.insert(group.clone(), self.internal_topics(group).await?);
+            }
+        }
+        let mut deleted = Vec::new();
+        for (group, result) in self.admin.delete_groups(&wanted).await? {
+            match result {
+                Ok(()) => deleted.push(group),
+                Err(error) => failed.push((group, words(&error))),
+            }
+        }
+        let names: Vec<&str> = deleted.iter().map(GroupId::as_str).collect();
+        let names = names.join("', '");
+        if failed.is_empty() {
+            self.console
+                .line(format!("Deletion of requested streams groups ('{names}') was successful."));
+        } else {
+            print_error(self.console, "Deletion of some streams groups failed:");
+            for (group, reason) in failed {
+                self.console
+                    .line(format!("* Group '{group}' could not be deleted due to: {reason}"));
+            }
+            if !deleted.is_empty() {
+                self.console
+                    .line(format!("\nThese streams groups were deleted successfully: '{names}'."));
+            }
+        }
+        let mut emptied = Vec::new();
+        for group in deleted {
+            let topics = internal.remove(&group).unwrap_or_default();
+            if !topics.is_empty() && self.delete_topics(&group, &topics).await? {
+                emptied.push(group.to_string());
+            }
+        }
+        if !emptied.is_empty() {
+            let emptied = emptied.join("', '");
+            self.console.line(format!(
+                "Deletion of associated internal topics of the streams groups ('{emptied}') was \
+                 successful."
+            ));
+        }
+        Ok(())
+    }
+
+    /// The application's internal topics, limited to those that follow the naming convention.
+    async fn internal_topics(&mut self, group: &GroupId) -> Result<Vec<TopicName>, Failure> {
+        let description = self.described(group).await?;
+        let parts = description.subtopologies.iter();
+        let sources: BTreeSet<&TopicName> =
+            parts.clone().flat_map(|it| &it.source_topics).collect();
+        let own = parts.flat_map(|it| it.repartition_topics.iter().chain(&it.changelog_topics));
+        let own: BTreeSet<&TopicName> = own.filter(|topic| !sources.contains(topic)).collect();
+        let mut internal = Vec::new();
+        for topic in own {
+            if is_internal(group, topic) {
+                internal.push(topic.clone());
+            } else {
+                let message = format!(
+                    "The internal topic '{topic}' is not inferred as internal and thus will not be \
+                     deleted with the group '{group}'."
+                );
+                print_error(self.console, &message);
+            }
+        }
+        Ok(internal)
+    }
+
+    /// Deletes topics and returns whether all deletions succeeded.
+    async fn delete_topics(
+        &mut self,
+        group: &GroupId,
+        topics: &[TopicName],
+    ) -> Result<bool, Failure> {
+        let results = self.admin.delete_topics(topics).await?;
+        let errors = results.into_values().filter_map(Result::err);
+        let errors: Vec<String> = errors.map(|error| words(&error)).collect();
+        for error in &errors {
+            let message =
+                format!("Deleting internal topics for group '{group}' failed due to {error}");
+            print_error(self.console, &message);
+        }
+        Ok(errors.is_empty())
+    }
+
+    async fn reset(&mut self) -> Outcome {
+        let groups = self.groups().await?;
+        let mut described = self.admin.describe_streams_groups(&groups).await?;
+        let mut plans: BTreeMap<GroupId, Plan> = BTreeMap::new();
+        for group in groups {
+            match described.remove(&group) {
+                Some(Ok(found)) if !matches!(found.state.as_str(), "Empty" | "Dead") => {
+                    let message = format!(
+                        "Assignments can only be reset if the group '{group}' is inactive, but the \
+                         current state is {}.",
+                        found.state
+                    );
+                    print_error(self.console, &message);
+                    plans.insert(group, Plan::new());
+                    continue;
+                }
+                Some(Err(error)) if error.code != ErrorCode::GROUP_ID_NOT_FOUND => {
+                    return Err(Failure::failed(exception(&error)));
+                }
+                _inactive => {}
+            }
+            let (env, admin, options) = (self.env, self.admin, self.options);
+            let (console, kind) = (&mut *self.console, Kind::Streams);
+            let mut resetter = Resetter { console, env, admin, options, kind };
+            let plan = resetter.plan(&group).await?;
+            if options.has("execute") {
+                commit(admin, &group, &plan).await?;
+                let topics = if options.has("delete-all-internal-topics") {
+                    self.internal_topics(&group).await?
+                } else {
+                    let named = options.all("delete-internal-topic").iter();
+                    named.map(|topic| TopicName::new(topic.as_str())).collect()
+                };
+                if !topics.is_empty() {
+                    self.delete_topics(&group, &topics).await?;
+                }
+            }
+            plans.insert(group, plan);
+        }
+        if self.options.has("export") {
+            self.console.print(csv(&plans, self.options.all("group").len() == 1));
+        } else {
+            self.console.print(plan_table(&plans));
+        }
+        Ok(())
+    }
+
+    async fn delete_offsets(&mut self) -> Outcome {
+        let group = GroupId::new(self.options.required("group")?);
+        let (partitions, named) = if self.options.has("all-input-topics") {
+            let offsets = input_offsets(self.admin, &group).await?;
+            (offsets.into_keys().collect(), &[][..])
+        } else {
+            (BTreeSet::new(), self.options.all("input-topic"))
+        };
+        delete_offsets(self.console, self.admin, &group, partitions, named).await
+    }
+}
+
+/// Whether a topic name follows the Kafka Streams convention for internal topics.
+fn is_internal(group: &GroupId, topic: &TopicName) -> bool {
+    let Some(rest) = topic.as_str().strip_prefix(group.as_str()) else { return false };
+    let ends = [
+        "-changelog",
+        "-repartition",
+        "-subscription-registration-topic",
+        "-subscription-response-topic",
+    ];
+    let is_of_join = |kind: &str| {
+        let number = rest.strip_suffix("-topic").and_then(|rest| rest.rsplit_once('-'));
+        number.is_some_and(|(rest, number)| {
+            !number.is_empty()
+                && number.bytes().all(|digit| digit.is_ascii_digit())
+                && rest.ends_with(kind)
+        })
+    };
+    rest.starts_with('-')
+        && (ends.iter().any(|end| rest.ends_with(end))
+            || is_of_join("-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION")
+            || is_of_join("-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topics_of_applications_are_known_by_their_names() {
+        let is_internal = |topic: &str| is_internal(&GroupId::new("app"), &TopicName::new(topic));
+        for topic in [
+            "app-counts-changelog",
+            "app-words-repartition",
+            "app-x-subscription-response-topic",
+            "app-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000004-topic",
+        ] {
+            assert!(is_internal(topic), "{topic}");
+        }
+        for topic in ["orders", "apple-changelog", "other-counts-changelog", "app-7-topic"] {
+            assert!(!is_internal(topic), "{topic}");
+        }
+    }
+}

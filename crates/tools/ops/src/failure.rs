@@ -1,0 +1,104 @@
+//! Command errors and the hints shown with them.
+
+use keld_client::{ApiError, ClientError, TransactionError};
+
+/// The error of a failed command.
+#[derive(Debug)]
+pub enum Failure {
+    /// The command line is invalid. Scripts print their help after the message.
+    Usage(String),
+    /// An operation failed.
+    Failed {
+        /// The error message.
+        message: String,
+        /// A suggested fix.
+        hint: Option<String>,
+    },
+    /// The error has already been printed.
+    Silent,
+}
+
+/// The result of a command.
+pub type Outcome = Result<(), Failure>;
+
+impl Failure {
+    pub fn failed(message: impl Into<String>) -> Self {
+        Self::Failed { message: message.into(), hint: None }
+    }
+
+    pub fn usage(message: impl Into<String>) -> Self {
+        Self::Usage(message.into())
+    }
+
+    /// Adds a suggested fix to a `Failed` error.
+    pub fn with_hint(self, hint: impl Into<String>) -> Self {
+        match self {
+            Self::Failed { message, .. } => Self::Failed { message, hint: Some(hint.into()) },
+            other @ (Self::Usage(_) | Self::Silent) => other,
+        }
+    }
+
+    /// The message without the hint.
+    pub fn message(&self) -> &str {
+        match self {
+            Self::Usage(message) | Self::Failed { message, .. } => message,
+            Self::Silent => "",
+        }
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        Self::Failed { message: error.to_string(), hint: error.advice().map(str::to_owned) }
+    }
+}
+
+impl From<ApiError> for Failure {
+    fn from(error: ApiError) -> Self {
+        Self::Failed { message: error.to_string(), hint: error.advice().map(str::to_owned) }
+    }
+}
+
+impl From<TransactionError> for Failure {
+    fn from(error: TransactionError) -> Self {
+        let hint = match &error {
+            // Either another producer has the same transactional ID, or the transaction timed out.
+            TransactionError::Fenced(_) => Some(
+                "give each producer a transactional id of its own; one that takes longer than \
+                 transaction.timeout.ms is fenced, too",
+            ),
+            error => error.cause().and_then(ClientError::advice),
+        };
+        Self::Failed { message: error.to_string(), hint: hint.map(str::to_owned) }
+    }
+}
+
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Self {
+        Self::failed(error.to_string())
+    }
+}
+
+/// A command error, as returned to in-process callers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Refused {
+    /// The error message.
+    pub message: String,
+    /// A suggested fix.
+    pub hint: Option<String>,
+    /// Whether this is a usage error, which does not depend on the state of the cluster.
+    pub is_misuse: bool,
+}
+
+impl From<Failure> for Refused {
+    fn from(failure: Failure) -> Self {
+        let is_misuse = matches!(failure, Failure::Usage(_));
+        match failure {
+            Failure::Failed { message, hint } => Self { message, hint, is_misuse },
+            Failure::Usage(message) => Self { message, hint: None, is_misuse },
+            Failure::Silent => {
+                Self { message: "it was not done".to_owned(), hint: None, is_misuse }
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Reads user-written files such as configs, plans and lists. The text encoding is detected, and
+//! errors name the file.
+
+use std::path::Path;
+
+use keld_config::{ConfigProviderEnv, Properties, Text, resolve};
+
+use crate::failure::Failure;
+
+/// Gives config providers access to the process's environment variables and files.
+pub const SURROUNDINGS: ConfigProviderEnv = ConfigProviderEnv {
+    variable: |name| std::env::var(name).ok(),
+    file: |path| std::fs::read(path),
+    real_path: |path| path.canonicalize(),
+};
+
+/// Reads a text file.
+pub fn text(path: &str) -> Result<String, Failure> {
+    let text = Text::decode(bytes(path)?).and_then(Text::certain);
+    text.map_err(|error| Failure::failed(format!("{path}: {error}")))
+}
+
+/// Reads a Java properties file and resolves its variables. Empty if `path` is `None`.
+pub fn properties(path: Option<&str>) -> Result<Properties, Failure> {
+    let Some(path) = path else { return Ok(Properties::new()) };
+    let properties = Properties::read(bytes(path)?)
+        .map_err(|error| Failure::failed(format!("{path}: {error}")))?;
+    resolve(&properties, &SURROUNDINGS).map_err(|error| Failure::failed(format!("{path}: {error}")))
+}
+
+fn bytes(path: &str) -> Result<Vec<u8>, Failure> {
+    std::fs::read(Path::new(path))
+        .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_read_the_same_however_they_were_saved() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let path = dir.path().join("client.properties");
+        let path = path.to_str().expect("UTF-8");
+        let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+        for saved in [
+            b"client.id=me\n".to_vec(),
+            b"\xef\xbb\xbfclient.id=me\r\n".to_vec(),
+            wide("\u{feff}client.id=me\r\n"),
+            b"# Jos\xe9\nclient.id=me".to_vec(),
+        ] {
+            std::fs::write(path, saved).expect("written");
+            assert_eq!(properties(Some(path)).expect("valid").get("client.id"), Some("me"));
+        }
+        std::fs::write(path, wide("\u{feff}{}")).expect("written");
+        assert_eq!(text(path).expect("valid"), "{}");
+        std::fs::write(path, b"{}\n\"Jos\xe9\"").expect("written");
+        let failure = text(path).expect_err("another encoding");
+        assert!(failure.message().contains("client.properties: line 2 is not in UTF-8"));
+    }
+
+    #[test]
+    fn variables_come_from_the_environment_by_kafkas_provider() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let path = dir.path().join("client.properties");
+        let class = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
+        let provider = format!("config.providers=env\nconfig.providers.env.class={class}\n");
+        // Cargo sets this one for every test.
+        std::fs::write(&path, format!("{provider}client.id=${{env:CARGO_PKG_NAME}}"))
+            .expect("written");
+        let read = properties(path.to_str()).expect("valid");
+        assert_eq!(read.get("client.id"), Some("keld-cli"));
+    }
+}

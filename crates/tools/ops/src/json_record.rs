@@ -1,0 +1,241 @@
+//! The JSON Lines record format that `keld consume -J` writes and `keld produce -J` reads.
+//!
+//! Keys, values and headers are JSON strings. Bytes that are not valid UTF-8 are also written to
+//! `key_base64` and `value_base64`, or `key_hex` and `value_hex`. Those fields take precedence when
+//! the line is read.
+
+use bytes::Bytes;
+use keld_client::{ConsumerRecord, ProducerRecord};
+use keld_record::Header;
+use keld_types::base64;
+use keld_types::{PartitionIndex, TopicName};
+use serde_json::{Map, Value, json};
+
+/// The encoding of bytes that are not valid UTF-8.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+pub enum Binary {
+    /// In `key_base64` and `value_base64`.
+    #[default]
+    Base64,
+    /// In `key_hex` and `value_hex`.
+    Hex,
+}
+
+impl Binary {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Base64 => "base64",
+            Self::Hex => "hex",
+        }
+    }
+
+    fn encode(self, bytes: &[u8]) -> String {
+        match self {
+            Self::Base64 => base64::encode(bytes),
+            Self::Hex => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+        }
+    }
+
+    fn decode(self, text: &str) -> Option<Vec<u8>> {
+        match self {
+            Self::Base64 => base64::decode_lenient(text),
+            Self::Hex => from_hex(text),
+        }
+    }
+}
+
+/// Converts a record to its JSON object.
+pub fn write(record: &ConsumerRecord, binary: Binary) -> Value {
+    let headers: Vec<Value> = record
+        .headers
+        .iter()
+        .map(|header| {
+            let mut object = Map::new();
+            put(&mut object, "key", Some(&header.key), binary);
+            put(&mut object, "value", header.value.as_ref(), binary);
+            object.into()
+        })
+        .collect();
+    let mut object = Map::new();
+    object.insert("topic".to_owned(), json!(record.partition.topic.as_str()));
+    object.insert("partition".to_owned(), json!(record.partition.partition.get()));
+    object.insert("offset".to_owned(), json!(record.offset.get()));
+    object.insert("timestamp".to_owned(), json!(record.timestamp));
+    put(&mut object, "key", record.key.as_ref(), binary);
+    put(&mut object, "value", record.value.as_ref(), binary);
+    object.insert("headers".to_owned(), headers.into());
+    object.into()
+}
+
+/// Inserts `bytes` as a string, plus a lossless encoding if they are not valid UTF-8.
+fn put(object: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>, binary: Binary) {
+    let text = bytes.map(|bytes| String::from_utf8_lossy(bytes));
+    object.insert(name.to_owned(), json!(text));
+    if let Some(bytes) = bytes.filter(|bytes| std::str::from_utf8(bytes).is_err()) {
+        object.insert(format!("{name}_{}", binary.name()), binary.encode(bytes).into());
+    }
+}
+
+/// A parsed input line.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Line {
+    /// The record's original topic.
+    pub topic: Option<String>,
+    /// The record's original partition.
+    pub partition: Option<PartitionIndex>,
+    /// The record, addressed to the target topic with no partition set.
+    pub record: ProducerRecord,
+}
+
+/// Parses a line.
+pub fn read(line: &[u8], topic: &TopicName) -> Result<Line, String> {
+    let object = match serde_json::from_slice(line) {
+        Ok(Value::Object(object)) => object,
+        Ok(other) => return Err(format!("no JSON object but {}", shown(&other))),
+        Err(error) => return Err(format!("no JSON: {error}")),
+    };
+    let mut record = ProducerRecord::new(topic.clone(), Bytes::new());
+    record.key = get(&object, "key")?.flatten();
+    record.value = get(&object, "value")?.ok_or("it has no `value`; a tombstone's is null")?;
+    record.timestamp = number(&object, "timestamp")?.filter(|timestamp| *timestamp >= 0);
+    record.headers = match object.get("headers") {
+        None | Some(Value::Null) => Vec::new(),
+        Some(Value::Array(headers)) => headers.iter().map(header).collect::<Result<_, _>>()?,
+        Some(other) => return Err(format!("`headers` is no list but {}", shown(other))),
+    };
+    let partition = number(&object, "partition")?;
+    let partition = partition
+        .map(|index| i32::try_from(index).map_err(|_| format!("there is no partition {index}")))
+        .transpose()?;
+    let topic = object.get("topic").and_then(Value::as_str).map(str::to_owned);
+    Ok(Line { topic, partition: partition.map(PartitionIndex::new), record })
+}
+
+fn header(value: &Value) -> Result<Header, String> {
+    let object = value.as_object().ok_or("a header is an object with `key` and `value`")?;
+    let key = get(object, "key")?.flatten().ok_or("a header has no `key`")?;
+    Ok(Header { key, value: get(object, "value")?.flatten() })
+}
+
+/// The bytes of a field: `None` when it is missing, `Some(None)` when it is null.
+fn get(object: &Map<String, Value>, name: &str) -> Result<Option<Option<Bytes>>, String> {
+    for binary in [Binary::Base64, Binary::Hex] {
+        let exact = format!("{name}_{}", binary.name());
+        if let Some(value) = object.get(&exact) {
+            let bytes = value.as_str().and_then(|text| binary.decode(text));
+            let bytes = bytes.ok_or_else(|| format!("`{exact}` is not in {}", binary.name()))?;
+            return Ok(Some(Some(bytes.into())));
+        }
+    }
+    match object.get(name) {
+        None => Ok(None),
+        Some(Value::Null) => Ok(Some(None)),
+        Some(Value::String(text)) => Ok(Some(Some(Bytes::from(text.clone())))),
+        Some(other) => Err(format!("`{name}` is no text but {}", shown(other))),
+    }
+}
+
+fn number(object: &Map<String, Value>, name: &str) -> Result<Option<i64>, String> {
+    match object.get(name) {
+        None | Some(Value::Null) => Ok(None),
+        Some(value) => value
+            .as_i64()
+            .map(Some)
+            .ok_or_else(|| format!("`{name}` is no whole number but {}", shown(value))),
+    }
+}
+
+/// The first 40 characters of a value, for error messages.
+fn shown(value: &Value) -> String {
+    value.to_string().chars().take(40).collect()
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let (pairs, rest) = text.as_bytes().as_chunks::<2>();
+    let digit =
+        |letter: u8| char::from(letter).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
+    let bytes = pairs.iter().map(|[high, low]| Some((digit(*high)? << 4) | digit(*low)?));
+    if rest.is_empty() { bytes.collect() } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_record::TimestampType;
+    use keld_types::{LeaderEpoch, Offset, TopicPartition};
+
+    use super::*;
+
+    fn consumed(key: Option<&'static [u8]>, value: Option<&'static [u8]>) -> ConsumerRecord {
+        let bytes = |bytes: Option<&'static [u8]>| bytes.map(Bytes::from_static);
+        ConsumerRecord {
+            partition: TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1)),
+            offset: Offset::new(2),
+            leader_epoch: LeaderEpoch::new(0),
+            timestamp: 3,
+            timestamp_type: TimestampType::CreateTime,
+            key: bytes(key),
+            value: bytes(value),
+            headers: vec![
+                Header { key: Bytes::from("h"), value: bytes(value) },
+                Header { key: Bytes::from_static(b"\xff"), value: None },
+            ],
+        }
+    }
+
+    #[test]
+    fn text_stands_there_as_text_alone() {
+        let mut record = consumed(None, Some("vä".as_bytes()));
+        record.headers.pop();
+        assert_eq!(
+            write(&record, Binary::Base64).to_string(),
+            r#"{"topic":"t","partition":1,"offset":2,"timestamp":3,"key":null,"value":"vä","headers":[{"key":"h","value":"vä"}]}"#
+        );
+    }
+
+    #[test]
+    fn every_record_comes_back_as_it_was() {
+        let bytes: [Option<&'static [u8]>; 7] = [
+            None,
+            Some(b""),
+            Some(b"text\n\"\\"),
+            Some("\u{fffd}".as_bytes()),
+            Some(b"\xfe"),
+            Some(b"\xff\0"),
+            Some(b"\xff\xfe\0\x80"),
+        ];
+        for (binary, (key, value)) in [Binary::Base64, Binary::Hex]
+            .into_iter()
+            .flat_map(|binary| bytes.iter().flat_map(move |key| bytes.map(|v| (binary, (*key, v)))))
+        {
+            let record = consumed(key, value);
+            let line = write(&record, binary).to_string();
+            let read = read(line.as_bytes(), &TopicName::new("copy")).expect(&line);
+            assert_eq!(read.topic.as_deref(), Some("t"));
+            assert_eq!(read.partition, Some(PartitionIndex::new(1)));
+            assert_eq!(read.record.topic.as_str(), "copy");
+            assert_eq!(
+                (read.record.key, read.record.value, read.record.headers, read.record.timestamp),
+                (record.key, record.value, record.headers, Some(3)),
+                "{line}"
+            );
+        }
+    }
+
+    #[test]
+    fn lines_that_would_lose_something_are_refused() {
+        for (line, reason) in [
+            ("x", "no JSON: expected value at line 1 column 1"),
+            ("[1]", "no JSON object but [1]"),
+            (r#"{"Value":"v"}"#, "it has no `value`; a tombstone's is null"),
+            (r#"{"value":{"a":1}}"#, r#"`value` is no text but {"a":1}"#),
+            (r#"{"value":"","value_base64":"/"}"#, "`value_base64` is not in base64"),
+            (r#"{"value":"","key_hex":"f"}"#, "`key_hex` is not in hex"),
+            (r#"{"value":"","timestamp":"now"}"#, "`timestamp` is no whole number but \"now\""),
+            (r#"{"value":"","headers":{"a":"b"}}"#, r#"`headers` is no list but {"a":"b"}"#),
+        ] {
+            assert_eq!(read(line.as_bytes(), &TopicName::new("t")), Err(reason.to_owned()));
+        }
+        let null = read(br#"{"value":null}"#, &TopicName::new("t")).expect("a tombstone");
+        assert_eq!(null.record.value, None);
+    }
+}

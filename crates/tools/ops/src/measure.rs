@@ -1,0 +1,299 @@
+//! Load generation and latency measurement, shared by `keld bench` and the Kafka perf-test scripts.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use hdrhistogram::Histogram;
+use keld_client::{ClientError, Consumer, Delivery, Producer, ProducerRecord};
+use keld_env::{Clock, Env, Monotonic, Random};
+use keld_types::TopicName;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::failure::{Failure, Outcome};
+
+/// The largest latency that the histogram can record.
+const TIME_MAX: Duration = Duration::from_secs(3600);
+
+/// Maximum number of records awaiting an ack. The producer's buffer is the other limit.
+const UNDER_WAY_MAX: usize = 200_000;
+
+/// Minimum size in bytes of the random text from which payloads are sliced.
+const LETTERS_MIN: usize = 1 << 20;
+
+/// Record and byte counts with a latency histogram.
+#[derive(Clone, Debug)]
+pub struct Figures {
+    pub records: u64,
+    pub bytes: u64,
+    /// Latencies in microseconds.
+    times: Histogram<u64>,
+}
+
+impl Default for Figures {
+    fn default() -> Self {
+        let most = u64::try_from(TIME_MAX.as_micros()).unwrap_or(u64::MAX);
+        let times = Histogram::new_with_bounds(1, most, 3).expect("the bounds are in order");
+        Self { records: 0, bytes: 0, times }
+    }
+}
+
+impl Figures {
+    pub fn count(&mut self, bytes: usize) {
+        self.records += 1;
+        self.bytes += bytes as u64;
+    }
+
+    pub fn time(&mut self, time: Duration) {
+        self.times.saturating_record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1));
+    }
+
+    pub fn add(&mut self, other: &Self) {
+        self.records += other.records;
+        self.bytes += other.bytes;
+        self.times.add(&other.times).expect("both have the same bounds");
+    }
+
+    /// The latency at quantile `part` in milliseconds, or `None` if there are no samples.
+    pub fn quantile_ms(&self, part: f64) -> Option<f64> {
+        (!self.times.is_empty()).then(|| self.times.value_at_quantile(part) as f64 / 1000.0)
+    }
+
+    pub fn mean_ms(&self) -> f64 {
+        self.times.mean() / 1000.0
+    }
+
+    pub fn max_ms(&self) -> f64 {
+        self.times.max() as f64 / 1000.0
+    }
+}
+
+/// Statistics shared between a measuring task and the reporter.
+#[derive(Clone, Debug, Default)]
+pub struct Tally(Arc<Mutex<Counted>>);
+
+#[derive(Debug, Default)]
+struct Counted {
+    all: Figures,
+    /// Statistics since the last `take_recent`.
+    recent: Figures,
+    failed: u64,
+    failure: Option<ClientError>,
+}
+
+impl Tally {
+    fn counted(&self) -> MutexGuard<'_, Counted> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn add(&self, bytes: usize, time: Option<Duration>) {
+        let mut counted = self.counted();
+        let Counted { all, recent, .. } = &mut *counted;
+        for figures in [all, recent] {
+            figures.count(bytes);
+            if let Some(time) = time {
+                figures.time(time);
+            }
+        }
+    }
+
+    pub fn all(&self) -> Figures {
+        self.counted().all.clone()
+    }
+
+    /// Takes the statistics gathered since the previous call.
+    pub fn take_recent(&self) -> Figures {
+        std::mem::take(&mut self.counted().recent)
+    }
+
+    /// Fails with the number of failed records and the first error, if any record failed.
+    pub fn check(&self) -> Outcome {
+        let counted = self.counted();
+        let Some(error) = counted.failure.clone() else { return Ok(()) };
+        let Failure::Failed { message, hint } = error.into() else { return Err(Failure::Silent) };
+        let message = format!("{} records were not written: {message}", counted.failed);
+        Err(Failure::Failed { message, hint })
+    }
+}
+
+/// Payloads of random letters, so that compression cannot shrink them to nothing.
+#[derive(Clone, Debug)]
+pub struct Letters {
+    text: Bytes,
+    size: usize,
+}
+
+impl Letters {
+    /// Creates a generator for payloads of `size` bytes.
+    pub fn new(random: &dyn Random, size: usize) -> Self {
+        let length = size.saturating_mul(2).max(LETTERS_MIN);
+        let mut text = Vec::with_capacity(length + 8);
+        while text.len() < length {
+            text.extend(random.next_u64().to_be_bytes().map(|byte| b'A' + byte % 26));
+        }
+        Self { text: text.into(), size }
+    }
+
+    /// The payload of record `number`.
+    pub fn value(&self, number: u64) -> Bytes {
+        let places = (self.text.len() - self.size).max(1) as u64;
+        // A prime stride makes consecutive records differ.
+        let at = usize::try_from(number.wrapping_mul(7919) % places).unwrap_or(0);
+        self.text.slice(at..at + self.size)
+    }
+}
+
+/// A producer workload.
+#[derive(Clone, Debug)]
+pub struct Load {
+    pub topic: TopicName,
+    /// Records per second. `None` means unthrottled.
+    pub rate: Option<f64>,
+    /// Maximum number of records.
+    pub records: u64,
+    /// The deadline.
+    pub until: Option<Monotonic>,
+}
+
+/// Sends records until the count or the deadline is reached, then waits for their acks.
+pub async fn produce(
+    env: &Env,
+    producer: &Producer,
+    load: &Load,
+    tally: &Tally,
+    value: impl Fn(u64, Monotonic) -> Bytes,
+) -> Outcome {
+    let clock = &*env.clock;
+    let (sent, answers) = mpsc::channel(UNDER_WAY_MAX);
+    let (over, end) = oneshot::channel::<()>();
+    let collecting = collect(Arc::clone(&env.clock), answers, tally.clone(), over);
+    env.spawn.spawn("collect answers", Box::pin(collecting));
+    let began = clock.monotonic();
+    for number in 0..load.records {
+        if let Some(rate) = load.rate {
+            let due = began + Duration::from_secs_f64(number as f64 / rate);
+            if due > clock.monotonic() {
+                clock.sleep_until(due).await;
+            }
+        }
+        let at = clock.monotonic();
+        if load.until.is_some_and(|until| at >= until) {
+            break;
+        }
+        let record = ProducerRecord::new(load.topic.clone(), value(number, at));
+        let bytes = record.value.as_ref().map_or(0, Bytes::len);
+        let delivery = producer.send(record).await?;
+        if sent.send(Sent { delivery, at, bytes }).await.is_err() {
+            break;
+        }
+    }
+    drop(sent);
+    producer.flush().await;
+    // An error also means that the collector has ended.
+    end.await.ok();
+    tally.check()
+}
+
+/// An in-flight record.
+#[derive(Debug)]
+struct Sent {
+    delivery: Delivery,
+    at: Monotonic,
+    bytes: usize,
+}
+
+async fn answer(sent: Sent) -> (Option<ClientError>, Monotonic, usize) {
+    (sent.delivery.await.err(), sent.at, sent.bytes)
+}
+
+/// Records ack latencies. Runs concurrently with the sending task.
+async fn collect(
+    clock: Arc<dyn Clock>,
+    mut sent: mpsc::Receiver<Sent>,
+    tally: Tally,
+    over: oneshot::Sender<()>,
+) {
+    let mut under_way = FuturesUnordered::new();
+    let mut is_open = true;
+    while is_open || !under_way.is_empty() {
+        tokio::select! {
+            biased;
+            Some((failure, at, bytes)) = under_way.next() => match failure {
+                None => tally.add(bytes, Some(clock.monotonic() - at)),
+                Some(error) => {
+                    let mut counted = tally.counted();
+                    counted.failed += 1;
+                    counted.failure.get_or_insert(error);
+                }
+            },
+            next = sent.recv(), if is_open => match next {
+                Some(sent) => under_way.push(answer(sent)),
+                None => is_open = false,
+            },
+        }
+    }
+    over.send(()).ok();
+}
+
+/// Consumes until `records` have arrived, the deadline passes, or nothing arrives for `patience`.
+pub async fn consume(
+    env: &Env,
+    consumer: &mut Consumer,
+    tally: &Tally,
+    (records, until, patience): (u64, Option<Monotonic>, Duration),
+) -> Outcome {
+    let clock = &*env.clock;
+    let (mut read, mut heard) = (0, clock.monotonic());
+    while read < records {
+        let found = consumer.poll(Duration::from_millis(100)).await?;
+        let now = clock.monotonic();
+        if !found.is_empty() {
+            heard = now;
+        }
+        if now - heard > patience || until.is_some_and(|until| now >= until) {
+            break;
+        }
+        read += found.len() as u64;
+        for record in &found {
+            let parts = record.key.iter().chain(&record.value);
+            tally.add(parts.map(Bytes::len).sum(), None);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn figures_of_two_rounds_are_added() {
+        let mut figures = Figures::default();
+        assert_eq!(figures.quantile_ms(0.5), None);
+        let mut other = Figures::default();
+        for ms in 1..=50 {
+            figures.count(10);
+            figures.time(Duration::from_millis(ms));
+            other.count(10);
+            other.time(Duration::from_millis(ms + 50));
+        }
+        figures.add(&other);
+        assert_eq!((figures.records, figures.bytes), (100, 1000));
+        let near =
+            |found: Option<f64>, wanted: f64| (found.expect("times") / wanted - 1.0).abs() < 0.01;
+        assert!(near(figures.quantile_ms(0.5), 50.0) && near(figures.quantile_ms(0.99), 99.0));
+        figures.time(Duration::MAX);
+        assert!(figures.max_ms() >= 3_600_000.0);
+    }
+
+    #[test]
+    fn records_differ_and_have_their_size() {
+        let env = keld_env::os::OsRuntime::start(1, 1).expect("threads").env();
+        let letters = Letters::new(&*env.random, 100);
+        assert_eq!(letters.value(0).len(), 100);
+        assert_ne!(letters.value(0), letters.value(1));
+        assert!(letters.value(u64::MAX).iter().all(u8::is_ascii_uppercase));
+        assert_eq!(Letters::new(&*env.random, 0).value(5).len(), 0);
+    }
+}

@@ -1,0 +1,106 @@
+//! Converts between text and values that are prefixed with a schema ID.
+
+use bytes::Bytes;
+use keld_client::{Client, SchemaFault};
+use keld_schemas::Schema;
+use keld_schemas::json::Json;
+
+use crate::failure::Failure;
+
+/// How record values are encoded and decoded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+pub enum ValueFormat {
+    /// Raw bytes.
+    #[default]
+    Raw,
+    /// Avro with a registered schema, written as JSON.
+    Avro,
+    /// Use the registered schema. When consuming, values without one are printed raw.
+    Auto,
+}
+
+impl From<SchemaFault> for Failure {
+    fn from(fault: SchemaFault) -> Self {
+        match fault {
+            SchemaFault::Client(error) => error.into(),
+            SchemaFault::Value(reason) => Self::failed(reason),
+        }
+    }
+}
+
+/// The schemas of the default context.
+#[derive(Debug)]
+pub struct Schemas(keld_client::Schemas);
+
+impl Schemas {
+    /// Creates a lazily loaded schema cache, or `None` for `Raw`.
+    pub fn new(client: &Client, format: ValueFormat) -> Option<Self> {
+        (format != ValueFormat::Raw).then(|| Self(keld_client::Schemas::new(client)))
+    }
+
+    /// Decodes a value for display. If that fails, returns the raw value for `Auto` and an error
+    /// line otherwise.
+    pub async fn shown(&mut self, format: ValueFormat, value: Bytes) -> Result<Bytes, Failure> {
+        match self.decode(&value).await {
+            Ok(text) => Ok(text.into()),
+            Err(Failure::Failed { .. }) if format == ValueFormat::Auto => Ok(value),
+            Err(Failure::Failed { message, .. }) => Ok(format!("(not decoded: {message})").into()),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// The schema ID that prefixes `data`, if any. IDs start at 1.
+    pub fn id_of(data: &[u8]) -> Option<i32> {
+        keld_client::Schemas::id_of(data)
+    }
+
+    /// The error message for an unregistered schema ID.
+    pub fn not_known(id: i64) -> String {
+        keld_client::Schemas::not_known(id)
+    }
+
+    /// Decodes a value with the schema that its ID refers to.
+    pub async fn decode(&mut self, value: &[u8]) -> Result<String, Failure> {
+        Ok(self.0.decode(value).await?.0)
+    }
+
+    /// Encodes a JSON value with the subject's latest schema.
+    pub async fn written(
+        &mut self,
+        format: ValueFormat,
+        subject: &str,
+        value: &[u8],
+    ) -> Result<Bytes, Failure> {
+        let id = self.0.latest(subject).await?.ok_or_else(|| {
+            Failure::failed(format!("{subject} has no schema"))
+                .with_hint(format!("register one: keld schema register {subject} FILE"))
+        })?;
+        let text = String::from_utf8_lossy(value);
+        let json = Json::parse(&text)
+            .map_err(|error| Failure::failed(format!("`{text}` is not JSON: {error}")))?;
+        let refused =
+            |error| Failure::failed(format!("`{text}` is not as {subject} has it: {error}"));
+        let mut bytes = vec![0];
+        bytes.extend_from_slice(&i32::try_from(id).unwrap_or_default().to_be_bytes());
+        match &*self.0.schema(id).await? {
+            Schema::Avro(schema) => bytes.extend(schema.write(&json).map_err(refused)?),
+            _ if format == ValueFormat::Avro => {
+                return Err(Failure::failed(format!("the schema of {subject} is not Avro"))
+                    .with_hint("use --value-format auto"));
+            }
+            Schema::Json(schema) => match schema.problem(&json) {
+                None => bytes.extend_from_slice(value),
+                Some(problem) => {
+                    let message = format!("`{text}` is not as {subject} has it: {problem}");
+                    return Err(Failure::failed(message));
+                }
+            },
+            Schema::Protobuf(schema) => {
+                // Message index 0: the first message in the file.
+                bytes.push(0);
+                bytes.extend(schema.write(&json).map_err(refused)?);
+            }
+        }
+        Ok(bytes.into())
+    }
+}

@@ -1,0 +1,97 @@
+//! Record filters: regular expressions and conditions on record fields.
+
+mod batches;
+mod stretches;
+
+use std::sync::atomic::AtomicU32;
+
+use keld_client::ConsumerRecord;
+use keld_filter::RegexOptions;
+use keld_record::Record;
+use keld_wire::{FetchFilter, Str};
+
+pub use self::batches::ScanResult;
+pub use self::stretches::{Stretch, stretches};
+use crate::failure::Failure;
+
+/// A record filter. A record must match every pattern and condition.
+#[derive(Debug, Default)]
+pub struct Search {
+    tests: keld_filter::Search,
+    /// The same filter in the form sent to brokers.
+    sought: Option<FetchFilter>,
+    /// The number of fetches until the filter is sent to brokers again.
+    untold: AtomicU32,
+}
+
+impl Search {
+    /// Parses patterns and conditions. Returns `None` if there are none.
+    pub fn new(
+        patterns: &[String],
+        ignore_case: bool,
+        conditions: &[String],
+    ) -> Result<Option<Self>, Failure> {
+        if patterns.is_empty() && conditions.is_empty() {
+            return Ok(None);
+        }
+        let tests = keld_filter::Search::new(patterns, conditions, RegexOptions::new(ignore_case));
+        let tests = tests.map_err(|error| Failure::usage(error.to_string()))?;
+        let words = |texts: &[String]| texts.iter().map(|text| Str::from(text.as_str())).collect();
+        let sought =
+            FetchFilter { patterns: words(patterns), conditions: words(conditions), ignore_case };
+        Ok(Some(Self { tests, sought: Some(sought), untold: AtomicU32::new(0) }))
+    }
+
+    /// Whether the record matches.
+    pub fn finds(&self, record: &ConsumerRecord) -> bool {
+        let ConsumerRecord { partition, offset, timestamp, key, value, headers, .. } =
+            record.clone();
+        self.tests.finds(&partition, &Record { offset, timestamp, key, value, headers })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use keld_record::{Header, TimestampType};
+    use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+
+    use super::*;
+
+    pub(super) fn record(key: Option<&str>, value: Option<&str>) -> ConsumerRecord {
+        let bytes = |text: &str| Bytes::from(text.to_owned());
+        ConsumerRecord {
+            partition: TopicPartition::new(TopicName::new("orders"), PartitionIndex::new(3)),
+            offset: Offset::new(17),
+            leader_epoch: LeaderEpoch::new(0),
+            timestamp: 1_777_716_000_000,
+            timestamp_type: TimestampType::CreateTime,
+            key: key.map(bytes),
+            value: value.map(bytes),
+            headers: vec![Header { key: bytes("source"), value: Some(bytes("web")) }],
+        }
+    }
+
+    #[test]
+    fn patterns_are_looked_for_in_every_part_and_all_must_be_there() {
+        let finds = |patterns: &[&str], ignore_case| {
+            let patterns: Vec<String> = patterns.iter().map(|text| (*text).to_owned()).collect();
+            let search = Search::new(&patterns, ignore_case, &[]).expect("valid").expect("one");
+            search.finds(&record(Some("k42"), Some("Disk failed")))
+        };
+        for (patterns, ignore_case, is_found) in [
+            (&["failed"][..], false, true),
+            (&["k4"], false, true),
+            (&["^web$"], false, true),
+            (&["disk"], false, false),
+            (&["disk"], true, true),
+            (&["failed", "k42"], false, true),
+            (&["failed", "k43"], false, false),
+        ] {
+            assert_eq!(finds(patterns, ignore_case), is_found, "{patterns:?}");
+        }
+        assert!(Search::new(&[], false, &[]).expect("valid").is_none());
+        let failure = Search::new(&["(a".to_owned()], false, &[]).expect_err("no pattern");
+        assert!(failure.message().starts_with("`(a` is no pattern: unclosed group"), "{failure:?}");
+    }
+}

@@ -1,0 +1,80 @@
+//! Scans a partition one fetch response at a time.
+//!
+//! Raw batches are scanned on blocking threads while the next fetch is in flight. Keld brokers
+//! receive the filter and omit batches without a match.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures_util::stream::{self, StreamExt};
+use keld_client::{SharedLog, StoredBatches};
+use keld_env::Env;
+use keld_types::{IsolationLevel, Offset, TopicPartition};
+
+use super::{ScanResult, Search};
+use crate::failure::Failure;
+
+/// Maximum responses per partition being scanned or queued. Each is at most 8 MiB.
+const AHEAD_MAX: usize = 2;
+
+/// The number of unfiltered fetches after a broker ignored the filter. A busy broker delays each
+/// filtered fetch before it declines.
+const UNTOLD: u32 = 32;
+
+/// The scan result of one fetch response.
+#[derive(Debug)]
+pub struct Stretch {
+    pub partition: TopicPartition,
+    pub next: i64,
+    pub looked: ScanResult,
+}
+
+/// Streams a partition's scan results in offset order.
+pub fn stretches(
+    env: &Env,
+    log: SharedLog,
+    isolation: IsolationLevel,
+    search: &Arc<Search>,
+    (partition, range): (TopicPartition, Range<i64>),
+) -> stream::BoxStream<'static, Result<Stretch, Failure>> {
+    let (env, search, end) = (env.clone(), Arc::clone(search), range.end);
+    let told = Arc::clone(&search);
+    let answers = stream::unfold(Some(range.start), move |at| {
+        let (log, search) = (log.clone(), Arc::clone(&told));
+        async move {
+            let at = at.filter(|at| *at < end)?;
+            let is_told =
+                search.untold.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1)).is_err();
+            let sought = search.sought.as_ref().filter(|_| is_told);
+            let sought = sought.map(|sought| (sought, Offset::new(end)));
+            let answer = log.sifted_batches(Offset::new(at), isolation, sought).await;
+            if is_told && matches!(answer, Ok((_, None))) {
+                search.untold.store(UNTOLD, Relaxed);
+            }
+            // Stop after an error or a fetch that made no progress.
+            let next =
+                answer.as_ref().ok().map(|(read, _)| read.next.get()).filter(|next| *next > at);
+            Some((answer, next))
+        }
+    });
+    let looked = answers.map(move |answer| {
+        let (env, search) = (env.clone(), Arc::clone(&search));
+        let (partition, range) = (partition.clone(), range.clone());
+        async move {
+            let (StoredBatches { batches, next }, sifted) = answer?;
+            let work = move || {
+                let mut looked = search.look(&partition, &batches, &range)?;
+                if let Some(sifted) = sifted {
+                    looked.records = looked.records.saturating_add(sifted.records);
+                    looked.bytes = looked.bytes.saturating_add(sifted.bytes);
+                }
+                Ok(Stretch { partition, next: next.get(), looked })
+            };
+            let done: Option<Result<Stretch, String>> =
+                env.block("look through records", work).await;
+            done.ok_or(Failure::Silent)?.map_err(Failure::failed)
+        }
+    });
+    looked.buffered(AHEAD_MAX).boxed()
+}

@@ -1,0 +1,9 @@
+//! Terminal input and output: streams, tables and progress bars.
+
+pub mod console;
+pub mod input;
+pub mod output;
+pub mod progress;
+pub mod receiving;
+pub mod sending;
+pub mod sharing;

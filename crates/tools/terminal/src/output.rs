@@ -1,0 +1,149 @@
+//! Renders rows as a table or as JSON.
+
+use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
+use serde_json::{Map, Value};
+
+use crate::console::Terminal;
+
+/// Minimum width of wrapped text.
+const WIDTH_MIN: usize = 20;
+
+/// The output format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+pub enum Form {
+    /// Human-readable table.
+    #[default]
+    Table,
+    /// JSON.
+    Json,
+}
+
+/// Rows with named columns.
+#[derive(Clone, Debug)]
+pub struct Rows {
+    columns: Vec<&'static str>,
+    rows: Vec<Vec<Value>>,
+}
+
+impl Rows {
+    pub fn new(columns: &[&'static str]) -> Self {
+        Self { columns: columns.to_vec(), rows: Vec::new() }
+    }
+
+    pub fn push(&mut self, row: Vec<Value>) {
+        self.rows.push(row);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Writes all rows.
+    pub fn print(&self, console: &mut Terminal, form: Form) {
+        match form {
+            Form::Json => console.json(self.json()),
+            Form::Table => console.line(self.table()),
+        }
+    }
+
+    /// The rows as an array of objects.
+    pub fn json(&self) -> Value {
+        let object = |row: &Vec<Value>| -> Value {
+            let fields = self.columns.iter().zip(row);
+            fields
+                .map(|(name, value)| ((*name).to_owned(), value.clone()))
+                .collect::<Map<_, _>>()
+                .into()
+        };
+        self.rows.iter().map(object).collect()
+    }
+
+    fn table(&self) -> String {
+        let mut table = Table::new();
+        table.load_style(presets::NOTHING);
+        table.set_content_arrangement(ContentArrangement::Disabled);
+        table.set_header(self.columns.iter().map(|name| name.to_uppercase().replace('_', " ")));
+        for row in &self.rows {
+            table.add_row(row.iter().map(text));
+        }
+        for (at, column) in table.column_iter_mut().enumerate() {
+            column.set_padding((0, 2));
+            let numbers = self.rows.iter().all(|row| row.get(at).is_some_and(Value::is_number));
+            if numbers && !self.rows.is_empty() {
+                column.set_cell_alignment(CellAlignment::Right);
+            }
+        }
+        let lines: Vec<String> =
+            table.to_string().lines().map(|line| line.trim_end().to_owned()).collect();
+        lines.join("\n")
+    }
+}
+
+/// Prints `text` after `first` with a hanging indent, wrapped at `columns`. `None` disables
+/// wrapping.
+pub fn beside(first: &str, text: &str, columns: Option<usize>) -> String {
+    let indent = first.chars().count() + 1;
+    let width = columns.map_or(usize::MAX, |columns| columns.saturating_sub(indent).max(WIDTH_MIN));
+    let mut lines = vec![String::new()];
+    let mut length = 0;
+    for word in text.split(' ') {
+        let letters = word.chars().count();
+        if length > 0 && length + 1 + letters > width {
+            lines.push(String::new());
+            length = 0;
+        }
+        if let Some(line) = lines.last_mut() {
+            if length > 0 {
+                line.push(' ');
+                length += 1;
+            }
+            line.push_str(word);
+            length += letters;
+        }
+    }
+    format!("{first} {}", lines.join(&format!("\n{}", " ".repeat(indent))))
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
+        Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn rows() -> Rows {
+        let mut rows = Rows::new(&["topic", "lag_max"]);
+        rows.push(vec![json!("a"), json!(5)]);
+        rows.push(vec![json!("longer"), json!(17)]);
+        rows
+    }
+
+    #[test]
+    fn long_texts_stand_beside_their_first_word() {
+        let text = "the volume is nearly full, so say what may go";
+        assert_eq!(beside("warning", text, None), format!("warning {text}"));
+        assert_eq!(
+            beside("warning", text, Some(30)),
+            "warning the volume is nearly\n        full, so say what may\n        go"
+        );
+        let long = "a-word-that-is-longer-than-all-the-room-there-is";
+        assert_eq!(beside("do:", long, Some(10)), format!("do: {long}"));
+    }
+
+    #[test]
+    fn tables_align_and_json_is_typed() {
+        assert_eq!(rows().table(), "TOPIC   LAG MAX\na             5\nlonger       17");
+        assert_eq!(
+            rows().json(),
+            json!([{ "topic": "a", "lag_max": 5 }, { "topic": "longer", "lag_max": 17 }])
+        );
+    }
+}

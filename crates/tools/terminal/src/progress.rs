@@ -1,0 +1,84 @@
+//! Progress reporting: a redrawn status line on a terminal, otherwise periodic log lines.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanDuration};
+use keld_env::{Clock, Monotonic};
+
+use crate::console::Terminal;
+
+/// Interval between redraws on a terminal.
+const DRAW_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Interval between lines when standard error is not a terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A rate-limited progress reporter.
+#[derive(Debug)]
+pub struct Progress {
+    clock: Arc<dyn Clock>,
+    began: Monotonic,
+    told: Monotonic,
+}
+
+impl Progress {
+    pub fn new(clock: &Arc<dyn Clock>) -> Self {
+        let began = clock.monotonic();
+        Self { clock: Arc::clone(clock), began, told: began }
+    }
+
+    pub fn elapsed(&self) -> Duration {
+        self.clock.monotonic() - self.began
+    }
+
+    /// Reports progress if the interval has elapsed.
+    pub fn tell(&mut self, console: &mut Terminal, text: impl FnOnce(Duration) -> String) {
+        let now = self.clock.monotonic();
+        let interval = if console.is_watched { DRAW_INTERVAL } else { LINE_INTERVAL };
+        if now - self.told < interval {
+            return;
+        }
+        self.told = now;
+        let text = text(now - self.began);
+        if console.is_watched {
+            console.status(&text);
+        } else {
+            console.error(text);
+        }
+    }
+}
+
+/// Formats a throughput in bytes per second.
+pub fn rate(bytes: u64, elapsed: Duration) -> String {
+    let a_second = (bytes as f64 / elapsed.as_secs_f64().max(0.001)) as u64;
+    format!("{}/s", HumanBytes(a_second))
+}
+
+/// Formats the percentage done and the estimated time remaining.
+pub fn part(done: u64, all: u64, elapsed: Duration) -> String {
+    let percent = u128::from(done) * 100 / u128::from(all.max(1));
+    let left = u128::from(all.saturating_sub(done)) * elapsed.as_millis();
+    let left = left.checked_div(u128::from(done)).and_then(|ms| u64::try_from(ms).ok());
+    match left.map(Duration::from_millis) {
+        Some(left) if left > Duration::from_secs(1) => {
+            format!("{percent} %, about {} left", HumanDuration(left))
+        }
+        _ => format!("{percent} %"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_and_rates_are_for_people() {
+        let seconds = Duration::from_secs;
+        assert_eq!(part(25, 100, seconds(10)), "25 %, about 30 seconds left");
+        assert_eq!(part(0, 100, seconds(10)), "0 %");
+        assert_eq!(part(100, 100, seconds(10)), "100 %");
+        assert_eq!(part(0, 0, seconds(0)), "0 %");
+        assert_eq!(rate(10 << 20, seconds(2)), "5.00 MiB/s");
+    }
+}

@@ -1,0 +1,146 @@
+//! Writes consumed records to standard output. Offsets of records that were not written are not
+//! committed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use keld_client::{Consumer, ConsumerRecord};
+use keld_env::Env;
+use keld_types::{Offset, TopicPartition};
+
+use crate::console::Terminal;
+use keld_ops::failure::{Failure, Outcome};
+
+/// Bytes per write.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// How long shutdown waits for a slow reader of standard output.
+const READER_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// Writes a consumer's records and keeps its positions in step with the output.
+#[derive(Debug)]
+pub struct Receiving<'a> {
+    env: &'a Env,
+    pub console: &'a mut Terminal,
+    pub consumer: &'a mut Consumer,
+    /// Records written.
+    pub count: u64,
+    /// The write in progress.
+    under_way: Option<UnderWay>,
+}
+
+/// Partition offsets during a write.
+#[derive(Debug)]
+struct UnderWay {
+    /// The next offsets after the records already written.
+    written: Offsets,
+    /// The next offsets once the current write completes.
+    writing: Offsets,
+}
+
+impl UnderWay {
+    /// The state before any of `records` is written.
+    fn before(records: &[ConsumerRecord]) -> Self {
+        let mut start = Offsets::new();
+        for run in records.chunk_by(|one, next| one.partition == next.partition) {
+            if let Some(first) = run.first() {
+                start.entry(first.partition.clone()).or_insert(first.offset);
+            }
+        }
+        Self { writing: start.clone(), written: start }
+    }
+
+    /// Marks `records` as being written.
+    fn begin(&mut self, records: &[ConsumerRecord]) {
+        let runs = records.chunk_by(|one, next| one.partition == next.partition);
+        let lasts = runs.filter_map(|run| run.last());
+        self.writing.extend(lasts.map(|last| (last.partition.clone(), last.offset.next())));
+    }
+}
+
+impl<'a> Receiving<'a> {
+    pub fn new(env: &'a Env, console: &'a mut Terminal, consumer: &'a mut Consumer) -> Self {
+        Self { env, console, consumer, count: 0, under_way: None }
+    }
+
+    /// Whether `limit` records have been written.
+    pub fn is_full(&self, limit: Option<u64>) -> bool {
+        limit.is_some_and(|limit| self.count >= limit)
+    }
+
+    /// Writes polled records until the total reaches `limit`. `print` returns `None` to filter a
+    /// record out. The consumer is rewound to the first record that was over the limit or could not
+    /// be written.
+    pub async fn write(
+        &mut self,
+        records: &[ConsumerRecord],
+        limit: Option<u64>,
+        print: impl Fn(&ConsumerRecord) -> Option<Vec<u8>>,
+    ) -> Outcome {
+        let mut rest = records;
+        let under_way = self.under_way.insert(UnderWay::before(records));
+        while !rest.is_empty() {
+            let (mut bytes, mut taken, mut written) = (Vec::new(), 0, 0);
+            for record in rest {
+                if bytes.len() >= CHUNK_BYTES
+                    || limit.is_some_and(|limit| self.count + written >= limit)
+                {
+                    break;
+                }
+                taken += 1;
+                if let Some(text) = print(record) {
+                    bytes.extend(text);
+                    written += 1;
+                }
+            }
+            if taken == 0 {
+                return self.settle().await;
+            }
+            let (chunk, after) = rest.split_at(taken);
+            under_way.begin(chunk);
+            if written > 0 {
+                self.console.deliver(self.env, bytes).await;
+            }
+            if self.console.is_closed {
+                return self.settle().await;
+            }
+            under_way.written.clone_from(&under_way.writing);
+            self.count += written;
+            rest = after;
+        }
+        self.under_way = None;
+        Ok(())
+    }
+
+    /// Seeks the consumer to the end of the written output. Call this before closing the consumer,
+    /// because a write may have been interrupted.
+    pub async fn settle(&mut self) -> Outcome {
+        let Some(under_way) = self.under_way.take() else { return Ok(()) };
+        let clock = &*self.env.clock;
+        let is_delivering = self.console.is_delivering();
+        tokio::select! {
+            biased;
+            () = self.console.delivered() => {}
+            () = clock.sleep_until(clock.monotonic() + READER_TIMEOUT) => {
+                self.console.give_up_output();
+            }
+        }
+        let is_through = is_delivering && !self.console.is_closed;
+        let end = if is_through { under_way.writing } else { under_way.written };
+        for (partition, offset) in end {
+            self.consumer.seek(&partition, offset)?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails if standard output did not accept all records that the group consumed.
+pub fn check_written(console: &mut Terminal, group: &str) -> Outcome {
+    console.take_failure().map_or(Ok(()), |error| {
+        let message = format!("cannot write to standard output: {error}");
+        let hint = format!("group {group} goes on at the first record that was not written");
+        Err(Failure::failed(message).with_hint(hint))
+    })
+}
