@@ -268,7 +268,8 @@ impl RegexOptions {
 }
 
 impl InvalidCondition {
-    pub(crate) fn of_pattern(text: &str, error: &regex::Error) -> Self {
+    /// The error for a regular expression that does not compile.
+    pub fn of_pattern(text: &str, error: &regex::Error) -> Self {
         // The last line of the error has the cause. Earlier lines show the position.
         let reason = error.to_string();
         let reason = reason.lines().last().unwrap_or_default().trim_start_matches("error: ");

@@ -10,7 +10,7 @@ use keld_client::{
 };
 use keld_env::Env;
 
-pub(crate) use self::users::OF_CLIENTS as QUOTAS_OF_CLIENTS;
+pub use self::users::OF_CLIENTS as QUOTAS_OF_CLIENTS;
 use self::users::QuotaTarget;
 pub(super) use self::users::in_java;
 use crate::options::{OptionSpec, Options, flag, value};

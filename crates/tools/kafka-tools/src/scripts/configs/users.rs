@@ -16,7 +16,7 @@ const USERS: &str = "users";
 const CLIENTS: &str = "clients";
 const IPS: &str = "ips";
 /// Quotas of users and clients.
-pub(crate) const OF_CLIENTS: [&str; 4] =
+pub const OF_CLIENTS: [&str; 4] =
     ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
 const OF_ADDRESSES: [&str; 1] = ["connection_creation_rate"];
 
