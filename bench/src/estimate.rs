@@ -88,7 +88,7 @@ mod tests {
             environment: serde_json::Map::new(),
         };
         line.environment.insert(WALL.to_owned(), 100.5.into());
-        std::fs::write(folder.path().join("p1.jsonl"), line.to_line()).unwrap();
+        std::fs::write(folder.path().join("produce.jsonl"), line.to_line()).unwrap();
         let known = Estimates::read(PLAN, folder.path());
         assert_eq!(known.of_run(scenario.id, case, subject), 100.5);
         let more = 2.0 * (100.5 - case.run_seconds as f64);

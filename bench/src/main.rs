@@ -55,7 +55,7 @@ const MINUTES: u32 = 30;
 const MINUTES_QUICK: u32 = 1;
 
 #[derive(Parser)]
-#[command(name = "keld-bench", about = "Measures Keld beside Apache Kafka")]
+#[command(name = "keld-bench", about = "Benchmarks Keld against Apache Kafka")]
 struct Arguments {
     #[command(subcommand)]
     verb: Verb,
@@ -69,8 +69,8 @@ enum Verb {
     Ceiling { address: SocketAddr },
     /// Regenerate tables and plots from the raw results
     Report {
-        /// Directory of the raw results and the generated pages
-        #[arg(long, default_value = "docs/benchmarks")]
+        /// Directory of the raw results
+        #[arg(long, default_value = "docs/benchmarks/data")]
         out: PathBuf,
     },
     /// Run the raw driver, which sends prepared requests on plain sockets
@@ -101,7 +101,7 @@ struct RunArguments {
     /// Rounds per case
     #[arg(long)]
     rounds: Option<u32>,
-    /// Duration of the soak test (p16)
+    /// Duration of the soak test, in minutes
     #[arg(long)]
     minutes: Option<u32>,
     /// Only cases with this text in their name
@@ -125,7 +125,7 @@ struct RunArguments {
     /// Directory for the servers' data
     #[arg(long, default_value = "target/bench")]
     scratch: PathBuf,
-    /// Directory for the results [default: docs/benchmarks, with --quick target/bench/quick]
+    /// Directory for the results [default: docs/benchmarks/data, with --quick target/bench/quick]
     #[arg(long)]
     out: Option<PathBuf>,
 }
@@ -169,7 +169,8 @@ fn main() -> ExitCode {
         Verb::SyncMethods { dir } => sync_methods::run(&dir),
         Verb::Memory { bytes } => probe::hold(bytes),
         Verb::Node(NodeArguments { keld, kafka, runs, out }) => {
-            node::run(&Options { keld, kafka_jars: kafka, runs, out })
+            let options = Options { keld, kafka_jars: kafka, runs, out };
+            node::run(&options).and_then(|()| report::write(&options.out))
         }
     };
     match result {
@@ -193,7 +194,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
         only: arguments.case.map(|text| &*text.leak()),
     };
     let here = std::env::current_dir()?;
-    let quick = if plan.quick { "target/bench/quick" } else { "docs/benchmarks" };
+    let quick = if plan.quick { "target/bench/quick" } else { "docs/benchmarks/data" };
     let out = here.join(arguments.out.unwrap_or_else(|| PathBuf::from(quick)));
     if arguments.list {
         list(plan, &out, &chosen);
@@ -216,6 +217,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     let mut runner = Runner::new(plan, tools, out.clone(), session()?)?;
     let failed = runner.run(&chosen);
     report::write(&out)?;
+    eprint!("{}", report::goals(&out, &chosen)?);
     eprintln!("results are in {}", out.display());
     if failed.is_empty() {
         return Ok(());
@@ -223,7 +225,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     for one in &failed {
         eprintln!("failed: {one}");
     }
-    bail!("{} runs failed; the pages name them", failed.len())
+    bail!("{} runs failed; see the lines above", failed.len())
 }
 
 fn choose(all: Vec<Scenario>, names: &[String]) -> anyhow::Result<Vec<Scenario>> {
@@ -231,12 +233,12 @@ fn choose(all: Vec<Scenario>, names: &[String]) -> anyhow::Result<Vec<Scenario>>
         return Ok(all);
     }
     for name in names {
-        let known = all.iter().any(|scenario| scenario.id.eq_ignore_ascii_case(name));
+        let known = all.iter().any(|scenario| scenario.id == scenarios::current_id(name));
         let ids: Vec<&str> = all.iter().map(|scenario| scenario.id).collect();
         anyhow::ensure!(known, "no scenario {name}; there are {}", ids.join(", "));
     }
     // Keep the built-in order, which minimizes server restarts.
-    let named = |one: &Scenario| names.iter().any(|name| one.id.eq_ignore_ascii_case(name));
+    let named = |one: &Scenario| names.iter().any(|name| one.id == scenarios::current_id(name));
     Ok(all.into_iter().filter(named).collect())
 }
 
@@ -244,13 +246,13 @@ fn choose(all: Vec<Scenario>, names: &[String]) -> anyhow::Result<Vec<Scenario>>
 fn list(plan: Plan, out: &Path, chosen: &[Scenario]) {
     let estimates = Estimates::read(plan, out);
     let mut all = 0.0;
-    println!("{:<6} {:>7}  at this number of rounds", "", "minutes");
+    println!("{:<16} {:>7}  at this number of rounds", "", "minutes");
     for scenario in chosen {
         let seconds = estimates.of(scenario);
         all += seconds;
-        println!("{:<6} {:>7}  {}", scenario.id, runner::minutes(seconds), scenario.title);
+        println!("{:<16} {:>7}  {}", scenario.id, runner::minutes(seconds), scenario.title);
     }
-    println!("{:<6} {:>7}", "", runner::minutes(all));
+    println!("{:<16} {:>7}", "", runner::minutes(all));
 }
 
 /// A session's name: its UTC start time, to the second.

@@ -1,4 +1,4 @@
-//! The stored result of one run of one subject: a JSON line in `docs/benchmarks/<scenario>.jsonl`.
+//! The stored result of one run of one subject: a JSON line in `docs/benchmarks/data/<scenario>.jsonl`.
 
 use anyhow::Context;
 use serde_json::{Map, Value, json};
@@ -107,7 +107,7 @@ mod tests {
         let measurement = Measurement {
             session: "2026-01-02T03:04:05Z".to_owned(),
             quick: true,
-            scenario: "p1".to_owned(),
+            scenario: "produce".to_owned(),
             case: "64 KiB".to_owned(),
             subject: Subject::KafkaFlush,
             round: 3,

@@ -33,12 +33,6 @@ enum Verb {
     Start,
 }
 
-struct Figures {
-    start_ms: Vec<f64>,
-    resident_mb: Vec<f64>,
-    idle_percent: Vec<f64>,
-}
-
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     fs::create_dir_all(&options.out)?;
     let binary_mb = fs::metadata(&options.keld).context("the keld binary")?.len() as f64 / 1e6;
@@ -68,36 +62,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         subjects.push(Subject { name: "kafka", command: &kafka });
     }
     let mut raw = fs::File::create(options.out.join("node.jsonl"))?;
-    let mut table = String::from(
-        "| system | start to first answer, ms | idle memory (RSS), MB | idle CPU, % of a core |\n\
-         |---|---|---|---|\n",
-    );
     for subject in &subjects {
-        let figures = measure(subject, options.runs, &mut raw)?;
-        table.push_str(&format!(
-            "| {} | {} | {} | {} |\n",
-            subject.name,
-            spread(figures.start_ms, 1),
-            spread(figures.resident_mb, 1),
-            spread(figures.idle_percent, 2),
-        ));
+        measure(subject, options.runs, &mut raw)?;
     }
     writeln!(raw, "{}", json!({"system": "keld", "figure": "binary_mb", "value": binary_mb}))?;
-    let page = format!(
-        "# The node by itself\n\nMade by `cargo xtask bench node`: median [least to most] of {} runs on one machine; raw figures in `docs/benchmarks/node.jsonl`.\n\
-         Each run formats a fresh directory, starts the binary of the packages (Apache Kafka {}: the jars, 1 GB heap), asks ApiVersions until it is answered, waits {} s, then watches {} s of idleness.\n\n{table}\nThe binary of the packages has {binary_mb:.1} MB; that of `cargo install`, which is not optimized as a whole, is larger.\n",
-        options.runs,
-        jars.as_deref().map(crate::tools::version).unwrap_or_default(),
-        SETTLE.as_secs(),
-        IDLE.as_secs()
-    );
-    fs::write(options.out.join("node.md"), &page)?;
-    println!("{page}");
     Ok(())
 }
 
-fn measure(subject: &Subject<'_>, runs: usize, raw: &mut fs::File) -> anyhow::Result<Figures> {
-    let mut figures = Figures { start_ms: vec![], resident_mb: vec![], idle_percent: vec![] };
+fn measure(subject: &Subject<'_>, runs: usize, raw: &mut fs::File) -> anyhow::Result<()> {
     for run in 1..=runs {
         eprintln!("{}: run {run} of {runs}", subject.name);
         let dir = tempfile::tempdir()?;
@@ -120,17 +92,7 @@ fn measure(subject: &Subject<'_>, runs: usize, raw: &mut fs::File) -> anyhow::Re
             json!({"system": subject.name, "run": run, "start_ms": start_ms,
                    "resident_mb": resident_mb, "idle_percent": idle_percent})
         )?;
-        figures.start_ms.push(start_ms);
-        figures.resident_mb.push(resident_mb);
-        figures.idle_percent.push(idle_percent);
+        eprintln!("  start {start_ms:.1} ms, idle {resident_mb:.1} MB, {idle_percent:.2} % CPU");
     }
-    Ok(figures)
-}
-
-/// `median [least to most]`.
-fn spread(mut values: Vec<f64>, decimals: usize) -> String {
-    values.sort_by(f64::total_cmp);
-    let at = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
-    let last = values.len().saturating_sub(1);
-    format!("{:.decimals$} [{:.decimals$} to {:.decimals$}]", at(last / 2), at(0), at(last))
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! Profiles the broker under several workloads with `perf` and draws flame graphs.
 //!
 //! `cargo xtask bench profile` rebuilds the release binary with symbols and frame pointers, so that
-//! call graphs are complete. The graphs are `p1-flame.svg` and so on. Each function's self time
+//! call graphs are complete. The graphs are `produce-flame.svg` and so on. Each function's self time
 //! goes to `profile.jsonl`, from which the report builds its tables.
 
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ sysctl kernel.perf_event_paranoid=1 kernel.kptr_restrict=0";
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Workloads to profile: p1, p1f, p2, p4, p6, p7 (default: all)
+    /// Scenarios to profile (default: all that have a profile)
     scenarios: Vec<String>,
     /// The release binary, built with symbols and frame pointers
     #[arg(long)]
@@ -63,7 +63,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value = "target/bench")]
     scratch: PathBuf,
     /// Directory for the graphs
-    #[arg(long, default_value = "docs/benchmarks")]
+    #[arg(long, default_value = "docs/benchmarks/data")]
     out: PathBuf,
 }
 
@@ -87,8 +87,8 @@ const TOPIC: &str = "profiled";
 
 const LOADS: [Load; 6] = [
     Load {
-        id: "p1",
-        title: "P1: raw driver, batches of 63 records of 1 KiB, one connection, five under way, acks=1",
+        id: "produce",
+        title: "produce: raw driver, batches of 63 records of 1 KiB, five requests in flight, acks=1",
         subject: Subject::KeldReplicated,
         nodes: 1,
         command: |tools, server, seconds| {
@@ -98,15 +98,15 @@ const LOADS: [Load; 6] = [
         },
     },
     Load {
-        id: "p1f",
-        title: "P1f: librdkafka, 200,000 records of 1 KiB a second in batches of 64 KiB, fsync",
+        id: "produce-fsync",
+        title: "produce-fsync: librdkafka, 200,000 records/s of 1 KiB in 64 KiB batches",
         subject: Subject::KeldFsync,
         nodes: 1,
         command: |tools, server, seconds| Ok(in_batches(tools, server, 200_000, seconds)),
     },
     Load {
-        id: "p2",
-        title: "P2: librdkafka, 250,000 records of 1 KiB a second in batches of 1 MB, three nodes together",
+        id: "replication",
+        title: "replication: librdkafka, 250,000 records/s of 1 KiB in 1 MB batches, all three nodes",
         subject: Subject::KeldReplicated,
         nodes: 3,
         command: |tools, server, seconds| {
@@ -116,8 +116,8 @@ const LOADS: [Load; 6] = [
         },
     },
     Load {
-        id: "p4",
-        title: "P4: raw driver, one record of 100 bytes a request, one connection, one under way",
+        id: "small-records",
+        title: "small-records: raw driver, one 100-byte record per request, one request in flight",
         subject: Subject::KeldReplicated,
         nodes: 1,
         command: |tools, server, seconds| {
@@ -127,8 +127,8 @@ const LOADS: [Load; 6] = [
         },
     },
     Load {
-        id: "p6",
-        title: "P6: librdkafka, 10,000 records of 1 KiB a second, produced and consumed one by one",
+        id: "latency",
+        title: "latency: librdkafka, 10,000 single records/s of 1 KiB, produced and consumed",
         subject: Subject::KeldReplicated,
         nodes: 1,
         command: |tools, server, seconds| {
@@ -140,8 +140,8 @@ const LOADS: [Load; 6] = [
         },
     },
     Load {
-        id: "p7",
-        title: "P7: librdkafka, idempotent, 100,000 records of 1 KiB a second in batches of 64 KiB, fsync",
+        id: "idempotence",
+        title: "idempotence: librdkafka, 100,000 records/s of 1 KiB in 64 KiB batches, fsync",
         subject: Subject::KeldFsync,
         nodes: 1,
         command: |tools, server, seconds| {
@@ -182,10 +182,11 @@ pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
     }
     let named = |load: &&Load| {
         let names = &arguments.scenarios;
-        names.is_empty() || names.iter().any(|name| name.eq_ignore_ascii_case(load.id))
+        names.is_empty() || names.iter().any(|name| crate::scenarios::current_id(name) == load.id)
     };
     let chosen: Vec<&Load> = LOADS.iter().filter(named).collect();
-    ensure!(!chosen.is_empty(), "there are profiles of p1, p1f, p2, p4, p6 and p7");
+    let ids = LOADS.map(|load| load.id).join(", ");
+    ensure!(!chosen.is_empty(), "no such profile; choose from {ids}");
     let path = arguments.out.join(FILE);
     let old = fs::read_to_string(&path).unwrap_or_default();
     let is_new =
@@ -314,9 +315,11 @@ mod tests {
     fn a_graph_is_drawn_of_folded_stacks() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("flame.svg");
-        let load = LOADS.iter().find(|load| load.id == "p6").unwrap();
+        let load = LOADS.iter().find(|load| load.id == "latency").unwrap();
         draw(load, FOLDED, &path).unwrap();
         let svg = fs::read_to_string(path).unwrap();
-        assert!(svg.contains("<svg") && svg.contains("copy") && svg.contains("P6: librdkafka"));
+        assert!(
+            svg.contains("<svg") && svg.contains("copy") && svg.contains("latency: librdkafka")
+        );
     }
 }

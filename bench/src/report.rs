@@ -1,127 +1,145 @@
-//! Generates the report's tables and plots from the raw results.
+//! Generates the result tables and plots from the raw results.
 //!
-//! It writes `<scenario>.md` for each scenario with results, an overview `README.md` with plots,
-//! `profiles.md`, and the summary in the project's README. Hand-written text comes from `notes.md`.
+//! The pages in `docs/benchmarks` and the project's README are written by hand. A line
+//! `<!-- bench: NAME -->` in them starts a generated block, and `<!-- /bench -->` ends it. Results
+//! in any other directory go to one page, `results.md`, in that directory.
+//!
 //! The output is deterministic. It uses each case's latest session and each round's last attempt.
 //! Invalid runs are used, and marked, only if a subject has no valid one.
 
-mod figures;
-mod notes;
-mod overview;
-mod page;
+mod case_result;
+mod headlines;
 mod plot;
 mod profiles;
-mod short;
+mod standalone;
+mod table;
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, bail};
+use serde_json::Value;
 
 use crate::measurement::Measurement;
 use crate::scenario::{Plan, Scenario};
 use crate::scenarios;
-use figures::{CaseResult, results_of};
-use notes::Notes;
+use case_result::{CaseResult, results_of};
 
-/// The directory of the official results, which the project's README summarizes.
-const DIRECTORY: &str = "docs/benchmarks";
+/// The directory of the published raw results, relative to the repository.
+const PUBLISHED: &str = "docs/benchmarks/data";
+
+const BLOCK_START: &str = "<!-- bench: ";
+const BLOCK_END: &str = "<!-- /bench -->\n";
 
 /// The results of one scenario.
-pub(crate) struct Results {
+pub(crate) struct ScenarioResult {
     scenario: Scenario,
     cases: Vec<CaseResult>,
 }
 
-/// Writes all pages and plots of the raw lines in `directory`.
+/// Writes the plots of the raw results in `directory`, and updates the pages that show them.
 pub(crate) fn write(directory: &Path) -> anyhow::Result<()> {
     let all = results(directory)?;
-    let notes = Notes::read(directory)?;
-    for results in &all {
-        let path = directory.join(format!("{}.md", results.scenario.id));
-        put(&path, &page::of(results, &notes))?;
+    plot::write(directory, &all)?;
+    let blocks = blocks(directory, &all)?;
+    if !directory.ends_with(PUBLISHED) {
+        let section = |(name, text): &(String, String)| format!("\n## {name}\n\n{text}");
+        let sections: String = blocks.iter().map(section).collect();
+        return put(&directory.join("results.md"), &format!("# Benchmark results\n{sections}"));
     }
-    let profiles = profiles::of(directory, &notes)?;
-    if let Some(page) = &profiles {
-        put(&directory.join("profiles.md"), page)?;
-    }
-    let plots = plot::write(directory, &all)?;
-    let beside = Beside { node: directory.join("node.md").is_file(), profiles: profiles.is_some() };
-    put(&directory.join("README.md"), &overview::of(&all, &plots, beside, &notes))?;
-    let readme = Path::new("README.md");
-    if directory.ends_with(DIRECTORY)
-        && let Some(text) = short::filled(&fs::read_to_string(readme)?, &all)
-    {
-        put(readme, &text)?;
+    for page in pages(&directory.join("../../.."))? {
+        let text = fill(&fs::read_to_string(&page)?, &blocks);
+        put(&page, &text.with_context(|| page.display().to_string())?)?;
     }
     Ok(())
 }
 
-/// Loads the results of every scenario, sorted by number rather than run order.
-fn results(directory: &Path) -> anyhow::Result<Vec<Results>> {
-    let mut all = Vec::new();
-    for scenario in scenarios::all() {
-        let Some(lines) = read(&directory.join(format!("{}.jsonl", scenario.id)))? else {
-            continue;
-        };
-        let plan = Plan {
-            quick: lines.iter().all(|line| line.quick),
-            rounds: 1,
-            minutes: 1,
-            within: None,
-            only: None,
-        };
-        let cases: Vec<CaseResult> = (scenario.cases)(plan)
-            .into_iter()
-            .filter_map(|case| results_of(case, &lines))
-            .collect();
-        if !cases.is_empty() {
-            all.push(Results { scenario, cases });
+/// Lists the goals of these scenarios and whether the results in `directory` reach them.
+pub(crate) fn goals(directory: &Path, scenarios: &[Scenario]) -> anyhow::Result<String> {
+    let mut text = String::new();
+    for result in results(directory)? {
+        let id = result.scenario.id;
+        if scenarios.iter().any(|scenario| scenario.id == id) {
+            text.extend(result.cases.iter().map(|case| table::goals(id, case)));
         }
     }
-    all.sort_by_key(|results| number(results.scenario.id));
+    Ok(text)
+}
+
+/// The pages that may contain generated blocks.
+fn pages(repository: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut pages = vec![repository.join("README.md")];
+    for entry in fs::read_dir(repository.join("docs/benchmarks"))? {
+        pages.push(entry?.path());
+    }
+    pages.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
+    Ok(pages)
+}
+
+/// The name and text of every block for which there are results.
+fn blocks(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<Vec<(String, String)>> {
+    let node = json_lines(&directory.join("node.jsonl"))?;
+    let tools = json_lines(&directory.join("tools.jsonl"))?;
+    let mut blocks = vec![
+        ("default-headlines".to_owned(), headlines::defaults(all, &node)),
+        ("matched-headlines".to_owned(), headlines::matched(all)),
+    ];
+    blocks.extend(all.iter().map(|result| (result.scenario.id.to_owned(), table::render(result))));
+    blocks.extend((!node.is_empty()).then(|| ("node".to_owned(), standalone::node(&node))));
+    blocks.extend((!tools.is_empty()).then(|| ("tools".to_owned(), standalone::tools(&tools))));
+    blocks.extend(json_lines(&directory.join(crate::profile::FILE))?.iter().map(profiles::block));
+    Ok(blocks)
+}
+
+/// Replaces the content of each block in a page.
+fn fill(page: &str, blocks: &[(String, String)]) -> anyhow::Result<String> {
+    let (mut filled, mut rest) = (String::new(), page);
+    while let Some((before, block)) = rest.split_once(BLOCK_START) {
+        let (name, block) = block.split_once(" -->\n").context("a block has no name")?;
+        let Some((_, text)) = blocks.iter().find(|(known, _)| known == name) else {
+            bail!("there are no results for the block `{name}`");
+        };
+        filled += &format!("{before}{BLOCK_START}{name} -->\n\n{text}\n{BLOCK_END}");
+        rest = block.split_once(BLOCK_END).with_context(|| format!("`{name}` does not end"))?.1;
+    }
+    Ok(filled + rest)
+}
+
+/// Loads the results of every scenario that has any.
+fn results(directory: &Path) -> anyhow::Result<Vec<ScenarioResult>> {
+    let mut all = Vec::new();
+    for scenario in scenarios::all() {
+        let path = directory.join(format!("{}.jsonl", scenario.id));
+        let runs = parse_lines(&path, Measurement::from_line)?;
+        let quick = runs.iter().all(|run| run.quick);
+        let plan = Plan { quick, rounds: 1, minutes: 1, within: None, only: None };
+        let cases = (scenario.cases)(plan).into_iter();
+        let cases: Vec<CaseResult> = cases.filter_map(|case| results_of(case, &runs)).collect();
+        if !cases.is_empty() {
+            all.push(ScenarioResult { scenario, cases });
+        }
+    }
     Ok(all)
-}
-
-/// Which optional pages exist.
-#[derive(Clone, Copy, Debug)]
-struct Beside {
-    node: bool,
-    profiles: bool,
-}
-
-/// `p10` comes after `p9`, `p1f` after `p1`.
-fn number(id: &str) -> (u32, &str) {
-    let rest = id.trim_start_matches('p');
-    let end = rest.find(|one: char| !one.is_ascii_digit()).unwrap_or(rest.len());
-    (rest[..end].parse().unwrap_or(u32::MAX), &rest[end..])
-}
-
-/// A scenario's display name, such as `P1f`.
-fn code(results: &Results) -> String {
-    let id = results.scenario.id;
-    id.strip_prefix('p').map_or_else(|| id.to_owned(), |rest| format!("P{rest}"))
 }
 
 fn put(path: &Path, text: &str) -> anyhow::Result<()> {
     fs::write(path, text).with_context(|| format!("write {}", path.display()))
 }
 
-/// The raw lines of a file, if it is there.
-fn read(path: &Path) -> anyhow::Result<Option<Vec<Measurement>>> {
+fn json_lines(path: &Path) -> anyhow::Result<Vec<Value>> {
+    parse_lines(path, |line| Ok(serde_json::from_str(line)?))
+}
+
+/// Parses each line of a file. A missing file has no lines.
+fn parse_lines<T>(path: &Path, parse: fn(&str) -> anyhow::Result<T>) -> anyhow::Result<Vec<T>> {
     let text = match fs::read_to_string(path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+        other => other.with_context(|| format!("read {}", path.display()))?,
     };
-    text.lines()
-        .enumerate()
-        .map(|(at, line)| {
-            Measurement::from_line(line)
-                .with_context(|| format!("line {} of {}", at + 1, path.display()))
-        })
-        .collect::<anyhow::Result<Vec<_>>>()
-        .map(Some)
+    let parse = |(index, line): (usize, &str)| {
+        parse(line).with_context(|| format!("line {} of {}", index + 1, path.display()))
+    };
+    text.lines().enumerate().map(parse).collect()
 }
 
 #[cfg(test)]

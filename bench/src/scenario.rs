@@ -55,15 +55,12 @@ impl Plan {
     }
 }
 
-/// One page of results.
+/// A group of related cases. Its setup is described above its table in `docs/benchmarks`.
 #[derive(Clone, Copy)]
 pub(crate) struct Scenario {
-    /// The ID, such as `p1`, which also names the result files.
+    /// The ID, such as `produce`, which also names the file of raw results.
     pub(crate) id: &'static str,
     pub(crate) title: &'static str,
-    /// The setup that a reader needs to interpret the results: acks, partitions, record size,
-    /// batch, linger, client and volume.
-    pub(crate) about: &'static str,
     pub(crate) cases: fn(Plan) -> Vec<Case>,
 }
 

@@ -1,35 +1,35 @@
 //! All scenarios, in the order in which they are run.
 
+mod acl_overhead;
+mod admin;
+mod catch_up;
+mod cluster_restart;
+mod compaction;
+mod compression;
 mod console;
 mod events;
+mod failover;
+mod fan_out;
 mod groups;
+mod idempotence;
+mod idle;
+mod latency;
 mod links;
-mod p1;
-mod p10;
-mod p10c;
-mod p11;
-mod p12;
-mod p13;
-mod p14;
-mod p15;
-mod p16;
-mod p1f;
-mod p1g;
-mod p1t;
-mod p2;
-mod p2m;
-mod p3;
-mod p4;
-mod p5;
-mod p6;
-mod p7;
-mod p8;
-mod p9;
+mod many_partitions;
 mod produce;
+mod produce_fsync;
+mod producers;
+mod reassignment;
+mod replication;
 mod schemas;
+mod small_records;
+mod soak;
+mod startup;
 mod streams;
 mod support;
+mod tls;
 mod transactions;
+mod tuned_kafka;
 mod writer;
 
 pub(crate) use support::Beside;
@@ -40,33 +40,61 @@ use crate::scenario::Scenario;
 /// warm clusters, then those that start their own.
 pub(crate) fn all() -> Vec<Scenario> {
     vec![
-        p1::P1,
-        p1f::P1F,
-        p3::P3,
-        p4::P4,
-        p5::P5,
-        p6::P6,
-        p7::P7,
-        p8::P8,
-        p13::P13,
-        p14::P14,
-        p15::P15,
-        transactions::TRANSACTIONS,
-        groups::GROUPS,
-        streams::STREAMS,
-        p1g::P1G,
-        p1t::P1T,
-        p2::P2,
-        p11::P11,
-        p9::P9,
-        p10::P10,
-        p10c::P10C,
-        p2m::P2M,
-        p12::P12,
-        schemas::SCHEMAS,
-        console::CONSOLE,
-        links::LINKS,
-        events::EVENTS,
-        p16::P16,
+        produce::SCENARIO,
+        produce_fsync::SCENARIO,
+        many_partitions::SCENARIO,
+        small_records::SCENARIO,
+        catch_up::SCENARIO,
+        latency::SCENARIO,
+        idempotence::SCENARIO,
+        fan_out::SCENARIO,
+        tls::SCENARIO,
+        compression::SCENARIO,
+        admin::SCENARIO,
+        transactions::SCENARIO,
+        groups::SCENARIO,
+        streams::SCENARIO,
+        acl_overhead::SCENARIO,
+        tuned_kafka::SCENARIO,
+        replication::SCENARIO,
+        failover::SCENARIO,
+        compaction::SCENARIO,
+        startup::SCENARIO,
+        cluster_restart::SCENARIO,
+        reassignment::SCENARIO,
+        idle::SCENARIO,
+        schemas::SCENARIO,
+        console::SCENARIO,
+        links::SCENARIO,
+        events::SCENARIO,
+        soak::SCENARIO,
     ]
+}
+
+/// The current ID of a scenario. The IDs of earlier releases, such as `p1`, are still accepted.
+pub(crate) fn current_id(name: &str) -> &str {
+    match name.to_ascii_lowercase().as_str() {
+        "p1" => "produce",
+        "p1f" => "produce-fsync",
+        "p1g" => "acl-overhead",
+        "p1t" => "tuned-kafka",
+        "p2" => "replication",
+        "p2m" => "reassignment",
+        "p3" => "many-partitions",
+        "p4" => "small-records",
+        "p5" => "catch-up",
+        "p6" => "latency",
+        "p7" => "idempotence",
+        "p8" => "fan-out",
+        "p9" => "compaction",
+        "p10" => "startup",
+        "p10c" => "cluster-restart",
+        "p11" => "failover",
+        "p12" => "idle",
+        "p13" => "tls",
+        "p14" => "compression",
+        "p15" => "admin",
+        "p16" => "soak",
+        _ => name,
+    }
 }

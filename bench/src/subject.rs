@@ -89,7 +89,26 @@ impl Subject {
         Self::Rsyslog,
     ];
 
-    /// The name in raw lines and tables.
+    /// The column heading in result tables.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Ceiling => "Null broker",
+            Self::KeldFsync => "Keld `fsync`",
+            Self::KeldReplicated => "Keld `replicated`",
+            Self::KeldMemory => "Keld `memory`",
+            Self::KeldGuarded => "Keld with ACLs",
+            Self::Kafka => "Kafka",
+            Self::KafkaFlush => "Kafka with fsync",
+            Self::KafkaTuned => "Kafka, tuned",
+            Self::KeldStreams => "`keld-streams`",
+            Self::KafkaStreams => "Kafka Streams",
+            Self::MirrorMaker => "MirrorMaker 2",
+            Self::Debezium => "Debezium",
+            Self::Rsyslog => "rsyslog",
+        }
+    }
+
+    /// The name in the raw results and in plots.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Ceiling => "ceiling",

@@ -24,38 +24,34 @@ const CLIENT_TARGET: &str = "target/bench-client";
 const PROFILE_TARGET: &str = "target/bench-profile";
 
 const HELP: &str = "\
-Measures the binary of Keld's packages beside Apache Kafka 4.4.0 on this machine
+Benchmarks Keld's packaged binary against Apache Kafka 4.4.0 on this machine
 
 Usage: cargo xtask bench [SCENARIO…] [OPTIONS]
 
-Without a scenario it runs all of them. Leave the machine alone meanwhile: runs in which other
-programs use more than 5 % of it are void and are repeated. Every run is written when it is over, so
-an interrupted session keeps what it has; `report` makes pages of it.
+Without a scenario, all are run. Keep the machine idle: a run during which other programs use more
+than 5 % of the CPU is invalid and is repeated. Each result is saved as soon as its run ends, so an
+interrupted session loses nothing, and `report` updates the pages.
 
 Options:
-  --list         say which scenarios there are, and how long each takes at the rounds asked for
-  --quick        small volumes, one round, no repetition: shows in 35 minutes that everything works;
-                 results go to target/bench/quick
-  --rounds N     rounds of every case; 5 without it
-  --within N     minutes that all may take: void runs are repeated, and further rounds run, only
-                 while there is time for it
-  --case TEXT    only cases with this text in their name
-  --minutes N    how long the soak (p16) lasts; 30 without it
-  --out FOLDER   where results go; docs/benchmarks without it
+  --list         list the scenarios and their estimated durations
+  --quick        smoke test (35 minutes): small volumes, one round, results in target/bench/quick
+  --rounds N     rounds per case [default: 5]
+  --within N     time budget in minutes; retries and later rounds are skipped to meet it
+  --case TEXT    run only the cases whose name contains TEXT
+  --minutes N    duration of the soak test [default: 30]
+  --out DIR      directory for the raw results [default: docs/benchmarks/data]
 
-Instead of a scenario:
-  report         only write tables and plots again, from the raw lines in docs/benchmarks and the
-                 texts in docs/benchmarks/notes.md
-  profile        flame graphs of P1, P1f, P2, P4, P6 and P7 (needs perf), by a build of their own
-  node           the node by itself: start, idle memory, size
-  tools          how fast a topic is saved, loaded and looked through; --gigabytes N of it (5)
+In place of a scenario:
+  report         regenerate the tables and plots from the raw results
+  profile        record flame graphs with perf, using a separate build
+  node           measure startup time, idle memory and binary size
+  tools          measure topic save, load and search; --gigabytes N sets the size [default: 5]
 
-Needs a JDK 17 or later, mvn to get Kafka once, and cc, make and OpenSSL (Debian: libssl-dev)
-for librdkafka.
+Requires JDK 17 or later, Maven, and for librdkafka cc, make and OpenSSL (Debian: libssl-dev).
 
 Example:
-  cargo xtask bench p1 p6
-  cargo xtask bench p1 p4 --rounds 2 --list
+  cargo xtask bench produce latency
+  cargo xtask bench small-records --rounds 2 --list
 ";
 
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
@@ -73,7 +69,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         return bench(&["report"], &arguments[1..]);
     }
     if first == Some("tools") {
-        return tools::run(&arguments[1..]);
+        tools::run(&arguments[1..])?;
+        return bench(&["report"], &[]);
     }
     let client = format!("{CLIENT_TARGET}/release/keld-bench-client");
     if first == Some("profile") {
@@ -99,7 +96,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     setup::connector_jars()?;
     setup::debezium_jars()?;
     if first == Some("node") {
-        let node = ["node", "--keld", keld, "--kafka", JARS, "--out", "docs/benchmarks"];
+        let node = ["node", "--keld", keld, "--kafka", JARS, "--out", "docs/benchmarks/data"];
         return bench(&node, &arguments[1..]);
     }
     bench(&["run", "--keld", keld, "--kafka", JARS, "--client", &client], arguments)

@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 use super::record_batch;
 use crate::server::now;
 
-/// The same batch shape as the raw driver uses in P1.
+/// The same batch shape as the raw driver uses in the `produce` scenario.
 const RECORDS: usize = 63;
 const RECORD_BYTES: usize = 1024;
 

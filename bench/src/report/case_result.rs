@@ -14,8 +14,6 @@ pub(crate) struct CaseResult {
     pub(super) case: Case,
     /// At most one run per subject and round, all from one session.
     pub(super) lines: Vec<Measurement>,
-    /// Number of invalid attempts.
-    pub(super) void_attempts: usize,
     /// Subjects that have only invalid runs.
     pub(super) noisy: Vec<Subject>,
     /// Runs whose last attempt failed, as `(subject, round, reason)`.
@@ -27,9 +25,7 @@ pub(super) fn results_of(case: Case, lines: &[Measurement]) -> Option<CaseResult
     let of_case = || lines.iter().filter(|line| line.case == case.name);
     let session = of_case().map(|line| line.session.clone()).max()?;
     let mut rounds: BTreeMap<(Subject, u32), &Measurement> = BTreeMap::new();
-    let mut void_attempts = 0;
     for line in of_case().filter(|line| line.session == session) {
-        void_attempts += usize::from(line.void.is_some() && line.failed().is_none());
         let last = rounds.entry((line.subject, line.round)).or_insert(line);
         if line.attempt >= last.attempt {
             *last = line;
@@ -48,7 +44,7 @@ pub(super) fn results_of(case: Case, lines: &[Measurement]) -> Option<CaseResult
     });
     let counts = |line: &&&Measurement| line.void.is_none() || noisy.contains(&line.subject);
     let lines = rounds.values().filter(counts).map(|line| (*line).clone()).collect();
-    Some(CaseResult { case, lines, void_attempts, noisy, failed })
+    Some(CaseResult { case, lines, noisy, failed })
 }
 
 /// Whether a goal was reached.
@@ -64,9 +60,9 @@ pub(super) enum Verdict {
 impl Verdict {
     pub(super) fn word(self) -> &'static str {
         match self {
-            Self::Reached => "yes",
-            Self::Barely => "yes, but within the noise",
-            Self::Missed => "**no**",
+            Self::Reached => "reached",
+            Self::Barely => "reached, within the noise",
+            Self::Missed => "MISSED",
         }
     }
 }
@@ -79,10 +75,6 @@ pub(super) struct Judged {
     pub(super) other: Option<Subject>,
     /// The target, such as `≥ 1.60×` or `≤ 0.05 s`.
     pub(super) wanted: String,
-    /// Each side's median and their ratio, if measured.
-    pub(super) ours: Option<f64>,
-    pub(super) theirs: Option<f64>,
-    pub(super) ratio: Option<Ratio>,
     pub(super) verdict: Option<Verdict>,
 }
 
@@ -119,7 +111,6 @@ impl CaseResult {
     /// Evaluates the ratio goals, then the limits.
     pub(super) fn judged(&self) -> Vec<Judged> {
         let Some(comparison) = self.first() else { return Vec::new() };
-        let median = |subject, key| self.spread(subject, key).map(|spread| spread.median);
         let ratios = self.case.goals.iter().filter_map(|goal| {
             let metric = metric(goal.metric)?;
             let comparison = self.case.comparisons.get(goal.comparison).copied()?;
@@ -131,9 +122,6 @@ impl CaseResult {
                 metric,
                 other: (goal.comparison > 0).then_some(comparison.ours),
                 wanted: format!("{} {:.2}×", sign(metric.better), goal.ratio),
-                ours: median(comparison.ours, goal.metric),
-                theirs: median(comparison.theirs, goal.metric),
-                ratio,
                 verdict,
             })
         });
@@ -147,9 +135,6 @@ impl CaseResult {
                 metric,
                 other: None,
                 wanted: format!("{} {}", sign(metric.better), limit.value),
-                ours: spread.map(|spread| spread.median),
-                theirs: median(comparison.theirs, limit.metric),
-                ratio: self.ratio(comparison, limit.metric),
                 verdict,
             })
         });
@@ -203,7 +188,7 @@ fn group(whole: &str) -> String {
 pub(super) fn ratio_text(ratio: Ratio) -> String {
     let mark = if ratio.is_sure() { "" } else { " ?" };
     if ratio.pairs == 1 {
-        return format!("{}× (one pair)", factor(ratio.median));
+        return format!("{}× (1 run)", factor(ratio.median));
     }
     format!("{}× [{}..{}]{mark}", factor(ratio.median), factor(ratio.low), factor(ratio.high))
 }

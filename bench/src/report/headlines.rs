@@ -1,55 +1,102 @@
-//! Updates the summary table between two markers in the project's README, leaving the rest
-//! unchanged.
+//! The two headline tables of the project's README.
+//!
+//! No row may come from a run in which a broker was overloaded.
 
-use super::Results;
-use super::figures::{CaseResult, Judged, factor, shown};
-use crate::metric::Metric;
+use serde_json::Value;
 
-/// The markers around the table.
-const BEGIN: &str = "<!-- bench: written by `cargo xtask bench report` -->\n";
-const END: &str = "<!-- /bench -->\n";
+use super::ScenarioResult;
+use super::case_result::{factor, shown};
+use super::standalone::node_spread;
+use crate::metric::{Better, Metric, metric};
+use crate::scenario::{Comparison, DEFAULTS};
 
-/// Returns the README with a current table, or `None` if it has no markers.
-pub(super) fn filled(readme: &str, all: &[Results]) -> Option<String> {
-    let (before, rest) = readme.split_once(BEGIN)?;
-    let (_, after) = rest.split_once(END)?;
-    Some(format!("{before}{BEGIN}\n{}\n{END}{after}", table(all)))
-}
+/// A row: its label, scenario, case and metric.
+type Headline = (&'static str, &'static str, &'static str, &'static str);
 
-/// The README's rows: scenario, case, and a label that states the durability setting. No row may
-/// come from a run in which a broker was overloaded.
-const HEADLINES: [(&str, &str, &str); 5] = [
-    ("p1", "librdkafka, 64 KiB batches, acks=all", "Write throughput, page cache (`replicated`)"),
-    ("p1f", "librdkafka, 64 KiB batches", "Write throughput, synced to disk (`fsync`)"),
-    ("p5", "hot, raw, 1 MiB", "Read throughput from the page cache"),
-    ("p6", "librdkafka, 1000 records/s", "End-to-end p50 at 1,000 records/s (`replicated`)"),
-    ("p11", "leader killed (SIGKILL)", "Leader failover time, 3 nodes"),
+const SMALL_BATCHES: &str = "librdkafka, 64 KiB batches, acks=all";
+const LOW_RATE: &str = "librdkafka, 1000 records/s";
+
+const DEFAULT_ROWS: [Headline; 7] = [
+    ("Write throughput: 1 node, 1 partition, 64 KiB batches", "produce", SMALL_BATCHES, "mb_s"),
+    (
+        "Write throughput: 3 replicas, 16 partitions",
+        "replication",
+        "16 partitions, 1 MB batches",
+        "mb_s",
+    ),
+    (
+        "Write throughput: 3 replicas, 1 partition",
+        "replication",
+        "1 partition, 1 MB batches",
+        "mb_s",
+    ),
+    ("Write throughput: idempotent librdkafka producer", "idempotence", "idempotence on", "mb_s"),
+    ("Write throughput: TLS, limited by the client", "tls", "produce, librdkafka", "mb_s"),
+    ("End-to-end latency at 1,000 records/s, p50", "latency", LOW_RATE, "p50_ms"),
+    (
+        "Offset commits on 16 connections (the worst result)",
+        "admin",
+        "OffsetCommit, 16 connections",
+        "requests_s",
+    ),
 ];
 
-/// One row for each headline that was measured.
-fn table(all: &[Results]) -> String {
-    let mut text = String::from("| Workload | Kafka | Keld | Ratio |\n|---|---|---|---|\n");
-    for (scenario, name, what) in HEADLINES {
-        let results = all.iter().filter(|results| results.scenario.id == scenario);
-        let case = results.flat_map(|results| &results.cases).find(|case| case.case.name == name);
-        let judged = case.map(CaseResult::judged).unwrap_or_default();
-        if let Some(first) = judged.iter().find(|one| one.ours.is_some()) {
-            text.push_str(&line(what, first));
+const MATCHED_ROWS: [Headline; 5] = [
+    ("Write throughput, page cache (`replicated`)", "produce", SMALL_BATCHES, "mb_s"),
+    (
+        "Write throughput, synced to disk (`fsync`)",
+        "produce-fsync",
+        "librdkafka, 64 KiB batches",
+        "mb_s",
+    ),
+    ("Read throughput from the page cache", "catch-up", "page cache, raw driver, 1 MiB", "mb_s"),
+    ("End-to-end p50 at 1,000 records/s (`replicated`)", "latency", LOW_RATE, "p50_ms"),
+    ("Leader failover time, 3 nodes", "failover", "leader killed (SIGKILL)", "gap_s"),
+];
+
+const HEAD: &str = "| Workload | Kafka | Keld | Keld ÷ Kafka |\n|---|---|---|---|\n";
+
+/// Both systems with their default settings.
+pub(super) fn defaults(all: &[ScenarioResult], node: &[Value]) -> String {
+    let mut text = String::from(HEAD);
+    text.extend(DEFAULT_ROWS.iter().filter_map(|line| row(all, line, Some(DEFAULTS[1]))));
+    for (label, key, unit) in [
+        ("Time from start to first response", "start_ms", "ms"),
+        ("Memory of an idle node", "resident_mb", "MB"),
+    ] {
+        let median = |system| node_spread(node, system, key).map(|spread| spread.median);
+        if let (Some(kafka), Some(keld)) = (median("kafka"), median("keld")) {
+            let ratio = factor(keld / kafka);
+            text += &format!("| {label} | {kafka:.0} {unit} | {keld:.0} {unit} | {ratio}× |\n");
         }
     }
     text
 }
 
-fn line(what: &str, first: &Judged) -> String {
-    let figure =
-        |value: Option<f64>| value.map_or("–".to_owned(), |value| with_unit(first.metric, value));
-    let ratio = first.ratio.map(|ratio| format!("{}×", factor(ratio.median)));
-    format!(
-        "| {what} | {} | {} | {} |\n",
-        figure(first.theirs),
-        figure(first.ours),
-        ratio.unwrap_or_else(|| "–".to_owned()),
-    )
+/// Both systems with the same durability.
+pub(super) fn matched(all: &[ScenarioResult]) -> String {
+    let rows: String = MATCHED_ROWS.iter().filter_map(|line| row(all, line, None)).collect();
+    format!("{HEAD}{rows}")
+}
+
+/// Renders a row, if it was measured. The default comparison is the case's first.
+fn row(all: &[ScenarioResult], headline: &Headline, pair: Option<Comparison>) -> Option<String> {
+    let (label, scenario, name, key) = *headline;
+    let result = all.iter().find(|result| result.scenario.id == scenario)?;
+    let case = result.cases.iter().find(|case| case.case.name == name)?;
+    let (pair, metric) = (pair.or(case.first())?, metric(key)?);
+    let median = |subject| Some(with_unit(metric, case.spread(subject, key)?.median));
+    let ratio = case.ratio(pair, key)?.median;
+    let is_worse = (ratio < 1.0) == (metric.better == Better::Higher);
+    let is_noisy = case.noisy.contains(&pair.ours) || case.noisy.contains(&pair.theirs);
+    Some(format!(
+        "| {label}{} | {} | {} | {}×{} |\n",
+        if is_noisy { " †" } else { "" },
+        median(pair.theirs)?,
+        median(pair.ours)?,
+        factor(ratio),
+        if is_worse { ", **slower**" } else { "" },
+    ))
 }
 
 /// Formats a value with its unit, which is normally the last word of the metric's title.
@@ -65,12 +112,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_between_the_marks_changes() {
-        let readme = format!("a\n{BEGIN}old\n{END}b\n");
-        let filled = filled(&readme, &[]).unwrap();
-        assert!(filled.starts_with(&format!("a\n{BEGIN}\n| Workload")), "{filled}");
-        assert!(filled.ends_with(&format!("{END}b\n")) && !filled.contains("old"));
-        assert_eq!(super::filled("no marks", &[]), None);
+    fn every_headline_has_a_published_result() {
+        let repository = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let all = super::super::results(&repository.join(super::super::PUBLISHED)).unwrap();
+        assert_eq!(defaults(&all, &[]).lines().count(), 2 + DEFAULT_ROWS.len());
+        assert_eq!(matched(&all).lines().count(), 2 + MATCHED_ROWS.len());
     }
 
     #[test]

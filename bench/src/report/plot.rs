@@ -1,10 +1,9 @@
-//! SVG plots: all ratios, end-to-end percentiles, throughput by partition count, and failovers.
+//! SVG plots: end-to-end percentiles, throughput by partition count, and failovers.
 //!
 //! The SVG viewer renders the text, so no font is needed here and the same results give the same
 //! bytes. Axes for comparisons are logarithmic.
 
 mod lines;
-mod ratios;
 mod soak;
 mod timeline;
 
@@ -12,80 +11,34 @@ use std::path::Path;
 
 use plotters::prelude::RGBColor;
 
-use super::Results;
-use super::overview::Plot;
+use super::ScenarioResult;
 use crate::subject::Subject;
 use lines::{Chart, Curve};
-
-/// IDs of the scenarios that have their own plot.
-const END_TO_END: &str = "p6";
-const PARTITIONS: &str = "p3";
-const FAILOVER: &str = "p11";
-const SOAK: &str = "p16";
 
 /// Metric keys and their quantiles.
 const QUANTILES: [(&str, f64); 5] =
     [("p50_ms", 0.5), ("p90_ms", 0.9), ("p99_ms", 0.99), ("p999_ms", 0.999), ("p9999_ms", 0.9999)];
 
-/// Writes the plots that have data.
-pub(super) fn write(directory: &Path, all: &[Results]) -> anyhow::Result<Vec<Plot>> {
-    let mut plots = Vec::new();
-    if ratios::write(&directory.join("ratios.svg"), all)? {
-        plots.push(Plot {
-            file: "ratios.svg",
-            title: "How many times better Keld is than Kafka",
-            caption: "Medians of the rounds' ratios of throughput, time or latency (filled) and of broker CPU (hollow), turned so that right of 1 is better for Keld, with 95 % intervals; like for like.",
-        });
-    }
-    if let Some(results) = all.iter().find(|results| results.scenario.id == END_TO_END) {
-        let curves = percentiles(results);
-        let chart = Chart {
-            title: "P6: time from when a record was due until it was consumed",
-            across: "of 1 in … records, at least this late",
-            up: "ms",
+/// Writes the plots that have data. Each file is named after its scenario.
+pub(super) fn write(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<()> {
+    for result in all {
+        let path = directory.join(format!("{}.svg", result.scenario.id));
+        let title = result.scenario.title;
+        match result.scenario.id {
+            "latency" => {
+                let chart = Chart { title, across: "1 in N records is this slow", up: "ms" };
+                lines::write(&path, &chart, &percentiles(result))?
+            }
+            "many-partitions" => {
+                let chart = Chart { title, across: "partitions", up: "MB/s" };
+                lines::write(&path, &chart, &by_partitions(result))?
+            }
+            "failover" => timeline::write(&path, result)?,
+            "soak" => soak::write(&path, result)?,
+            _ => continue,
         };
-        if lines::write(&directory.join("p6.svg"), &chart, &curves)? {
-            plots.push(Plot {
-                file: "p6.svg",
-                title: "Latency end to end by percentile",
-                caption: "Medians of the rounds at 50 %, 90 %, 99 %, 99.9 % and, where there are samples enough, 99.99 %.",
-            });
-        }
     }
-    if let Some(results) = all.iter().find(|results| results.scenario.id == PARTITIONS) {
-        let curves = by_partitions(results);
-        let chart = Chart {
-            title: "P3: throughput by partitions",
-            across: "partitions of the topic",
-            up: "MB/s",
-        };
-        if lines::write(&directory.join("p3.svg"), &chart, &curves)? {
-            plots.push(Plot {
-                file: "p3.svg",
-                title: "Throughput by number of partitions",
-                caption: "Medians of the rounds; the client and the volume are the same for every number of partitions.",
-            });
-        }
-    }
-    if let Some(results) = all.iter().find(|results| results.scenario.id == FAILOVER)
-        && timeline::write(&directory.join("p11.svg"), results)?
-    {
-        plots.push(Plot {
-            file: "p11.svg",
-            title: "Acknowledgements around a failover",
-            caption: "Records acknowledged in each tenth of a second to a client that writes 10,000 a second, in the first round; what had waited comes at once and is cut off.",
-        });
-    }
-    if let Some(results) = all.iter().find(|results| results.scenario.id == SOAK)
-        && soak::write(&directory.join("p16.svg"), results)?
-    {
-        plots.push(Plot {
-            file: "p16.svg",
-            title: "A long run at half of the top rate",
-            caption: "Each point is a window of a minute: latency until the acknowledgement, memory and open files at its end.",
-        });
-    }
-    Ok(plots)
+    Ok(())
 }
 
 /// The colour of a subject in every plot.
@@ -121,7 +74,7 @@ fn ticks(low: f64, high: f64) -> Vec<f64> {
 }
 
 /// One latency percentile curve per case and subject.
-fn percentiles(results: &Results) -> Vec<Curve> {
+fn percentiles(results: &ScenarioResult) -> Vec<Curve> {
     let mut curves = Vec::new();
     for (at, case) in results.cases.iter().enumerate() {
         for subject in case.subjects() {
@@ -143,7 +96,7 @@ fn percentiles(results: &Results) -> Vec<Curve> {
 }
 
 /// One curve per subject and kind of case. The kind is the case's name without its partition count.
-fn by_partitions(results: &Results) -> Vec<Curve> {
+fn by_partitions(results: &ScenarioResult) -> Vec<Curve> {
     let mut curves: Vec<Curve> = Vec::new();
     let mut kinds: Vec<String> = Vec::new();
     for case in &results.cases {

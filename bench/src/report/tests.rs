@@ -1,6 +1,6 @@
 //! Tests report generation with synthetic results.
 
-use super::figures::{CaseResult, Verdict, factor, ratio_text, results_of, shown};
+use super::case_result::{CaseResult, Verdict, factor, ratio_text, results_of, shown};
 use super::*;
 use crate::metric::{Figures, metric};
 use crate::scenario::{Case, DEFAULTS, case};
@@ -19,7 +19,7 @@ fn line(session: &str, subject: Subject, round: u32, mb_s: f64) -> Measurement {
     Measurement {
         session: session.to_owned(),
         quick: false,
-        scenario: "p1".to_owned(),
+        scenario: "produce".to_owned(),
         case: "a case".to_owned(),
         subject,
         round,
@@ -63,7 +63,6 @@ fn a_void_attempt_is_replaced_and_void_rounds_do_not_count() {
     // Every attempt of Kafka's second round was invalid.
     lines[4].void = Some("others".to_owned());
     let result = result(&lines);
-    assert_eq!(result.void_attempts, 2);
     assert_eq!(result.spread(Subject::Kafka, "mb_s").unwrap().count, 2);
     assert_eq!(result.spread(Subject::KeldReplicated, "mb_s").unwrap().least, 110.0);
     let ratio = result.ratio(DEFAULTS[0], "mb_s").unwrap();
@@ -105,48 +104,44 @@ fn a_goal_of_the_second_comparison_says_whose_it_is() {
     let judged = results_of(case, &lines).unwrap().judged();
     let second = judged.iter().find(|one| one.other.is_some()).unwrap();
     assert_eq!(second.title(), "MB/s, keld fsync");
-    assert_eq!((second.ours, second.verdict), (Some(90.0), Some(Verdict::Missed)));
+    assert_eq!(second.verdict, Some(Verdict::Missed));
     assert_eq!(judged[0].title(), "MB/s");
 }
 
 #[test]
-fn the_page_shows_subjects_ratios_and_verdicts() {
+fn the_table_shows_medians_and_ratios_and_the_terminal_shows_goals() {
     let scenario = crate::scenarios::all()[0];
-    let results = Results { scenario, cases: vec![result(&lines())] };
-    let page = page::of(&results, &Notes::default());
-    let row = "| MB/s | 200 [110..210] | 100 [50..100] | 2.10× [2.00..2.20] |  |";
-    assert!(page.contains(row), "{page}");
-    assert!(page.contains("| MB/s | ≥ 1.60× | 2.10× [2.00..2.20] | yes |"), "{page}");
-    assert!(page.contains("| broker CPU s/GB | ≤ 0.35× | 0.48× [0.45..0.50] | **no** |"), "{page}");
-    let overview =
-        overview::of(&[results], &[], Beside { node: false, profiles: false }, &Notes::default());
-    assert!(overview.contains("2 of 3 goals were reached."), "{overview}");
+    let result = ScenarioResult { scenario, cases: vec![result(&lines())] };
+    let text = table::render(&result);
+    assert!(text.contains("| a case | MB/s | 200 | 100 | 2.10× [2.00..2.20] |\n"), "{text}");
+    assert!(text.contains("`cargo xtask bench produce`, 2026-01-02: unknown cores"), "{text}");
+    let goals = table::goals("produce", &result.cases[0]);
+    assert!(goals.contains("MB/s ≥ 1.60×: reached\n"), "{goals}");
+    assert!(goals.contains("broker CPU s/GB ≤ 0.35×: MISSED\n"), "{goals}");
 }
 
 #[test]
-fn plots_are_written_for_what_there_is() {
-    let directory = tempfile::tempdir().unwrap();
-    let scenario = crate::scenarios::all()[0];
-    let results = [Results { scenario, cases: vec![result(&lines())] }];
-    let plots = plot::write(directory.path(), &results).unwrap();
-    assert_eq!(plots.iter().map(|plot| plot.file).collect::<Vec<_>>(), ["ratios.svg"]);
-    let svg = std::fs::read_to_string(directory.path().join("ratios.svg")).unwrap();
-    assert!(svg.starts_with("<svg") && svg.contains("a case") && svg.contains("2×"), "{svg}");
+fn only_the_blocks_of_a_page_change() {
+    let blocks = [("a".to_owned(), "new\n".to_owned())];
+    let page = "before\n<!-- bench: a -->\nold\n<!-- /bench -->\nafter\n";
+    let filled = "before\n<!-- bench: a -->\n\nnew\n\n<!-- /bench -->\nafter\n";
+    assert_eq!(fill(page, &blocks).unwrap(), filled);
+    assert!(fill(&page.replace("bench: a", "bench: b"), &blocks).is_err());
+    assert!(fill("<!-- bench: a -->\nno end\n", &blocks).is_err());
 }
 
 #[test]
 fn a_failover_is_drawn_as_a_time_line() {
     let directory = tempfile::tempdir().unwrap();
-    let scenario = crate::scenarios::all().into_iter().find(|one| one.id == "p11").unwrap();
+    let scenario = crate::scenarios::all().into_iter().find(|one| one.id == "failover").unwrap();
     let mut lines = lines();
     for line in &mut lines {
         let windows = (0..60_u32).map(|at| (format!("window_{at:03}_acks"), f64::from(at)));
         line.figures.extend(windows);
     }
-    let results = [Results { scenario, cases: vec![result(&lines)] }];
-    let plots = plot::write(directory.path(), &results).unwrap();
-    assert!(plots.iter().any(|plot| plot.file == "p11.svg"));
-    let svg = std::fs::read_to_string(directory.path().join("p11.svg")).unwrap();
+    let results = [ScenarioResult { scenario, cases: vec![result(&lines)] }];
+    plot::write(directory.path(), &results).unwrap();
+    let svg = std::fs::read_to_string(directory.path().join("failover.svg")).unwrap();
     assert!(svg.contains("a case") && svg.contains("keld replicated"), "{svg}");
 }
 
@@ -164,10 +159,18 @@ fn figures_are_shown_with_the_digits_that_matter() {
 }
 
 #[test]
-fn the_readme_of_the_project_tells_the_figures_that_are_there() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let readme = fs::read_to_string(root.join("README.md")).unwrap();
-    let all = super::results(&root.join(DIRECTORY)).unwrap();
-    let wanted = short::filled(&readme, &all).expect("the README has a place for the table");
-    assert!(readme == wanted, "run `cargo xtask bench report`: the table is of other figures");
+fn the_pages_show_each_published_result_once() {
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let data = repository.join(PUBLISHED);
+    let blocks = blocks(&data, &results(&data).unwrap()).unwrap();
+    let mut all_pages = String::new();
+    for path in pages(&repository).unwrap() {
+        let page = fs::read_to_string(&path).unwrap();
+        let is_current = fill(&page, &blocks).unwrap() == page;
+        assert!(is_current, "{} is stale: run `cargo xtask bench report`", path.display());
+        all_pages += &page;
+    }
+    for (name, _) in blocks {
+        assert_eq!(all_pages.matches(&format!("{BLOCK_START}{name} -->")).count(), 1, "{name}");
+    }
 }

@@ -1,24 +1,18 @@
-//! P1 with ACLs and quotas, to measure their overhead.
+//! The `produce` scenario with ACLs and quotas, to measure their overhead.
 
 use std::process::Command;
 
 use anyhow::ensure;
 
-use super::p1::raw_load;
-use super::produce::{Librdkafka, METRICS, RAW_METRICS};
+use super::produce::raw_load;
+use super::producers::{Librdkafka, METRICS, RAW_METRICS};
 use crate::arena::Arena;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::subject::Subject;
 
 /// The authorization and quota scenario.
-pub(crate) const P1G: Scenario = Scenario {
-    id: "p1g",
-    title: "P1 with authorization and quotas",
-    about: "As P1, on two nodes of Keld. One has an authorizer, under which the producer is no super user \
-            and writes by an ACL for a prefix, and quotas of bytes and request time for every client, too \
-            high to be reached. Ratios are that node over the other.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "acl-overhead", title: "Overhead of ACLs and quotas", cases };
 
 const GUARDED: [Comparison; 1] =
     [Comparison { ours: Subject::KeldGuarded, theirs: Subject::KeldReplicated }];

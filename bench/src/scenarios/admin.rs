@@ -1,4 +1,4 @@
-//! P15: CreateTopics, Metadata and OffsetCommit requests.
+//! CreateTopics, Metadata and OffsetCommit requests.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,16 +13,8 @@ use crate::server::{now, pause};
 use crate::subject::Subject;
 
 /// The metadata and offsets scenario.
-pub(crate) const P15: Scenario = Scenario {
-    id: "p15",
-    title: "P15: topics, metadata, committed offsets",
-    about: "The raw driver, one request under way on a connection. \
-            CreateTopics: one partition, one replica each; operations are topics, counted until the last answer; CPU until \
-            metadata has a leader for all of them. \
-            Metadata v8 names its topics; OffsetCommit v7 commits one offset of one of 16 partitions, a group for each connection; \
-            `__consumer_offsets` has the durability that the column names.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "admin", title: "Topic creation, metadata and offset commits", cases };
 
 const CREATE: &[&str] =
     &["operations_s", "cpu_us_operation", "seconds_until_led", "p50_ms", "p99_ms"];
@@ -38,7 +30,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     let mut cases = Vec::new();
     for (name, topics, each, rate) in [
         ("CreateTopics, one at a time", 300, 1, 10.0),
-        ("CreateTopics, 100 a request", 1_000, 100, 1.5),
+        ("CreateTopics, 100 per request", 1_000, 100, 1.5),
     ] {
         let topics = plan.amount(topics);
         let run = move |arena: &mut Arena, subject| {
@@ -117,7 +109,7 @@ fn keep_offsets_as(address: SocketAddr, subject: Subject) -> anyhow::Result<()> 
         return Ok(());
     }
     let mut client = Client::connect(address)?;
-    client.wait_for_coordinator(Coordinated::Group("p15"), Duration::from_mins(1))?;
+    client.wait_for_coordinator(Coordinated::Group("commits"), Duration::from_mins(1))?;
     client.alter_topic("__consumer_offsets", options)
 }
 

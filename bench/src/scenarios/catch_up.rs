@@ -1,4 +1,4 @@
-//! P5: catch-up reads from the page cache and from disk.
+//! Catch-up reads from the page cache and from disk.
 
 use std::time::Duration;
 
@@ -10,18 +10,7 @@ use crate::server::now;
 use crate::subject::Subject;
 
 /// The catch-up read scenario.
-pub(crate) const P5: Scenario = Scenario {
-    id: "p5",
-    title: "P5: reading what was written before",
-    about: "One partition, one replica, records of 1,024 bytes in batches of 63, no compression. \
-            Hot: the page cache has all of it; one consumer reads it again and again, the raw driver for three \
-            seconds, librdkafka once. \
-            Cold: the page cache forgets the segments before each of the passes, the raw driver asks for \
-            1 MiB at a time, and beside it another raw driver produces 200 MB/s in batches of 63 KiB with acks=1 to another topic; \
-            the latencies are those of the producer, from when a request was due. \
-            The disk alone: the same files read by plain reads of 1 MiB, the better of right before and right after.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "catch-up", title: "Catch-up reads", cases };
 
 const READ: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_gb", "p50_ms"];
 const COLD: &[&str] =
@@ -39,9 +28,9 @@ fn cases(plan: Plan) -> Vec<Case> {
     let bytes = records * 1024;
     let mut cases = Vec::new();
     for (name, size, throughput, cpu) in [
-        ("hot, raw, 64 KiB", 65_536, 1.8, 0.4),
-        ("hot, raw, 1 MiB", 1 << 20, 1.0, 0.85),
-        ("hot, raw, 8 MiB", 8 << 20, 1.0, 1.0),
+        ("page cache, raw driver, 64 KiB", 65_536, 1.8, 0.4),
+        ("page cache, raw driver, 1 MiB", 1 << 20, 1.0, 0.85),
+        ("page cache, raw driver, 8 MiB", 8 << 20, 1.0, 1.0),
     ] {
         let run = move |arena: &mut Arena, subject| hot(arena, subject, records, size);
         cases.push(
@@ -59,11 +48,11 @@ fn cases(plan: Plan) -> Vec<Case> {
         client.args(["--records", &records.to_string()]);
         arena.measure(subject, client)
     };
-    let librdkafka = case("hot, librdkafka", false, &COMPARED, READ, run);
+    let librdkafka = case("page cache, librdkafka", false, &COMPARED, READ, run);
     cases.push(librdkafka.half_the_rounds(plan).memory(bytes));
     let run = move |arena: &mut Arena, subject| cold(arena, subject, records);
     cases.push(
-        case("cold, raw, 1 MiB, beside a producer of 200 MB/s", false, &COMPARED, COLD, run)
+        case("disk, raw driver, 1 MiB, beside a producer of 200 MB/s", false, &COMPARED, COLD, run)
             .goal("p99_ms", 0.33)
             .limit("of_disk", 0.9)
             .rounds_at_least(3)

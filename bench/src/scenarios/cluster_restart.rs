@@ -1,9 +1,9 @@
-//! P10c: startup, failover and shutdown times of a cluster with many partitions.
+//! Startup, failover and shutdown times of a cluster with many partitions.
 
 use std::time::Duration;
 
-use super::p2::NODES;
-use super::p10::rest;
+use super::replication::NODES;
+use super::startup::rest;
 use super::support::put;
 use crate::arena::Arena;
 use crate::cluster::Cluster;
@@ -14,19 +14,8 @@ use crate::server::{now, pause};
 use crate::subject::Subject;
 
 /// The cluster startup, failover and shutdown scenario.
-pub(crate) const P10C: Scenario = Scenario {
-    id: "p10c",
-    title: "P10c: three nodes, start, failover and stop",
-    about: "Three nodes of their own, every one broker and controller, with topics of three replicas and `min.insync.replicas=2`. \
-            Stop: from SIGTERM to a node that is not the active controller until its process has ended. \
-            Node started again: from the creation of its process until it is in the ISR of everything. \
-            Failover: from the kill (SIGKILL) of that node until every partition has acknowledged a record with acks=all to a client that tries all the time. \
-            All three started: all get SIGTERM at once and, since a quorum that goes cannot let all of them go, SIGKILL after ten seconds; \
-            from the creation of the first process until every partition has acknowledged a record. \
-            Partitions made: from CreateTopics until each has acknowledged a record. \
-            The share of a core is that of all three while nobody asks anything.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "cluster-restart", title: "Restart of a cluster with many partitions", cases };
 
 const METRICS: &[&str] = &[
     "cluster_start_s",

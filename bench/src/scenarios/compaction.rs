@@ -1,4 +1,4 @@
-//! P9: compaction.
+//! Compaction.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,16 +15,7 @@ use crate::server::{Server, now, pause};
 use crate::subject::Subject;
 
 /// The compaction scenario.
-pub(crate) const P9: Scenario = Scenario {
-    id: "p9",
-    title: "P9: compaction",
-    about: "One partition, 5,000,000 records of 1,024 bytes with one of 500,000 keys at random, lz4 in batches of 500, segments of \
-            64 MiB; written with `cleanup.policy=delete`, which then becomes `compact`. \
-            Bytes are those of the segments on the disk before; time and broker CPU count from the change of the policy to the last \
-            sign of cleaning (a file of its own, or another size of a segment), so the pass over the keys is in both. \
-            Both servers look for work ten times a second (`log.cleaner.backoff.ms`).",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "compaction", title: "Log compaction", cases };
 
 const METRICS: &[&str] =
     &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "seconds", "peak_rss_mb", "kept_mb"];
@@ -82,7 +73,7 @@ fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<
     let mut fill = arena.tools().raw("keyed", server.address(), TOPIC)?;
     fill.args(["--count", &records.to_string(), "--keys", "500000"]);
     run_client(fill)?;
-    super::p10::rest(&|| server.cpu())?;
+    super::startup::rest(&|| server.cpu())?;
     let bytes = bytes_of(&segments(&server.data_directory(), TOPIC, 0)?);
     client.alter_topic(
         TOPIC,

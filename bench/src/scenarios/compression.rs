@@ -1,18 +1,11 @@
-//! P14: compressed batches.
+//! Compressed batches.
 
-use super::produce::{Librdkafka, METRICS};
+use super::producers::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The compression scenario.
-pub(crate) const P14: Scenario = Scenario {
-    id: "p14",
-    title: "P14: compressed batches",
-    about: "One partition, one replica, events in JSON of about 1,024 bytes that compress three to \
-            six times, librdkafka with linger 5 ms, batches of 1 MB and acks=1; the topic keeps the \
-            producer's codec. MB and GB are of uncompressed values; the client's compression is \
-            most of the work on the machine.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "compression", title: "Compressed batches", cases };
 
 fn cases(plan: Plan) -> Vec<Case> {
     type Codec = (&'static str, u64, &'static [(&'static str, &'static str)]);

@@ -16,19 +16,7 @@ use crate::server::{Server, pause};
 use crate::subject::Subject;
 
 /// The web console scenario.
-pub(crate) const CONSOLE: Scenario = Scenario {
-    id: "console",
-    title: "The console: many topics, a search, and its memory",
-    about: "A node with 10,000 topics of four partitions and 1,000 groups; Apache Kafka has no console, so there is nothing to compare with. \
-            Each page is opened three times by the calls that it makes, and its longest time until there is something to use counts; \
-            what a page fills in afterwards is not waited for. The table has the slowest of nine pages and the largest answers. \
-            The 100,000 topics have one partition each. \
-            Search: 10 GB in the page cache, four partitions, records of 1,024 bytes, one hit in each 100 MB, the newest first; \
-            a producer sends 1,000 records a second with acks=all to another topic, in windows of two seconds, \
-            21 beside searches and 21 alone in turns, of which the medians count. \
-            Memory: a node of 20 topics, before any page is opened, and after the overview has been brought up to date for 15 seconds.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "console", title: "Web console", cases };
 
 const METRICS: &[&str] =
     &["page_ms", "overview_ms", "topics_ms", "sizes_ms", "readers_ms", "groups_ms", "page_kb"];

@@ -29,23 +29,7 @@ use crate::server::{Server, now, pause};
 use crate::subject::{Program, Subject};
 
 /// The pipes scenario.
-pub(crate) const EVENTS: Scenario = Scenario {
-    id: "events",
-    title: "Events: critical ones among chatter, and sources beside Debezium and rsyslog",
-    about: "Everything is written to one node of Keld, and shares this machine. \
-            Chatter: six senders find out how many `debug` or `info` events a second are written at most; \
-            then 48 offer three times as many `debug` events, in \
-            bodies of 500, while 100 `error` events a second come from eight others, each timed from when it was due until it was answered, \
-            which is after it is on the disk. A run in which an answered event is missing, or in which the counters do not add up \
-            to what was sent, fails. \
-            PostgreSQL: rows of five columns, first those that are there, then those that are inserted, a thousand in a transaction, \
-            beside Debezium 3.7.1 with its defaults in a standalone worker of Kafka Connect 4.3.1. \
-            Files: lines of 100 bytes that are there already, beside rsyslog with `imfile` and `omkafka`, \
-            which passes them on as they are, at least once; Keld makes events of them, exactly once. \
-            Processor time and memory are of what reads: of Keld that is all of the node, which stores the records, too, and of the \
-            others their own process alone. The time counts from the first record in the topic to the last.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "events", title: "Connectors", cases };
 
 const DEBEZIUM: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::Debezium }];
@@ -61,7 +45,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     let (rows, lines) = (plan.amount(400_000), plan.amount(2_000_000));
     let metrics = &["records_s", "cpu_us_record", "peak_rss_mb"];
     let chatter = case(
-        "critical events, 3 times the chatter",
+        "critical events under 3× overload",
         false,
         &DEBEZIUM,
         &["p50_ms", "p99_ms", "max_ms", "lost", "overload", "offered_s", "kept_s", "taken_s"],
@@ -78,9 +62,9 @@ fn cases(plan: Plan) -> Vec<Case> {
     };
     let cases = vec![
         chatter.limit("p99_ms", 20.0).limit("lost", 0.0),
-        database("PostgreSQL, rows that are there", true),
+        database("PostgreSQL, snapshot", true),
         database("PostgreSQL, changes", false),
-        case("lines of a file", false, &RSYSLOG, metrics, move |arena, subject| {
+        case("log file", false, &RSYSLOG, metrics, move |arena, subject| {
             file(arena, subject, lines)
         }),
     ];

@@ -1,10 +1,10 @@
-//! P11: the gap in a client's acks when a node crashes, stops or hangs.
+//! The gap in a client's acks when a node crashes, stops or hangs.
 
 use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::p2::NODES;
+use super::replication::NODES;
 use super::support::put;
 use super::writer::Writer;
 use crate::arena::Arena;
@@ -15,20 +15,7 @@ use crate::server::{now, pause};
 use crate::subject::Subject;
 
 /// The failover scenario.
-pub(crate) const P11: Scenario = Scenario {
-    id: "p11",
-    title: "P11: failover, as a client sees it",
-    about: "Three nodes as in P2. \
-            One librdkafka producer with its own settings (acks=all, linger 5 ms, no idempotence, its own times for reconnecting and metadata; a queue that does not fill) and delivery reports \
-            writes 10,000 records of 1,024 bytes a second, open loop, to one partition with three replicas, while the line's event \
-            happens; afterwards the topic is read back. \
-            The gap is the longest time between two acknowledgements from the event to the end; the one before the event tells how quiet the machine was. \
-            The node is started again when no partition counts it as in sync any more, or goes on; in the ISR of everything: of every topic, \
-            the fifty partitions of committed offsets among them, counted from the creation of its process. \
-            Records without idempotence may be there twice. \
-            Where the active controller alone is killed, two replicas are on the two other nodes.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "failover", title: "Leader failover", cases };
 
 const METRICS: &[&str] = &["gap_s", "isr_s", "lost", "duplicated", "gap_before_s"];
 
@@ -110,19 +97,15 @@ fn cases(_: Plan) -> Vec<Case> {
             .limit("gap_s", 2.0)
             .limit("isr_s", 2.0)
             .limit("lost", 0.0),
-        event(
-            "leader that is the active controller killed",
-            &LIKE,
-            Event::LeaderAndControllerKilled,
-        )
-        .limit("gap_s", 2.0)
-        .limit("isr_s", 2.0)
-        .limit("lost", 0.0),
+        event("leader and active controller killed", &LIKE, Event::LeaderAndControllerKilled)
+            .limit("gap_s", 2.0)
+            .limit("isr_s", 2.0)
+            .limit("lost", 0.0),
         event("leader stopped (SIGTERM)", &DEFAULTS, Event::LeaderStopped)
             .limit("gap_s", 0.1)
             .limit("isr_s", 2.0)
             .limit("lost", 0.0),
-        event("active controller killed, which has no replica", &LIKE, Event::ControllerKilled)
+        event("active controller killed, not a replica", &LIKE, Event::ControllerKilled)
             .limit("gap_s", 0.1)
             .limit("lost", 0.0),
         event("leader hangs for 15 s (SIGSTOP)", &LIKE, Event::LeaderHangs).limit("lost", 0.0),

@@ -1,17 +1,10 @@
-//! P8: one producer and several tailing consumer groups.
+//! One producer and several tailing consumer groups.
 
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The fan-out scenario.
-pub(crate) const P8: Scenario = Scenario {
-    id: "p8",
-    title: "P8: one producer, four groups that follow",
-    about: "One partition, one replica, records of 1,024 bytes, no compression; one librdkafka \
-            producer with linger 5 ms, batches of 1 MB and acks=1, and consumers of one, four and sixteen \
-            groups in the same process, which read while it is produced. MB/s and CPU are per GB \
-            produced, from the first record until every group has all.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "fan-out", title: "Fan-out to several consumer groups", cases };
 
 const METRICS: &[&str] = &["mb_s", "out_mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_gb"];
 

@@ -10,18 +10,8 @@ use crate::subject::Subject;
 use std::time::Duration;
 
 /// The groups scenario.
-pub(crate) const GROUPS: Scenario = Scenario {
-    id: "groups",
-    title: "Groups: members, shared records, and loading",
-    about: "Requests of one raw client. \
-            Joining: members of the `consumer` protocol, with a partition for each; they report one after the other without a pause, and \
-            the time counts from the first report until each has its partition. Both programs assign once a second at most. \
-            Sharing: eight members of a share group, each with one ShareFetch of at most 500 records under way that also accepts \
-            what the one before brought; four partitions of records of 1,024 bytes in batches of 63, in the page cache. \
-            Loading: each group has one committed offset; a clean stop, then the time from the start of the process until the offsets of a \
-            thousand groups, spread over all parts of `__consumer_offsets`, are told.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "groups", title: "Consumer and share groups", cases };
 
 const JOINING: &[&str] = &["seconds", "cpu_us_operation", "cpu_us_request", "p50_ms", "p99_ms"];
 const SHARING: &[&str] = &["records_s", "cpu_us_record", "requests_s", "cpu_us_request"];
@@ -45,7 +35,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         .goal("seconds", 0.5)
         .takes(10)
         .memory(64 << 20),
-        case("eight members share", false, &DEFAULTS, SHARING, move |arena, subject| {
+        case("share group of eight members", false, &DEFAULTS, SHARING, move |arena, subject| {
             share(arena, subject, records)
         })
         .goal("records_s", 3.0)
@@ -53,7 +43,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         .takes(15)
         .memory(records * 1024),
         case(
-            format!("{groups} groups are loaded"),
+            format!("{groups} groups loaded at startup"),
             false,
             &LIKE,
             LOADING,

@@ -1,19 +1,12 @@
-//! P7: the overhead of idempotence.
+//! The overhead of idempotence.
 
-use super::produce::{Java, Librdkafka, METRICS};
+use super::producers::{Java, Librdkafka, METRICS};
 use crate::metric::Figures;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The idempotent producer scenario.
-pub(crate) const P7: Scenario = Scenario {
-    id: "p7",
-    title: "P7: idempotent producers",
-    about: "One partition, one replica, records of 1,024 bytes, no compression, librdkafka with \
-            linger 5 ms, batches of 64 KiB and acks=all, idempotence off and on. The third line runs \
-            both, one after the other, and shows what is lost of the throughput. The last is Java's \
-            `ProducerPerformance` without any setting, and its rate after the first third.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "idempotence", title: "Idempotent producers", cases };
 
 const PLAIN: &[(&str, &str)] = &[
     ("acks", "all"),
@@ -53,7 +46,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         Ok(figures)
     };
     cases.push(
-        case("loss by idempotence", false, &DEFAULTS, &["loss_percent", "mb_s", "cpu_s_gb"], both)
+        case("cost of idempotence", false, &DEFAULTS, &["loss_percent", "mb_s", "cpu_s_gb"], both)
             .goal("loss_percent", 0.5)
             .rounds_at_least(3)
             .takes(10)
@@ -65,7 +58,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         java.run(arena, subject, address, &[])
     };
     cases.push(
-        case("Java's producer as it comes", false, &DEFAULTS, METRICS, by_java)
+        case("Java producer, default settings", false, &DEFAULTS, METRICS, by_java)
             .second_goal("mb_s", 1.2)
             .foremost()
             .takes(15)

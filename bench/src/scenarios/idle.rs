@@ -1,8 +1,8 @@
-//! P12: the resource use of an idle node.
+//! The resource use of an idle node.
 
 use std::time::Duration;
 
-use super::p10::{create, rest};
+use super::startup::{create, rest};
 use super::support::BATCH;
 use crate::arena::{Arena, run_client};
 use crate::metric::Figures;
@@ -12,15 +12,7 @@ use crate::server::{Server, now, pause};
 use crate::subject::Subject;
 
 /// The idle memory and CPU scenario.
-pub(crate) const P12: Scenario = Scenario {
-    id: "p12",
-    title: "P12: memory and idle processor time",
-    about: "A server of its own, fresh for each run; after what the line says it is left alone until it rests, and is then watched \
-            for ten seconds. \
-            Kafka has the heap its tables are measured with, 1 GB touched from the start; with `-Xms64m` it was measured at 329 MB \
-            empty and 501 MB after P1 on a machine of this kind.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "idle", title: "Idle memory and CPU", cases };
 
 const METRICS: &[&str] = &["rss_mb", "peak_rss_mb", "cpu_percent", "threads", "descriptors"];
 
@@ -104,15 +96,15 @@ fn produce(arena: &Arena, server: &Server, subject: Subject, records: u64) -> an
     let mut client = Client::connect(server.address())?;
     client
         .create_topics(&[NewTopic {
-            name: own("p1"),
+            name: own("produce"),
             partitions: 1,
             replicas: Replicas::Count(1),
             configs,
         }])?
         .none()?;
-    client.wait_for_leaders(&[own("p1")], Duration::from_mins(1))?;
-    client.wait_until_served("p1", 1, Duration::from_mins(1))?;
-    let mut fill = arena.tools().raw("produce", server.address(), "p1")?;
+    client.wait_for_leaders(&[own("produce")], Duration::from_mins(1))?;
+    client.wait_until_served("produce", 1, Duration::from_mins(1))?;
+    let mut fill = arena.tools().raw("produce", server.address(), "produce")?;
     fill.args(["--requests", &records.div_ceil(BATCH).to_string()]);
     fill.args(["--records", &BATCH.to_string(), "--depth", "5"]);
     run_client(fill).map(drop)

@@ -1,20 +1,12 @@
-//! P6: end-to-end latency, from a record's scheduled send until it is consumed.
+//! End-to-end latency, from a record's scheduled send until it is consumed.
 
 use crate::arena::Arena;
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::subject::Subject;
 
 /// The end-to-end latency scenario.
-pub(crate) const P6: Scenario = Scenario {
-    id: "p6",
-    title: "P6: latency end to end",
-    about: "One partition, one replica, records of 1,024 bytes, acks=1, linger 0, no compression; open loop: \
-            records are due at a fixed rate whatever the broker does, and count from when they were due. \
-            librdkafka: producer and consumer are threads of one process. \
-            Raw: one record a request on one connection, one long poll on another, one thread. \
-            The first seconds of each run are not recorded.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "latency", title: "End-to-end latency", cases };
 
 const METRICS: &[&str] =
     &["p50_ms", "p90_ms", "p99_ms", "p999_ms", "p9999_ms", "max_ms", "cpu_us_record"];
@@ -56,7 +48,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             client.args(["--depth", "64", "--warm-seconds", "1"]);
             arena.measure(subject, client)
         };
-        let mut case = case(format!("raw, {rate} records/s"), false, &LIKE, METRICS, run)
+        let mut case = case(format!("raw driver, {rate} records/s"), false, &LIKE, METRICS, run)
             .takes(seconds + 4)
             .half_the_rounds(plan)
             .memory(rate * seconds * 1024 + (64 << 20));

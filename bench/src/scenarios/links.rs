@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
-use super::p10::rest;
+use super::startup::rest;
 use super::support::{BATCH, left, put};
 use crate::arena::{Arena, derive, describe, run_client};
 use crate::metric::Figures;
@@ -18,23 +18,7 @@ use crate::server::{Server, now, pause};
 use crate::subject::{Program, Subject};
 
 /// The cluster links scenario.
-pub(crate) const LINKS: Scenario = Scenario {
-    id: "links",
-    title: "Links: another cluster mirrored, beside MirrorMaker 2",
-    about: "The source is Apache Kafka 4.4.0, the mirrors are in Keld: brought by a link of that node, or by MirrorMaker 2 (4.3.1) \
-            with its defaults, two tasks, and topics that keep their names. \
-            Processor time and memory are of what mirrors: of the link that is all of the node, which stores the records too, and of \
-            MirrorMaker its own process alone, without the node that it writes to. \
-            All of them share this machine. \
-            1 GB: four partitions, records of 1,024 bytes in batches of 63, no compression; the time counts from the first \
-            record in a mirror to the last. \
-            As they come: 500 records of 1,024 bytes a second, acks=all, after 20,000 requests that warm the source, from when a record was due at the source until it was read \
-            from the mirror by long polling. \
-            Idle: 1,000 topics of one partition that nobody writes to. \
-            A new topic: from its creation at the source until its first record can be read from the mirror; MirrorMaker looks \
-            for new topics every ten minutes by default.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "links", title: "Cluster links", cases };
 
 const COMPARED: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::MirrorMaker }];
@@ -51,7 +35,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     let topics = if plan.quick { 100 } else { 1_000 };
     let cases = vec![
         case(
-            "1 GB",
+            "backlog of 1 GB",
             false,
             &COMPARED,
             &["mb_s", "cpu_s_gb", "peak_rss_mb"],
@@ -62,7 +46,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         .goal("peak_rss_mb", 0.1)
         .memory(requests * BATCH * 2048),
         case(
-            "records as they come",
+            "live records",
             false,
             &COMPARED,
             &["p50_ms", "p99_ms", "max_ms", "cpu_us_record"],

@@ -1,6 +1,6 @@
-//! P3: a thousand partitions.
+//! A thousand partitions.
 
-use super::produce::{Librdkafka, METRICS, RAW_METRICS, Raw};
+use super::producers::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::arena::{Arena, run_client};
 use crate::metric::Figures;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
@@ -10,15 +10,8 @@ use crate::subject::Subject;
 const MANY: u32 = 1000;
 
 /// The many-partitions scenario, with smaller counts for comparison.
-pub(crate) const P3: Scenario = Scenario {
-    id: "p3",
-    title: "P3: many partitions, records of 1 KiB",
-    about: "One topic, one replica, records of 1,024 bytes to the partitions in turn, no compression, \
-            acks=1; librdkafka with linger 100 ms where the partitions were written to before, so \
-            that their files are there, and with linger 5 ms where the topic is as new as can be. \
-            The raw driver has 8 connections with 4 requests of 4 records under way.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "many-partitions", title: "Produce to many partitions", cases };
 
 fn cases(plan: Plan) -> Vec<Case> {
     const SETTLED: &[(&str, &str)] = &[("acks", "1"), ("linger.ms", "100")];
@@ -32,8 +25,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     };
     let mut cases = Vec::new();
     for (partitions, name) in [
-        (1, "librdkafka, 1 partition, written before"),
-        (100, "librdkafka, 100 partitions, written before"),
+        (1, "librdkafka, 1 partition, existing topic"),
+        (100, "librdkafka, 100 partitions, existing topic"),
     ] {
         let settled = load(partitions, 500_000, SETTLED);
         cases.push(
@@ -47,7 +40,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     let settled = load(MANY, 500_000, SETTLED);
     cases.push(
         case(
-            "librdkafka, 1,000 partitions, written before",
+            "librdkafka, 1,000 partitions, existing topic",
             true,
             &DEFAULTS,
             METRICS,
@@ -61,7 +54,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     let fresh = load(MANY, 250_000, FRESH);
     cases.push(
         case(
-            "librdkafka, 1,000 partitions, just made",
+            "librdkafka, 1,000 partitions, new topic",
             true,
             &DEFAULTS,
             METRICS,
@@ -88,7 +81,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     };
     cases.push(
         case(
-            "raw driver, 1,000 partitions, written before",
+            "raw driver, 1,000 partitions, existing topic",
             true,
             &DEFAULTS,
             RAW_METRICS,

@@ -1,19 +1,12 @@
-//! P1: producing 1 KiB records to one partition, with librdkafka and the raw driver.
+//! Producing 1 KiB records to one partition, with librdkafka and the raw driver.
 
-use super::produce::{Librdkafka, METRICS, RAW_METRICS, Raw};
+use super::producers::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::arena::Arena;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The single-partition scenario.
-pub(crate) const P1: Scenario = Scenario {
-    id: "p1",
-    title: "P1: one partition, records of 1 KiB",
-    about: "One partition, one replica, records of 1,024 bytes, no compression, linger 5 ms; client, \
-            batch size and acks as each line says. Batches of 1 MB are 1,000,000 bytes, the most that \
-            librdkafka sends by default. The raw driver sends prepared batches on one connection with \
-            five requests under way.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "produce", title: "Produce to one partition", cases };
 
 fn cases(plan: Plan) -> Vec<Case> {
     const SMALL: [(&str, &[(&str, &str)]); 2] = [

@@ -1,18 +1,11 @@
-//! P1f: P1 with an fsync before each ack.
+//! The `produce` scenario with an fsync before each ack.
 
-use super::produce::{Librdkafka, METRICS, RAW_METRICS, REQUEST_METRICS, Raw};
+use super::producers::{Librdkafka, METRICS, RAW_METRICS, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, FLUSHED, Plan, Scenario, case};
 
 /// The single-partition fsync scenario.
-pub(crate) const P1F: Scenario = Scenario {
-    id: "p1f",
-    title: "P1f: on stable storage before each acknowledgement",
-    about: "One partition, one replica, records of 1,024 bytes, no compression, acks=all. Keld with \
-            `keld.durability=fsync`, its default; Kafka with `flush.messages=1`, and beside it with \
-            its default, which acknowledges what is in the page cache. librdkafka with linger 5 ms; the raw \
-            driver for two seconds.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "produce-fsync", title: "Produce with a sync before each ack", cases };
 
 fn cases(plan: Plan) -> Vec<Case> {
     const SMALL: &[(&str, &str)] = &[("acks", "all"), ("linger.ms", "5"), ("batch.size", "65536")];

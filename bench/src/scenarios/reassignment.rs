@@ -1,11 +1,11 @@
-//! P2m: throttled partition reassignment to a new broker.
+//! Throttled partition reassignment to a new broker.
 
 use std::time::Duration;
 
 use anyhow::ensure;
 
-use super::p2::NODES;
-use super::p10::rest;
+use super::replication::NODES;
+use super::startup::rest;
 use super::support::{bytes_of, segments};
 use crate::arena::{Arena, derive, describe, run_client};
 use crate::cluster::Cluster;
@@ -16,16 +16,8 @@ use crate::server::{now, pause};
 use crate::subject::Subject;
 
 /// The throttled reassignment scenario.
-pub(crate) const P2M: Scenario = Scenario {
-    id: "p2m",
-    title: "P2m: a broker added, data moved to it",
-    about: "Three nodes of their own, every one broker and controller, with a topic of nine partitions of one replica, three on each node; \
-            written by librdkafka with records of 1,024 bytes. \
-            Then a fourth node starts, a broker only, and all partitions are moved to it by AlterPartitionReassignments, with Kafka's throttles \
-            (`leader.` and `follower.replication.throttled.rate` at all four brokers, every replica of the topic throttled) of 125 MB/s. \
-            The time counts from the request until no partition is moving; bytes are those of the new replicas' segments.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "reassignment", title: "Throttled partition reassignment", cases };
 
 const METRICS: &[&str] = &["off_throttle_percent", "mb_s", "seconds", "cpu_s_gb", "moved_mb"];
 

@@ -1,20 +1,11 @@
-//! P2: three nodes, three replicas, acks=all.
+//! Three nodes, three replicas, acks=all.
 
-use super::produce::{Librdkafka, METRICS};
+use super::producers::{Librdkafka, METRICS};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The replication scenario.
-pub(crate) const P2: Scenario = Scenario {
-    id: "p2",
-    title: "P2: three nodes, three replicas, acks=all",
-    about: "Three processes of each program, every one broker and controller, on this one machine; three replicas, \
-            `min.insync.replicas=2`, records of 1,024 bytes, no compression, acks=all, librdkafka with linger 5 ms. \
-            Processor time and memory are the sums over the three; each Kafka has a heap of 512 MB, touched from the start, \
-            and 60 s of load before the first run. \
-            Batches of 1 MB are 1,000,000 bytes, the most that librdkafka sends by default. \
-            The ceiling is one process without replicas.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "replication", title: "Produce to three replicas", cases };
 
 /// The cluster size.
 pub(super) const NODES: usize = 3;

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use keld_env::os::free_port;
 use serde_json::{Value, json};
 
-use super::p10::rest;
+use super::startup::rest;
 use super::support::{BATCH, left, put};
 use crate::arena::{Arena, derive, describe, run_client};
 use crate::http::{Connection, get, post};
@@ -19,20 +19,7 @@ use crate::server::{Server, now, pause};
 use crate::subject::Subject;
 
 /// The schemas scenario.
-pub(crate) const SCHEMAS: Scenario = Scenario {
-    id: "schemas",
-    title: "Schemas: the registry, and records that are checked",
-    about: "A node of its own that serves the schema registry; Apache Kafka has none, so there is nothing to compare with. \
-            The registry: 10,000 Avro schemas of ten fields, no two alike, each the first version of a subject, are registered over one \
-            HTTP connection; memory is resident memory when the node rests, less that of the same node at rest before. \
-            Look-ups: `GET /schemas/ids/{id}` over 16 connections that are kept, all ids in turn, each with one request under way, \
-            for five seconds by a client of one thread. \
-            Then the node is stopped and started again; the time counts from the creation of the process until `/status/ready` and a \
-            look-up were answered with 200. \
-            Validation: one partition, acks=1, the raw driver with five requests under way, each a batch of 63 records; a record is an \
-            event in Avro of 1,024 bytes with some 160 fields, behind the id of its schema.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "schemas", title: "Schema Registry", cases };
 
 const REGISTRY: &[&str] = &[
     "registered_s",

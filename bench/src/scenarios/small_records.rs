@@ -1,16 +1,11 @@
-//! P4: small records and single-record requests.
+//! Small records and single-record requests.
 
-use super::produce::{Librdkafka, REQUEST_METRICS, Raw};
+use super::producers::{Librdkafka, REQUEST_METRICS, Raw};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The small records scenario.
-pub(crate) const P4: Scenario = Scenario {
-    id: "p4",
-    title: "P4: records of 100 bytes",
-    about: "Records of 100 bytes, one replica, no compression, acks=1; librdkafka with linger 5 ms \
-            and batches of 1 MB; the raw driver for two seconds with one record a request.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "small-records", title: "Produce 100-byte records", cases };
 
 /// The metrics in the small record tables.
 const METRICS: &[&str] =
@@ -35,10 +30,10 @@ fn cases(plan: Plan) -> Vec<Case> {
         );
     }
     for (name, connections, depth, partitions, rate, cpu) in [
-        ("one record a request, 1 connection, depth 1", 1, 1, 1, 1.7, 0.3),
-        ("one record a request, 1 connection, depth 64", 1, 64, 1, 3.5, 0.2),
-        ("one record a request, 64 connections, depth 1", 64, 1, 1, 1.4, 0.45),
-        ("one record a request, 64 connections, 16 partitions", 64, 1, 16, 1.4, 0.45),
+        ("one record per request, 1 connection, depth 1", 1, 1, 1, 1.7, 0.3),
+        ("one record per request, 1 connection, depth 64", 1, 64, 1, 3.5, 0.2),
+        ("one record per request, 64 connections, depth 1", 64, 1, 1, 1.4, 0.45),
+        ("one record per request, 64 connections, 16 partitions", 64, 1, 16, 1.4, 0.45),
     ] {
         let (requests, seconds) = (1_000_000, plan.seconds(2));
         let load = Raw {

@@ -1,4 +1,4 @@
-//! P16: a soak test at half the maximum rate.
+//! A soak test at half the maximum rate.
 
 use std::time::Duration;
 
@@ -14,16 +14,7 @@ use crate::stats::median;
 use crate::subject::Subject;
 
 /// The soak scenario.
-pub(crate) const P16: Scenario = Scenario {
-    id: "p16",
-    title: "P16: soak at half of the top rate, with retention deleting",
-    about: "Keld's default durability, acks=all; one partition, records of 1,024 bytes in batches of 63 from the raw driver, open loop at half of \
-            what a closed loop with five requests under way reached right before; segments of 64 MiB, `retention.bytes` 1 GiB, \
-            looked after every five seconds. \
-            The time is cut into windows of a minute (shorter when the soak is); each line of the raw results has the figures of every window. \
-            Drift: the median of the last third of the windows against the median of the first third after the first window.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "soak", title: "Soak test", cases };
 
 const METRICS: &[&str] = &[
     "minutes",
@@ -51,7 +42,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     let minutes = plan.minutes;
     let run = move |arena: &mut Arena, subject| soak(arena, subject, minutes);
     vec![
-        case("half of the top rate", false, &alone, METRICS, run)
+        case("half of the maximum rate", false, &alone, METRICS, run)
             .only(Subject::KeldFsync)
             .limit("p999_drift_percent", 10.0)
             .limit("rss_drift_percent", 10.0)

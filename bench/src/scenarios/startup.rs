@@ -1,4 +1,4 @@
-//! P10: a node's startup, recovery and shutdown times.
+//! A node's startup, recovery and shutdown times.
 
 use std::time::{Duration, Instant};
 
@@ -14,17 +14,8 @@ use crate::server::{Server, now, pause};
 use crate::subject::Subject;
 
 /// The startup and shutdown scenario.
-pub(crate) const P10: Scenario = Scenario {
-    id: "p10",
-    title: "P10: start and stop",
-    about: "A server of its own, its program and files in the page cache. \
-            Times of a start count from the creation of the process (for Kafka: of the JVM) to the first acknowledged record of \
-            a client that tries all the time, to partition 0 of the last topic; formatting is not counted. \
-            Until all partitions accept: one record to each of them was acknowledged. \
-            Partitions made: from the first CreateTopics until metadata has leaders for all and each has acknowledged a record. \
-            A stop counts from the signal to the end of the process.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "startup", title: "Startup and shutdown", cases };
 
 /// Timeout for each wait.
 const PATIENCE: Duration = Duration::from_mins(4);

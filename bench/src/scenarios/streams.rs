@@ -12,24 +12,7 @@ use crate::streams::{PARTITIONS, Task, WORDS};
 use crate::subject::Subject;
 
 /// The streams scenario.
-pub(crate) const STREAMS: Scenario = Scenario {
-    id: "streams",
-    title: "Streams: `keld-streams` beside Kafka Streams, on the same node of Keld",
-    about: "Four partitions, one thread, exactly once, commits every 100 ms, state on disk, the last update of each key at each commit; \
-            text in, text or numbers out; the JVM has its defaults and at most 512 MB of heap. \
-            All records are there before the application starts. Records/s count from the first quarter on, as a JVM compiles until then; \
-            processor time and memory are those of the whole process, from its start to its end. \
-            Word count: lines of eight words out of 10,000; a record is a word, and goes through a topic by its key. \
-            Windowed count: how often each of 10,000 keys comes in a minute. \
-            Join: each record of 100 bytes is completed from a table of 10,000 rows. \
-            Restored: the last 100 bytes of each of 400,000 keys are brought back from the cluster, the disk having been lost; \
-            seconds from the start of the process until all partitions are worked on. \
-            Large state restored: the same with 5,000,000 values of 1,000 bytes, which are 5 GB, written straight into the changelog; \
-            then the process is stopped, and started again with its files. \
-            Taken over: a process with all partitions dies, and another begins a moment later; \
-            seconds from its start until all partitions are worked on, each side with its own default of `session.timeout.ms`.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "streams", title: "Stream processing", cases };
 
 const PAIR: [Comparison; 1] =
     [Comparison { ours: Subject::KeldStreams, theirs: Subject::KafkaStreams }];
@@ -60,11 +43,13 @@ fn cases(plan: Plan) -> Vec<Case> {
         work("word count", Task::Words, 250_000),
         work("windowed count", Task::Minutes, 2_000_000),
         work("stream-table join", Task::Join, 2_000_000),
-        case("restored", false, &PAIR, RESTORE, move |arena, subject| restore(arena, subject, few))
-            .goal("seconds", 0.2)
-            .rounds_at_most(1)
-            .takes(25)
-            .memory(256 << 20),
+        case("state restored", false, &PAIR, RESTORE, move |arena, subject| {
+            restore(arena, subject, few)
+        })
+        .goal("seconds", 0.2)
+        .rounds_at_most(1)
+        .takes(25)
+        .memory(256 << 20),
         case("large state restored", false, &PAIR, LARGE, move |arena, subject| {
             restore_large(arena, subject, many)
         })
@@ -73,7 +58,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         .foremost()
         .takes(90)
         .memory(10 << 30),
-        case("taken over", false, &PAIR, RESTORE, take_over)
+        case("takeover after a crash", false, &PAIR, RESTORE, take_over)
             .goal("seconds", 0.5)
             .rounds_at_most(1)
             .takes(40)

@@ -1,6 +1,6 @@
-//! P13: producing and consuming over TLS 1.3.
+//! Producing and consuming over TLS 1.3.
 
-use super::produce::{Java, METRICS};
+use super::producers::{Java, METRICS};
 use super::support::fill;
 use crate::arena::Arena;
 use crate::metric::Figures;
@@ -11,16 +11,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 /// The TLS scenario.
-pub(crate) const P13: Scenario = Scenario {
-    id: "p13",
-    title: "P13: by TLS 1.3",
-    about: "As P1, P5 and P6, by librdkafka over TLS 1.3: one partition, one replica, records of 1,024 bytes, no \
-            compression. Written with acks=1, linger 5 ms and batches of 64 KiB, also by Java's `ProducerPerformance`, \
-            whose rate is that after its first third, and by `keld-client` in batches that are prepared, as P1's raw driver does; read from the page cache; and \
-            10,000 records a second from one producer to one consumer. The certificate is one that `keld cert` \
-            makes (ECDSA, P-256), both sides choose the cipher.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "tls", title: "Produce and consume over TLS", cases };
 
 const READ: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_gb"];
 const LATENCY: &[&str] = &["p50_ms", "p99_ms", "p999_ms", "cpu_us_record"];
@@ -64,18 +56,22 @@ fn cases(plan: Plan) -> Vec<Case> {
         arena.measure(subject, client)
     };
     vec![
-        case("written in prepared batches", false, &DEFAULTS, METRICS, prepared)
+        case("produce, prepared batches", false, &DEFAULTS, METRICS, prepared)
             .goal("mb_s", 1.5)
             .rounds_at_least(5)
             .memory(requests << 16),
-        case("written", false, &DEFAULTS, METRICS, as_it_is).goal("mb_s", 1.5).memory(bytes),
-        case("written with Nagle's algorithm", false, &DEFAULTS[..1], METRICS, joined)
+        case("produce, librdkafka", false, &DEFAULTS, METRICS, as_it_is)
+            .goal("mb_s", 1.5)
             .memory(bytes),
-        case("written by Java's client", false, &DEFAULTS[..1], METRICS, by_java)
+        case("produce, librdkafka with Nagle's algorithm", false, &DEFAULTS[..1], METRICS, joined)
+            .memory(bytes),
+        case("produce, Java", false, &DEFAULTS[..1], METRICS, by_java)
             .goal("mb_s", 1.5)
             .takes(15)
             .memory(java.bytes()),
-        case("read", false, &DEFAULTS[..1], READ, read).goal("cpu_s_gb", 0.5).memory(bytes),
+        case("consume, librdkafka", false, &DEFAULTS[..1], READ, read)
+            .goal("cpu_s_gb", 0.5)
+            .memory(bytes),
         case("10,000 records/s", false, &DEFAULTS[..1], LATENCY, follow)
             .takes(12)
             .memory(256 << 20),

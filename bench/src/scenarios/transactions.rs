@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::p7::loss;
+use super::idempotence::loss;
 use crate::arena::{Arena, derive};
 use crate::metric::Figures;
 use crate::raw::{Client, Coordinated};
@@ -11,18 +11,7 @@ use crate::stats::median;
 use crate::subject::Subject;
 
 /// The transactions scenario.
-pub(crate) const TRANSACTIONS: Scenario = Scenario {
-    id: "transactions",
-    title: "Transactions: what they cost a producer",
-    about: "One partition, one replica, records of 1,024 bytes, no compression, librdkafka with linger 5 ms, acks=all, idempotence, and \
-            16 MB of records waiting at most; `__transaction_state` has the durability that the column names. \
-            Operations are transactions; a commit counts from when all records were acknowledged until `commit_transaction` returns, p50 and \
-            p99 without that word from the begin of the transaction until then. \
-            Ten records: a transaction begins every 10 ms, for seven seconds, of which the first quarter is not in the times. \
-            As fast as possible: each transaction is committed when 100 ms have passed since its begin and what waits by then is acknowledged; \
-            the same records are sent without transactions, with, with, and without, and the loss is that of the rates with against those without.",
-    cases,
-};
+pub(crate) const SCENARIO: Scenario = Scenario { id: "transactions", title: "Transactions", cases };
 
 const PACED: &[&str] =
     &["commit_p50_ms", "commit_p99_ms", "p50_ms", "p99_ms", "operations_s", "cpu_us_operation"];
@@ -49,11 +38,11 @@ fn cases(plan: Plan) -> Vec<Case> {
     let records = plan.amount(400_000);
     let fast = move |arena: &mut Arena, subject| with_and_without(arena, subject, records);
     vec![
-        case("ten records", false, &DEFAULTS, PACED, paced)
+        case("ten records per transaction", false, &DEFAULTS, PACED, paced)
             .goal("commit_p50_ms", 0.5)
             .takes(10)
             .memory(64 << 20),
-        case("as fast as possible", false, &DEFAULTS, FAST, fast).takes(12).memory(records * SIZE),
+        case("maximum throughput", false, &DEFAULTS, FAST, fast).takes(12).memory(records * SIZE),
     ]
 }
 

@@ -1,19 +1,13 @@
-//! P1 with Kafka tuned for this machine, to check whether its default thread counts limit it.
+//! The `produce` scenario with Kafka tuned for this machine, to check whether its default thread counts limit it.
 
-use super::p1::raw_load;
-use super::produce::{Librdkafka, METRICS, RAW_METRICS};
+use super::produce::raw_load;
+use super::producers::{Librdkafka, METRICS, RAW_METRICS};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::subject::Subject;
 
-/// P1 against a tuned Kafka.
-pub(crate) const P1T: Scenario = Scenario {
-    id: "p1t",
-    title: "P1 with Kafka tuned for two processors",
-    about: "As P1, with a third server: Apache Kafka with `num.network.threads=2` and \
-            `num.io.threads=2` instead of the stock 3 and 8. Where this Kafka is the better one, it \
-            is the one to compare with.",
-    cases,
-};
+/// The `produce` scenario against a tuned Kafka.
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "tuned-kafka", title: "Kafka with tuned thread counts", cases };
 
 const COMPARISONS: [Comparison; 2] = [
     Comparison { ours: Subject::KeldReplicated, theirs: Subject::KafkaTuned },

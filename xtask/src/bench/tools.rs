@@ -8,14 +8,14 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::cargo::cargo;
 use crate::package::{self, BINARY as KELD};
 use crate::test::say;
 
-const FOLDER: &str = "target/bench/tools";
-const PAGE: &str = "docs/benchmarks/tools.md";
+const DIRECTORY: &str = "target/bench/tools";
+const RESULTS: &str = "docs/benchmarks/data/tools.jsonl";
 
 /// The default topic size.
 const GIGABYTES: u64 = 5;
@@ -40,7 +40,7 @@ impl Drop for Broker {
 impl Broker {
     fn start() -> Result<Self> {
         let mut dev = Command::new(KELD);
-        dev.args(["dev", "--port", "0", "--data"]).arg(Path::new(FOLDER).join("data"));
+        dev.args(["dev", "--port", "0", "--data"]).arg(Path::new(DIRECTORY).join("data"));
         // Disable HTTP, because another node may be using its default port.
         dev.args(["--override", "keld.http.listeners="]).stdout(Stdio::piped());
         let mut child = dev.spawn().context("start the broker")?;
@@ -101,10 +101,10 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     };
     package::build()?;
     cargo(&["build", "--release", "--quiet", "--package", "keld-bench"])?;
-    if Path::new(FOLDER).exists() {
-        fs::remove_dir_all(FOLDER)?;
+    if Path::new(DIRECTORY).exists() {
+        fs::remove_dir_all(DIRECTORY)?;
     }
-    fs::create_dir_all(FOLDER)?;
+    fs::create_dir_all(DIRECTORY)?;
     let broker = Broker::start()?;
     broker.run("topic create records -p 4 -c retention.ms=-1")?;
     with_memory(gigabytes, || {
@@ -115,22 +115,12 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
         broker.run("consume records --grep nowhere")
     })?;
     let bytes = broker.bytes("records")?;
-    let file = format!("{FOLDER}/records.keld");
-    let mut page = format!(
-        "# The tools: a topic saved, loaded and looked through\n\n\
-         Made by `cargo xtask bench tools`: one run of each command, from its start to its end, by the binary of the packages.\n\
-         The topic has {:.1} GB in four partitions, records of 1,000 bytes, on one broker with its defaults; broker, command and file share the machine and its disk.\n\
-         As in all other runs, the memory that a command fills was touched just before (`docs/design/bench.md`).\n\
-         Before each command that writes, the disk rests for {} s: that of a virtual machine may take some gigabytes fast and then a tenth of that (`docs/design/bench.md`).\n\
-         The search is of a topic in the page cache, and the file is loaded from the disk; every record came back with its offset and its time.\n\n\
-         | command | s | MB/s | wanted |\n|---|---|---|---|\n",
-        bytes as f64 / 1e9,
-        REST.as_secs()
-    );
-    for (what, line, goal) in [
-        ("consume --grep", "consume records --grep nowhere".to_owned(), 1_000.0),
-        ("topic save", format!("topic save records {file} -o json"), 300.0),
-        ("topic load", format!("topic load {file} --as copy -o json"), 300.0),
+    let file = format!("{DIRECTORY}/records.keld");
+    let mut results = String::new();
+    for (what, line) in [
+        ("consume --grep", "consume records --grep nowhere".to_owned()),
+        ("topic save", format!("topic save records {file} -o json")),
+        ("topic load", format!("topic load {file} --as copy -o json")),
     ] {
         let (_, seconds) = if what.starts_with("topic") {
             #[expect(clippy::disallowed_methods, reason = "a real disk takes real time")]
@@ -140,15 +130,17 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
             broker.run(&line)?
         };
         let rate = bytes as f64 / 1e6 / seconds;
-        say(&format!("{what:<26} {seconds:>7.2} s {rate:>8.0} MB/s, to be {goal:.0}"));
-        page += &format!("| `keld {what}` | {seconds:.1} | {rate:.0} | ≥ {goal:.0} |\n");
+        say(&format!("{what:<26} {seconds:>7.2} s {rate:>8.0} MB/s"));
+        let topic_gb = bytes as f64 / 1e9;
+        let run = json!({"command": what, "seconds": seconds, "mb_s": rate, "topic_gb": topic_gb});
+        results += &format!("{run}\n");
     }
     for partition in 0..4 {
         let same = broker.sum("records", partition)? == broker.sum("copy", partition)?;
-        ensure!(same, "partition {partition} came back with other records");
+        ensure!(same, "partition {partition} differs after save and load");
     }
-    say("every record came back with its offset and its time");
-    fs::write(PAGE, page).context(PAGE)?;
+    say("the loaded copy has every record, with its offset and timestamp");
+    fs::write(RESULTS, results).context(RESULTS)?;
     drop(broker);
-    Ok(fs::remove_dir_all(FOLDER)?)
+    Ok(fs::remove_dir_all(DIRECTORY)?)
 }

@@ -10,7 +10,7 @@ use plotters::prelude::{
     SeriesLabelPosition, WHITE,
 };
 
-use super::super::figures::factor;
+use super::super::case_result::factor;
 
 /// A chart's title and axis labels.
 pub(super) struct Chart {

@@ -1,4 +1,4 @@
-//! Plots P16 over time, in stacked panels for latency, memory and open files.
+//! Plots the soak test over time, in stacked panels for latency, memory and open files.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use plotters::prelude::{
     SeriesLabelPosition, WHITE,
 };
 
-use super::super::Results;
+use super::super::ScenarioResult;
 
 const SIZE: (u32, u32) = (1000, 760);
 
@@ -26,7 +26,7 @@ const COLOURS: [RGBColor; 2] = [RGBColor(210, 80, 30), RGBColor(0, 90, 160)];
 type Curve = (&'static str, Vec<(f64, f64)>);
 
 /// Writes the plot if the soak test has at least two windows.
-pub(super) fn write(path: &Path, results: &Results) -> anyhow::Result<bool> {
+pub(super) fn write(path: &Path, results: &ScenarioResult) -> anyhow::Result<bool> {
     let Some(line) = results.cases.first().and_then(|case| case.lines.first()) else {
         return Ok(false);
     };
@@ -60,8 +60,7 @@ fn draw(
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let area = SVGBackend::new(path, SIZE).into_drawing_area();
     area.fill(&WHITE)?;
-    let area =
-        area.titled("P16: half of the top rate, with retention deleting", ("sans-serif", 20))?;
+    let area = area.titled("Soak test at half of the maximum rate", ("sans-serif", 20))?;
     for (area, (title, curves)) in area.split_evenly((parts.len(), 1)).iter().zip(parts) {
         let most = curves
             .iter()

@@ -1,4 +1,4 @@
-//! Plots the ack rate around each P11 event, in stacked panels.
+//! Plots the ack rate around each failover event, in stacked panels.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use plotters::prelude::{
     SeriesLabelPosition, WHITE,
 };
 
-use super::super::Results;
+use super::super::ScenarioResult;
 use crate::timeline::{BEFORE, points};
 
 const WIDTH: u32 = 1000;
@@ -23,7 +23,7 @@ const MOST: f64 = 3000.0;
 type Curve = (&'static str, RGBColor, Vec<(f64, f64)>);
 
 /// Plots the first round of each case, if any case has a timeline.
-pub(super) fn write(path: &Path, results: &Results) -> anyhow::Result<bool> {
+pub(super) fn write(path: &Path, results: &ScenarioResult) -> anyhow::Result<bool> {
     let parts: Vec<(&str, Vec<Curve>)> = results
         .cases
         .iter()
@@ -51,7 +51,7 @@ fn draw(
     let height = HEIGHT * u32::try_from(parts.len())? + 40;
     let area = SVGBackend::new(path, (WIDTH, height)).into_drawing_area();
     area.fill(&WHITE)?;
-    let area = area.titled("P11: acknowledgements in 100 ms", ("sans-serif", 20))?;
+    let area = area.titled("Acknowledged records per 100 ms", ("sans-serif", 20))?;
     for (area, (title, curves)) in area.split_evenly((parts.len(), 1)).iter().zip(parts) {
         let last = curves.iter().flat_map(|(_, _, points)| points).map(|(at, _)| *at);
         let mut axes = ChartBuilder::on(area)
