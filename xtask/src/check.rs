@@ -1,27 +1,29 @@
-//! `cargo xtask check`: everything that holds for every commit but the tests themselves.
+//! `cargo xtask check`: all checks that a commit must pass, apart from the tests.
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 
-use crate::cargo::cargo;
-use crate::{codegen, docs, layers, rooms, supply, tidy};
+use crate::cargo::{self, cargo};
+use crate::{codegen, docs, layers, lint, rooms, supply, tidy};
 
-/// Runs the verb: all steps, even after one failed, so that one run tells everything.
+/// Runs all steps, even after a failure, so that one run reports every problem.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     if !arguments.is_empty() {
         bail!("check takes no arguments, not {arguments:?}");
     }
     let flag = ["--check".to_owned()];
-    let steps: [(&str, &dyn Fn() -> anyhow::Result<()>); 8] = [
+    let steps: [(&str, &dyn Fn() -> anyhow::Result<()>); 10] = [
         ("tidy", &tidy::run),
         ("layers", &layers::run),
         ("rooms", &rooms::run),
         ("supply", &supply::run),
         ("codegen --check", &|| codegen::run(&flag)),
         ("docs --check", &|| docs::run(&flag)),
+        ("lint", &lint::run),
         ("rustfmt", &|| cargo(&["fmt", "--all", "--check"])),
         ("clippy", &|| {
             cargo(&["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"])
         }),
+        ("rustdoc", &document_public_crates),
     ];
     let mut failed = Vec::new();
     for (name, step) in steps {
@@ -36,5 +38,17 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     if !failed.is_empty() {
         bail!("failed: {}", failed.join(", "));
     }
+    Ok(())
+}
+
+/// Builds the documentation of the SDK, and fails on warnings.
+fn document_public_crates() -> anyhow::Result<()> {
+    let mut command = cargo::command();
+    command.args(["doc", "--no-deps", "--quiet"]).env("RUSTDOCFLAGS", "-D warnings");
+    for name in ["keld-client", "keld-streams", "keld-events"] {
+        command.args(["--package", name]);
+    }
+    let status = command.status()?;
+    ensure!(status.success(), "cargo doc ended with {status}");
     Ok(())
 }

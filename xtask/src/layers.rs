@@ -66,7 +66,7 @@ const LAYERS: [(&str, u8); 39] = [
     ("keld-testkit", 12),
 ];
 
-/// Members that stand outside the layers: tools and measurements.
+/// Workspace members outside the layers: build tools and benchmarks.
 const OUTSIDE: [&str; 3] = ["xtask", "keld-bench", "keld-guard"];
 
 /// Sans-IO crates, by directory name.
@@ -89,11 +89,10 @@ pub(crate) const SANS_IO: [&str; 16] = [
     "tables",
 ];
 
-/// What sans-IO crates may not depend on.
-const WORLDLY: [&str; 9] =
+/// Crates that sans-IO crates may not depend on.
+const IO_CRATES: [&str; 9] =
     ["tokio", "tokio-util", "rand", "uuid", "rustix", "hyper", "axum", "keld-env", "signal-hook"];
 
-/// Runs the verb.
 pub(crate) fn run() -> anyhow::Result<()> {
     let packages = packages(&["--no-deps", "--offline"])?;
     let problems = [check(&packages), check_groups(&packages)].concat();
@@ -163,7 +162,7 @@ fn check(packages: &[Value]) -> Vec<String> {
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
             let on = dependency["name"].as_str().unwrap_or_default();
             let for_tests = dependency["kind"].as_str() == Some("dev");
-            if sans_io && !for_tests && WORLDLY.contains(&on) {
+            if sans_io && !for_tests && IO_CRATES.contains(&on) {
                 problems.push(format!("{name} is sans-IO and may not depend on {on}"));
             }
             let Some(other) = layer(on) else { continue };

@@ -1,6 +1,4 @@
-//! The project's own commands: `cargo xtask VERB`.
-//!
-//! One verb, one module; this file only chooses between them.
+//! Development commands: `cargo xtask COMMAND`. Each command has its own module.
 
 mod bench;
 mod cargo;
@@ -11,6 +9,7 @@ mod fuzz;
 mod guard;
 mod import_schemas;
 mod layers;
+mod lint;
 mod package;
 mod rooms;
 mod scenarios;
@@ -37,13 +36,14 @@ fn main() -> anyhow::Result<()> {
         "fuzz" => fuzz::run(&rest),
         "guard" => guard::run(&rest),
         "layers" => layers::run(),
+        "lint" => lint::run(),
         "package" => package::run(&rest),
         "rooms" => rooms::run(),
         "scenarios" => scenarios::run(&rest),
         "test" => test::run(&rest),
         "tidy" => tidy::run(),
         _ => bail!(
-            "unknown verb `{verb}`: one of bench, check, codegen, docs, fuzz, guard, import-schemas, layers, package, rooms, scenarios, test, tidy"
+            "unknown command `{verb}`: one of bench, check, codegen, docs, fuzz, guard, import-schemas, layers, lint, package, rooms, scenarios, test, tidy"
         ),
     }
 }

@@ -7,18 +7,23 @@
 //! ends the run, but a failed test does not, so that one failure cannot hide another.
 
 use crate::cargo::{self, cargo};
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// CPU-bound, timing-insensitive background jobs that share the tests' target directory.
-const BESIDE: &[&[&str]] =
+const SHARED_JOBS: &[&[&str]] =
     &[&["test", "--workspace", "--lib", "--bins", "--no-run", "--quiet"], &["xtask", "check"]];
 
 /// Background jobs with their own build directory.
-const APART: &[&[&str]] = &[&["xtask", "guard"]];
+const SEPARATE_JOBS: &[&[&str]] = &[&["xtask", "guard"]];
+
+/// How long the tests may print nothing. It is well above the longest test, the simulation.
+const SILENCE_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// Runs all steps; `arguments` after the verb go to `cargo test` (a filter, for example).
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
@@ -31,8 +36,8 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         cargo(&["build", "--workspace", "--bins", "--examples", "--test", "*", "--quiet"])?;
         joined(setup)
     })?;
-    let apart = spawn(|| in_spare_time(APART));
-    let packed = step(&mut done, "install packages and run the image, as a machine would", || {
+    let apart = spawn(|| run_at_low_priority(SEPARATE_JOBS));
+    let packed = step(&mut done, "install the packages and run the image", || {
         if let Some(reason) = crate::package::missing_for_test() {
             say(&format!("NOT RUN: {reason}"));
             return Ok(());
@@ -46,16 +51,17 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let integrated = step(&mut done, "integration tests", || {
         // By its first line of output, Cargo has released the lock on the shared target directory.
         tests(&["--test", "*"], arguments, &mut counts, || {
-            beside = Some(spawn(|| in_spare_time(BESIDE)))
+            beside = Some(spawn(|| run_at_low_priority(SHARED_JOBS)))
         })
     });
-    let checked =
-        step(&mut done, "what is left of checks, instruction counts and compiling", || {
-            beside.map_or_else(|| in_spare_time(BESIDE), joined).and(joined(apart))
-        });
+    let checked = step(
+        &mut done,
+        "wait for the checks, the instruction counts and the unit test build",
+        || beside.map_or_else(|| run_at_low_priority(SHARED_JOBS), joined).and(joined(apart)),
+    );
     integrated?;
     step(&mut done, "unit tests", || tests(&["--lib", "--bins"], arguments, &mut counts, || ()))?;
-    step(&mut done, "examples in documents", || tests(&["--doc"], arguments, &mut counts, || ()))?;
+    step(&mut done, "doc tests", || tests(&["--doc"], arguments, &mut counts, || ()))?;
     say("\nsummary");
     for (name, time) in &done {
         say(&format!("  {:>5} s  {name}", time.as_secs()));
@@ -67,7 +73,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "it waits for other programs")]
-fn spawn(work: fn() -> Result<()>) -> JoinHandle<Result<()>> {
+fn spawn(work: impl FnOnce() -> Result<()> + Send + 'static) -> JoinHandle<Result<()>> {
     std::thread::spawn(work)
 }
 
@@ -76,7 +82,7 @@ fn joined(thread: JoinHandle<Result<()>>) -> Result<()> {
 }
 
 /// Runs each Cargo command at the lowest priority and prints its output as one block.
-fn in_spare_time(all: &[&[&str]]) -> Result<()> {
+fn run_at_low_priority(all: &[&[&str]]) -> Result<()> {
     let mut failed = Vec::new();
     for arguments in all {
         let line = format!("cargo {}", arguments.join(" "));
@@ -86,7 +92,7 @@ fn in_spare_time(all: &[&[&str]]) -> Result<()> {
         say(&format!("\n== {line}: {}\n{}", output.status, String::from_utf8_lossy(&said)));
         failed.extend((!output.status.success()).then_some(line));
     }
-    ensure!(failed.is_empty(), "{} failed; what it said stands above", failed.join(" and "));
+    ensure!(failed.is_empty(), "{} failed; see the output above", failed.join(" and "));
     Ok(())
 }
 
@@ -128,8 +134,19 @@ fn tests(
     }
     let mut child = command.stdout(Stdio::piped()).spawn().context("start cargo test")?;
     let output = child.stdout.take().context("cargo test has no output")?;
-    for line in BufReader::new(output).lines() {
-        let line = line?;
+    let (sender, lines) = mpsc::channel();
+    spawn(move || Ok(BufReader::new(output).lines().try_for_each(|line| sender.send(line))?));
+    let mut slow_tests = BTreeSet::new();
+    loop {
+        let line = match lines.recv_timeout(SILENCE_TIMEOUT) {
+            Ok(line) => line?,
+            Err(RecvTimeoutError::Disconnected) => break,
+            Err(RecvTimeoutError::Timeout) => {
+                child.kill()?;
+                bail!("no output for {SILENCE_TIMEOUT:?}; these tests hang: {slow_tests:?}");
+            }
+        };
+        track_slow_test(&mut slow_tests, &line);
         if let Some(begin) = at_first_line.take() {
             begin();
         }
@@ -150,6 +167,16 @@ fn tests(
     Ok(())
 }
 
+/// Keeps the set of tests that the harness has reported as slow and that have not ended.
+fn track_slow_test(slow_tests: &mut BTreeSet<String>, line: &str) {
+    let Some(rest) = line.strip_prefix("test ") else { return };
+    if let Some((name, _)) = rest.split_once(" has been running for ") {
+        slow_tests.insert(name.to_owned());
+    } else if let Some((name, _)) = rest.split_once(" ... ") {
+        slow_tests.remove(name);
+    }
+}
+
 fn number_before(text: &str, word: &str) -> u64 {
     text.split(word)
         .next()
@@ -165,7 +192,20 @@ pub(crate) fn say(line: &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::number_before;
+    use super::*;
+
+    #[test]
+    fn a_slow_test_is_tracked_until_it_ends() {
+        let mut slow_tests = BTreeSet::new();
+        for line in [
+            "test a::b has been running for over 60 seconds",
+            "test c has been running for over 60 seconds",
+            "test a::b ... ok",
+        ] {
+            track_slow_test(&mut slow_tests, line);
+        }
+        assert_eq!(Vec::from_iter(slow_tests), ["c"]);
+    }
 
     #[test]
     fn results_of_cargo_test_are_counted() {

@@ -1,9 +1,11 @@
-//! `cargo xtask tidy`: rules about the text of the tree that no compiler checks.
+//! `cargo xtask tidy`: checks rules about the repository's text that no compiler checks.
 //!
-//! Each source begins with `//!`; sans-IO crates name nothing worldly and no map of random order;
-//! nothing unfinished is marked; documents have one first heading and name only paths and tests that
-//! exist; relative links and anchors resolve; each clause of `docs/semantics.md` names a test;
-//! no file is large unless generated; every dependency is explained in `docs/dependencies.md`.
+//! - Each Rust file begins with `//!` and has no marker of unfinished work.
+//! - Sans-IO crates use no I/O, clock, randomness or hash map.
+//! - A document has one top-level heading, and its paths, tests, links and anchors exist.
+//! - Each clause of `docs/semantics.md` names a test.
+//! - Only generated files are large.
+//! - `docs/dependencies.md` lists every dependency.
 
 mod links;
 
@@ -16,10 +18,10 @@ use regex::Regex;
 
 use crate::layers::{GROUPS, SANS_IO};
 
-/// Largest file that is not generated.
+/// The size limit of a file that is not generated.
 const BYTES_MAX: u64 = 256 * 1024;
 
-/// What may be larger: generated or locked.
+/// Path prefixes of generated files and lock files, which may be larger.
 const LARGE: [&str; 5] = [
     "Cargo.lock",
     "crates/formats/wire/src/",
@@ -28,7 +30,7 @@ const LARGE: [&str; 5] = [
     "tests/",
 ];
 
-/// Words that mark unfinished work or forbidden things, spelt so that this file does not hold them.
+/// Markers of unfinished work, each with advice. They are split so that this file passes the check.
 const BANNED: [(&str, &str); 6] = [
     (concat!("FIX", "ME"), "fix it, or open an issue and say why it can wait"),
     (concat!("XX", "X:"), "fix it, or open an issue and say why it can wait"),
@@ -38,8 +40,8 @@ const BANNED: [(&str, &str); 6] = [
     (concat!("unimple", "mented!("), "finish it"),
 ];
 
-/// What sans-IO crates may not name outside tests.
-const WORLDLY: [&str; 11] = [
+/// Identifiers that sans-IO crates may use only in tests.
+const IO_NAMES: [&str; 11] = [
     "Instant",
     "std::fs",
     "std::thread",
@@ -53,10 +55,9 @@ const WORLDLY: [&str; 11] = [
     "SystemTime",
 ];
 
-/// What they may name all the same: a trait, whose other side the caller lends.
-const LENT: &str = "use ring::rand::SecureRandom;";
+/// The one exception: a trait that the caller implements.
+const ALLOWED_IMPORT: &str = "use ring::rand::SecureRandom;";
 
-/// Runs the verb.
 pub(crate) fn run() -> anyhow::Result<()> {
     let files = tracked_files()?;
     let mut problems = Vec::new();
@@ -88,8 +89,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Files of the working tree that are not ignored.
-fn tracked_files() -> anyhow::Result<Vec<String>> {
+/// The files of the working tree that are not ignored.
+pub(crate) fn tracked_files() -> anyhow::Result<Vec<String>> {
     let output = Command::new("git")
         .args(["ls-files", "--cached", "--others", "--exclude-standard"])
         .output()
@@ -111,7 +112,7 @@ fn check_text(file: &str, text: &str) -> Vec<String> {
         ["crates", _, name, "src", ..] if SANS_IO.contains(&name)
     ) && is_rust
         && !is_test_file(file);
-    // Unit tests stand at the end of a file; what follows is theirs.
+    // Unit tests are at the end of a file.
     let tests_at = text.lines().position(|line| line.trim() == "#[cfg(test)]");
     for (at, line) in text.lines().enumerate() {
         for (word, advice) in BANNED {
@@ -121,19 +122,19 @@ fn check_text(file: &str, text: &str) -> Vec<String> {
         }
         let is_code =
             !line.trim_start().starts_with("//") && tests_at.is_none_or(|tests| at < tests);
-        if sans_io && is_code && line != LENT {
-            for word in WORLDLY.iter().filter(|word| names(line, word)) {
+        if sans_io && is_code && line != ALLOWED_IMPORT {
+            for word in IO_NAMES.iter().filter(|word| names(line, word)) {
                 problems.push(format!("{file}:{}: `{word}` in a sans-IO crate", at + 1));
             }
         }
         if line.ends_with([' ', '\t']) && (is_rust || file.ends_with(".toml")) {
-            problems.push(format!("{file}:{}: blanks at the end of the line", at + 1));
+            problems.push(format!("{file}:{}: trailing whitespace", at + 1));
         }
     }
     problems
 }
 
-/// The word stands in the line by itself, not as a part of a longer name.
+/// Whether the line contains `word` as a whole identifier.
 fn names(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| {
         let before = line[..at].chars().next_back();
@@ -162,7 +163,7 @@ fn check_document(file: &str, text: &str, exists: &dyn Fn(&str) -> bool) -> Vec<
         }
     }
     if headings != 1 {
-        problems.push(format!("{file}: {headings} first headings, must be one"));
+        problems.push(format!("{file}: {headings} top-level headings, expected one"));
     }
     for quoted in prose.split('`').skip(1).step_by(2) {
         let ours = ["crates/", "docs/", "xtask/", "tests/", "bench/", ".ci/"];
@@ -186,7 +187,7 @@ fn check_document(file: &str, text: &str, exists: &dyn Fn(&str) -> bool) -> Vec<
     problems
 }
 
-/// Tests that a document names as `path::name` are there, and clauses of the promises name one.
+/// Checks that the tests named as `path::name` exist, and that each guarantee names one.
 fn check_tests(file: &str, text: &str, read: &dyn Fn(&str) -> String) -> Vec<String> {
     let mut problems = Vec::new();
     for quoted in text.split('`').skip(1).step_by(2) {
@@ -200,13 +201,13 @@ fn check_tests(file: &str, text: &str, read: &dyn Fn(&str) -> String) -> Vec<Str
         let clauses = text.split("\n\n").filter(|paragraph| paragraph.starts_with("**"));
         let untested = clauses.filter(|clause| !clause.contains(".rs::"));
         problems.extend(untested.map(|clause| {
-            format!("{file}: no test holds {}", clause.split(' ').next().unwrap_or_default())
+            format!("{file}: no test is named for {}", clause.split(' ').next().unwrap_or_default())
         }));
     }
     problems
 }
 
-/// Every outside dependency of the workspace has a line ``| `name` |`` in the document.
+/// Checks that every third-party dependency has a table row in the document.
 fn check_dependencies(manifest: &str, document: &str) -> Vec<String> {
     let name = Regex::new(r"^([A-Za-z0-9_-]+)\s*=").expect("a constant pattern");
     manifest
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn sans_io_crates_name_nothing_worldly_outside_tests() {
+    fn sans_io_crates_use_no_io_outside_tests() {
         let file = "crates/node/raft/src/a.rs";
         let found = |line: &str| check_text(file, &format!("//! A.\n{line}\n")).len();
         assert_eq!(found("use std::time::Instant;"), 1);
@@ -275,7 +276,7 @@ mod tests {
         assert_eq!(check("`a/c.rs::it_holds`").len(), 1);
         assert_eq!(
             check("# A\n\n**1.2** It holds.\n"),
-            ["docs/semantics.md: no test holds **1.2**"]
+            ["docs/semantics.md: no test is named for **1.2**"]
         );
     }
 

@@ -50,6 +50,9 @@ pub fn all() -> Result<()> {
     valgrind()?;
     chromium()?;
     promtool()?;
+    javascript_linters()?;
+    python_linters()?;
+    shellcheck()?;
     Ok(())
 }
 
@@ -256,7 +259,6 @@ fn python_with(name: &str, requirements: &str) -> Result<PathBuf> {
 /// The `node_modules` directory. The JavaScript drivers are in its parent.
 pub fn node_modules() -> Result<PathBuf> {
     let source = tests_directory().join("js");
-    let (package, lock) = (source.join("package.json"), source.join("package-lock.json"));
     let drivers = [
         "common.js",
         "kafkajs_driver.js",
@@ -264,15 +266,8 @@ pub fn node_modules() -> Result<PathBuf> {
         "schemas_driver.js",
         "browser_driver.js",
     ];
-    let folder = installed("js", &[&package, &lock], |target| {
-        for file in [&package, &lock] {
-            fs::copy(file, target.join(file.file_name().unwrap_or_default()))?;
-        }
-        let mut command = Command::new("npm");
-        command.current_dir(target).args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
-        // The clients run on the Node.js from the lock file, not the one that runs npm.
-        run(command.args(["--loglevel", "error"]))
-    })?;
+    // The clients run on the Node.js from the lock file, not the one that runs npm.
+    let folder = npm("js")?;
     let _lock = lock_dependencies()?;
     for driver in drivers {
         let (from, to) = (source.join(driver), folder.join(driver));
@@ -281,6 +276,35 @@ pub fn node_modules() -> Result<PathBuf> {
         }
     }
     Ok(folder.join("node_modules"))
+}
+
+/// Installs the locked packages of the directory `name` in `tests/`.
+fn npm(name: &str) -> Result<PathBuf> {
+    let source = tests_directory().join(name);
+    let (package, lock) = (source.join("package.json"), source.join("package-lock.json"));
+    installed(name, &[&package, &lock], |target| {
+        for file in [&package, &lock] {
+            fs::copy(file, target.join(file.file_name().unwrap_or_default()))?;
+        }
+        let mut command = Command::new("npm");
+        command.current_dir(target).args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
+        run(command.args(["--loglevel", "error"]))
+    })
+}
+
+/// The directory with the programs `biome` and `tsc`.
+pub fn javascript_linters() -> Result<PathBuf> {
+    Ok(npm("lint")?.join("node_modules/.bin"))
+}
+
+/// A Python interpreter with Ruff and mypy.
+pub fn python_linters() -> Result<PathBuf> {
+    python_with("lint-python", "requirements-lint.txt")
+}
+
+/// Debian's ShellCheck.
+pub fn shellcheck() -> Result<PathBuf> {
+    debian("shellcheck", "shellcheck")
 }
 
 /// The directory of the compiled Go drivers `franz`, `sarama` and `schemas`.
@@ -459,12 +483,12 @@ fn installed(
     Ok(target)
 }
 
-/// FNV-1a over the inputs' names and bytes.
+/// FNV-1a over the inputs' bytes and their paths in the workspace, which may have moved.
 fn fingerprint(inputs: &[&Path]) -> Result<String> {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for input in inputs {
         let bytes = fs::read(input).with_context(|| format!("read {}", input.display()))?;
-        let name = input.to_string_lossy();
+        let name = input.strip_prefix(workspace()).unwrap_or(input).to_string_lossy();
         for byte in name.bytes().chain(bytes) {
             hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         }
