@@ -10,7 +10,7 @@ use anyhow::{Context, bail, ensure};
 use crate::server::{now, pause};
 
 /// Timeout for a response, and for a new topic to get leaders.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The error code of a topic that is not there.
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
@@ -54,21 +54,21 @@ impl Body {
 }
 
 /// A cursor over a response.
-struct Answer {
+struct ResponseReader {
     bytes: Vec<u8>,
     at: usize,
 }
 
-impl Answer {
+impl ResponseReader {
     fn take<const N: usize>(&mut self) -> anyhow::Result<[u8; N]> {
-        let slice = self.bytes.get(self.at..self.at + N).context("the answer is cut off")?;
+        let slice = self.bytes.get(self.at..self.at + N).context("the response is cut off")?;
         self.at += N;
         Ok(slice.try_into()?)
     }
 
     fn skip(&mut self, count: usize) -> anyhow::Result<()> {
         self.at += count;
-        ensure!(self.at <= self.bytes.len(), "the answer is cut off");
+        ensure!(self.at <= self.bytes.len(), "the response is cut off");
         Ok(())
     }
 
@@ -97,22 +97,22 @@ impl Admin {
     pub(crate) fn connect(address: SocketAddr) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).with_context(|| format!("connect {address}"))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(Self { stream })
     }
 
-    fn call(&mut self, api: i16, version: i16, body: &Body) -> anyhow::Result<Answer> {
+    fn call(&mut self, api: i16, version: i16, body: &Body) -> anyhow::Result<ResponseReader> {
         let mut head = Body::default();
         head.i16(api).i16(version).i32(1).string("bench");
         let length = i32::try_from(head.0.len() + body.0.len())?;
         let frame = [&length.to_be_bytes()[..], &head.0, &body.0].concat();
         self.stream.write_all(&frame)?;
         let mut length = [0; 4];
-        self.stream.read_exact(&mut length).context("no answer")?;
+        self.stream.read_exact(&mut length).context("no response")?;
         let mut bytes = vec![0; usize::try_from(i32::from_be_bytes(length))?];
         self.stream.read_exact(&mut bytes)?;
         // Skip the correlation ID.
-        Ok(Answer { bytes, at: 4 })
+        Ok(ResponseReader { bytes, at: 4 })
     }
 
     /// Creates a topic and waits until every partition has a leader.
@@ -139,15 +139,15 @@ impl Admin {
             bail!("create topic {name} with {options:?}: error {error} {message}");
         }
         let began = now();
-        while self.led(name)? < partitions {
-            ensure!(began.elapsed() < PATIENCE, "topic {name} has no leaders");
+        while self.partitions_with_leader(name)? < partitions {
+            ensure!(began.elapsed() < TIMEOUT, "topic {name} has no leaders");
             pause(Duration::from_millis(2));
         }
         Ok(())
     }
 
     /// How many partitions of a topic have a leader.
-    pub(crate) fn led(&mut self, name: &str) -> anyhow::Result<u32> {
+    pub(crate) fn partitions_with_leader(&mut self, name: &str) -> anyhow::Result<u32> {
         let mut body = Body::default();
         body.i32(1).string(name).u8(0).u8(0).u8(0);
         let mut answer = self.call(METADATA, 8, &body)?;
@@ -160,7 +160,7 @@ impl Admin {
         }
         answer.string()?;
         answer.skip(4)?;
-        let mut led = 0;
+        let mut partitions_with_leader = 0;
         for _ in 0..answer.i32()? {
             answer.skip(2)?;
             answer.string()?;
@@ -173,11 +173,11 @@ impl Admin {
                 for _ in 0..3 {
                     answer.numbers()?;
                 }
-                led += u32::from(error == 0 && leader >= 0);
+                partitions_with_leader += u32::from(error == 0 && leader >= 0);
             }
             answer.skip(4)?;
         }
-        Ok(led)
+        Ok(partitions_with_leader)
     }
 
     /// Deletes a topic. A missing topic is not an error.

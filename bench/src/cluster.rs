@@ -6,15 +6,15 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
 
-use crate::proc::{Cpu, Footprint};
-use crate::raw::{Client, Place, ReplicasOf};
-use crate::seat::Seat;
+use crate::node_identity::NodeIdentity;
+use crate::procfs::{Cpu, Footprint};
+use crate::raw::{Client, NodeAddress, NodeReplicas};
 use crate::server::{Server, now, pause};
 use crate::subject::Program;
 use crate::tools::Tools;
 
 /// Timeout for the nodes to discover each other.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The polling interval.
 const STEP: Duration = Duration::from_millis(2);
@@ -34,27 +34,27 @@ impl Cluster {
         options: &[(&str, &str)],
     ) -> anyhow::Result<Self> {
         // The null broker has nothing to replicate.
-        let nodes = if program == Program::Ceiling { 1 } else { nodes };
-        let mut seats = Seat::of_cluster(nodes)?;
-        if let [alone] = &mut *seats {
+        let nodes = if program == Program::NullBroker { 1 } else { nodes };
+        let mut identities = NodeIdentity::of_cluster(nodes)?;
+        if let [alone] = &mut *identities {
             alone.protect(&tools.certificates()?)?;
         }
-        let nodes = seats
+        let nodes = identities
             .into_iter()
-            .map(|seat| Server::prepare_in(seat, program, tools, options))
+            .map(|identity| Server::prepare_in(identity, program, tools, options))
             .collect::<anyhow::Result<_>>()?;
         let mut cluster = Self { nodes };
         cluster.spawn()?;
-        cluster.wait_until_together()?;
+        cluster.wait_until_formed()?;
         Ok(cluster)
     }
 
     /// Adds a broker that is not a voter, and waits until all nodes know it.
     pub(crate) fn join(&mut self, tools: &Tools, id: i32) -> anyhow::Result<()> {
-        let seat = self.first().seat().of_newcomer(id)?;
-        self.nodes.push(Server::prepare_in(seat, self.program(), tools, &[])?);
+        let identity = self.first().identity().new_broker(id)?;
+        self.nodes.push(Server::prepare_in(identity, self.program(), tools, &[])?);
         self.spawn()?;
-        self.wait_until_together()
+        self.wait_until_formed()
     }
 
     /// Starts every node that does not run, without waiting.
@@ -84,7 +84,7 @@ impl Cluster {
     }
 
     /// Waits until every node answers and knows all the others.
-    fn wait_until_together(&mut self) -> anyhow::Result<()> {
+    fn wait_until_formed(&mut self) -> anyhow::Result<()> {
         for node in &mut self.nodes {
             node.first_answer()?;
         }
@@ -96,9 +96,9 @@ impl Cluster {
             let mut client = Client::connect(node.address())?;
             while client.metadata(&[], false)?.brokers.len() < self.nodes.len() {
                 ensure!(
-                    began.elapsed() < PATIENCE,
+                    began.elapsed() < TIMEOUT,
                     "the nodes do not know each other: {}",
-                    self.last_words()
+                    self.output_tail()
                 );
                 pause(STEP);
             }
@@ -153,23 +153,23 @@ impl Cluster {
     }
 
     pub(crate) fn node(&self, id: i32) -> anyhow::Result<&Server> {
-        let node = self.nodes.iter().find(|node| node.seat().id() == id);
+        let node = self.nodes.iter().find(|node| node.identity().id() == id);
         node.with_context(|| format!("no node {id}"))
     }
 
     pub(crate) fn node_mut(&mut self, id: i32) -> anyhow::Result<&mut Server> {
-        let node = self.nodes.iter_mut().find(|node| node.seat().id() == id);
+        let node = self.nodes.iter_mut().find(|node| node.identity().id() == id);
         node.with_context(|| format!("no node {id}"))
     }
 
     /// Ids and addresses.
-    pub(crate) fn places(&self) -> Vec<Place> {
-        self.nodes.iter().map(|node| (node.seat().id(), node.address())).collect()
+    pub(crate) fn places(&self) -> Vec<NodeAddress> {
+        self.nodes.iter().map(|node| (node.identity().id(), node.address())).collect()
     }
 
     /// The ID of any node other than `id`.
     pub(crate) fn other_than(&self, id: i32) -> anyhow::Result<i32> {
-        let mut ids = self.nodes.iter().map(|node| node.seat().id());
+        let mut ids = self.nodes.iter().map(|node| node.identity().id());
         ids.find(|other| *other != id).context("there is no other node")
     }
 
@@ -179,7 +179,7 @@ impl Cluster {
         loop {
             match self.client()?.controller() {
                 Ok(id) => return Ok(id),
-                Err(error) if began.elapsed() > PATIENCE => return Err(error),
+                Err(error) if began.elapsed() > TIMEOUT => return Err(error),
                 Err(_) => pause(STEP),
             }
         }
@@ -189,10 +189,10 @@ impl Cluster {
     fn wait_for_replicas(
         &self,
         id: i32,
-        patience: Duration,
-        wanted: impl Fn(ReplicasOf) -> bool,
+        timeout: Duration,
+        wanted: impl Fn(NodeReplicas) -> bool,
     ) -> anyhow::Result<()> {
-        let witness = self.running().find(|node| node.seat().id() != id);
+        let witness = self.running().find(|node| node.identity().id() != id);
         let mut client = Client::connect(witness.context("no other node runs")?.address())?;
         let began = now();
         loop {
@@ -201,29 +201,29 @@ impl Cluster {
                 return Ok(());
             }
             ensure!(
-                began.elapsed() < patience,
-                "node {id} has {replicas:?} after {patience:?}: {}",
-                self.last_words()
+                began.elapsed() < timeout,
+                "node {id} has {replicas:?} after {timeout:?}: {}",
+                self.output_tail()
             );
             pause(STEP);
         }
     }
 
     /// Waits until a node is in no ISR.
-    pub(crate) fn wait_until_gone(&self, id: i32, patience: Duration) -> anyhow::Result<()> {
-        self.wait_for_replicas(id, patience, |replicas| replicas.in_sync == 0)
+    pub(crate) fn wait_until_gone(&self, id: i32, timeout: Duration) -> anyhow::Result<()> {
+        self.wait_for_replicas(id, timeout, |replicas| replicas.in_sync == 0)
     }
 
     /// Waits until a node has replicas and all of them are in sync.
-    pub(crate) fn wait_until_in_sync(&self, id: i32, patience: Duration) -> anyhow::Result<()> {
-        let wanted = |one: ReplicasOf| one.all > 0 && one.in_sync == one.all;
-        self.wait_for_replicas(id, patience, wanted)
+    pub(crate) fn wait_until_in_sync(&self, id: i32, timeout: Duration) -> anyhow::Result<()> {
+        let wanted = |one: NodeReplicas| one.all > 0 && one.in_sync == one.all;
+        self.wait_for_replicas(id, timeout, wanted)
     }
 
     /// Restarts a node and returns the time until all its replicas are in sync.
-    pub(crate) fn start_again(&mut self, id: i32, patience: Duration) -> anyhow::Result<Duration> {
+    pub(crate) fn start_again(&mut self, id: i32, timeout: Duration) -> anyhow::Result<Duration> {
         self.node_mut(id)?.spawn()?;
-        self.wait_until_in_sync(id, patience)?;
+        self.wait_until_in_sync(id, timeout)?;
         Ok(self.node(id)?.started().elapsed())
     }
 
@@ -233,21 +233,25 @@ impl Cluster {
         &self,
         topic: &str,
         partitions: u32,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<()> {
         if self.nodes.len() == 1 {
-            return self.client()?.wait_until_served(topic, partitions, patience);
+            return self.client()?.wait_until_served(topic, partitions, timeout);
         }
         let began = now();
         let mut client = self.client()?;
         while !client.is_in_sync(topic, partitions)? {
-            ensure!(began.elapsed() < patience, "{topic} is not in sync after {patience:?}");
+            ensure!(began.elapsed() < timeout, "{topic} is not in sync after {timeout:?}");
             pause(STEP);
         }
         for node in self.running() {
-            let led = client.led_by(topic, node.seat().id())?;
-            let left = patience.saturating_sub(began.elapsed());
-            Client::connect(node.address())?.wait_until_all_served(topic, &led, left)?;
+            let partitions_with_leader = client.led_by(topic, node.identity().id())?;
+            let left = timeout.saturating_sub(began.elapsed());
+            Client::connect(node.address())?.wait_until_all_served(
+                topic,
+                &partitions_with_leader,
+                left,
+            )?;
         }
         Ok(())
     }
@@ -269,8 +273,8 @@ impl Cluster {
     }
 
     /// The tail of each process's output.
-    pub(crate) fn last_words(&self) -> String {
-        let words: Vec<String> = self.nodes.iter().map(Server::last_words).collect();
+    pub(crate) fn output_tail(&self) -> String {
+        let words: Vec<String> = self.nodes.iter().map(Server::output_tail).collect();
         words.join("\n")
     }
 }

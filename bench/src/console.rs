@@ -20,15 +20,15 @@ use crate::http::{Connection, get};
 use crate::server::now;
 
 /// Topics that are created with one request.
-const TOGETHER: u32 = 500;
+const TOPICS_PER_REQUEST: u32 = 500;
 
 /// Topics that have records, and that groups read.
 const READ: u32 = 200;
 
 /// The number of loads per page. The slowest is reported.
-const LOOKS: usize = 3;
+const LOADS_PER_PAGE: usize = 3;
 
-const PATIENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// A page's name, the calls it needs to be usable, and the calls it makes afterwards.
 type Page = (&'static str, &'static [&'static str], &'static [&'static str]);
@@ -72,12 +72,12 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     if !arguments.filled {
         fill(arguments)?;
     }
-    let mut visitor = Visitor::enter(arguments.http)?;
+    let mut visitor = BrowserSession::enter(arguments.http)?;
     let mut figures = Map::new();
     let (mut slowest, mut largest) = (0.0_f64, 0);
     for (name, first, rest) in PAGES {
         let (mut usable, mut whole) = (0.0_f64, 0.0_f64);
-        for _ in 0..LOOKS {
+        for _ in 0..LOADS_PER_PAGE {
             let began = now();
             let mut bytes = 0;
             for call in first {
@@ -102,7 +102,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
 }
 
 /// Simulates a browser's API calls.
-pub(crate) struct Visitor {
+pub(crate) struct BrowserSession {
     address: SocketAddr,
     connection: Connection,
     token: String,
@@ -110,7 +110,7 @@ pub(crate) struct Visitor {
     names: BTreeMap<&'static str, String>,
 }
 
-impl Visitor {
+impl BrowserSession {
     pub(crate) fn enter(address: SocketAddr) -> anyhow::Result<Self> {
         let connection = Connection::open(address)?;
         let mut visitor =
@@ -147,7 +147,7 @@ impl Visitor {
         mut told: impl FnMut(&Value),
     ) -> anyhow::Result<()> {
         let mut stream = TcpStream::connect(self.address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let head = format!("x-keld-token: {}\r\nconnection: close\r\n", self.token);
         stream.write_all(&get(
             &format!("/console/api/records?topic={topic}&find={text}&count=1000"),
@@ -163,7 +163,7 @@ impl Visitor {
                 _ => {}
             }
         }
-        ensure!(event == "end", "the search has not come to its end");
+        ensure!(event == "end", "the search did not finish");
         Ok(())
     }
 
@@ -181,14 +181,14 @@ fn fill(arguments: &Arguments) -> anyhow::Result<()> {
     let runtime = OsRuntime::start(1, 1)?;
     let env = runtime.env();
     let mut config = ClientConfig::new(parse_addresses(&arguments.bootstrap)?);
-    (config.api_timeout, config.request_timeout) = (PATIENCE, PATIENCE);
+    (config.api_timeout, config.request_timeout) = (TIMEOUT, TIMEOUT);
     let (topics, partitions, groups) = (arguments.topics, arguments.partitions, arguments.groups);
     let filled = runtime.block_on(async move {
         let client = Client::connect(env, config).await?;
         let admin = Admin::new(client.clone());
         let name = |number: u32| TopicName::new(format!("topic-{number:05}"));
-        for from in (0..topics).step_by(usize::try_from(TOGETHER)?) {
-            let wanted = (from..topics.min(from + TOGETHER))
+        for from in (0..topics).step_by(usize::try_from(TOPICS_PER_REQUEST)?) {
+            let wanted = (from..topics.min(from + TOPICS_PER_REQUEST))
                 .map(|number| NewTopic::new(name(number)).with_partitions(partitions));
             for made in admin.create_topics(&wanted.collect::<Vec<_>>(), false).await?.into_values()
             {
@@ -205,7 +205,7 @@ fn fill(arguments: &Arguments) -> anyhow::Result<()> {
             };
             producer.send(record).await?;
         }
-        producer.close(PATIENCE).await?;
+        producer.close(TIMEOUT).await?;
         for number in 0..groups {
             let offset = GroupOffset {
                 offset: Offset::new(1),

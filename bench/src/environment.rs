@@ -4,11 +4,11 @@ use std::process::Command;
 
 use serde_json::{Map, Value, json};
 
-use crate::proc::{self, Cpu, Machine};
+use crate::procfs::{self, Cpu, Machine};
 use crate::tools::Tools;
 
 /// The CPU share of unrelated processes above which a run is invalid.
-const OTHERS_MAX: f64 = 0.05;
+const OTHER_CPU_MAX: f64 = 0.05;
 
 /// The CPU share allowed to servers that are not being measured. A JVM is never fully idle, but one
 /// that is still compiling or deleting distorts the result.
@@ -21,19 +21,19 @@ const STEAL_MAX: f64 = 0.05;
 pub(crate) fn fixed(tools: &Tools) -> Map<String, Value> {
     let scratch = rustix::fs::statvfs(&tools.scratch);
     let free = scratch.map_or(0, |space| space.f_bavail * space.f_frsize);
-    let thp = proc::line("/sys/kernel/mm/transparent_hugepage/enabled");
+    let thp = procfs::line("/sys/kernel/mm/transparent_hugepage/enabled");
     let chosen = thp.split(['[', ']']).nth(1).unwrap_or("unknown").to_owned();
-    let cpuinfo = proc::line("/proc/cpuinfo");
+    let cpuinfo = procfs::line("/proc/cpuinfo");
     let model = cpuinfo.lines().find_map(|line| line.strip_prefix("model name")).unwrap_or("");
     let mut map = Map::new();
     let mut put = |key: &str, value: Value| map.insert(key.to_owned(), value);
     put("commit", json!(output("git", &["rev-parse", "--short=12", "HEAD"])));
     let changed = output("git", &["status", "--porcelain", "--untracked-files=no"]);
     put("changed_files", json!(changed.lines().count()));
-    put("kernel", json!(proc::line("/proc/sys/kernel/osrelease")));
-    put("congestion_control", json!(proc::line("/proc/sys/net/ipv4/tcp_congestion_control")));
+    put("kernel", json!(procfs::line("/proc/sys/kernel/osrelease")));
+    put("congestion_control", json!(procfs::line("/proc/sys/net/ipv4/tcp_congestion_control")));
     put("transparent_hugepages", json!(chosen));
-    put("processors", json!(proc::processors()));
+    put("processors", json!(procfs::processors()));
     put("processor", json!(model.trim_start_matches([' ', '\t', ':'])));
     put("java", json!(java_version(tools)));
     put("kafka", json!(crate::tools::version(&tools.kafka)));
@@ -60,18 +60,18 @@ fn java_version(tools: &Tools) -> String {
 
 /// The machine at the start of a run.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct NoiseMonitor {
     machine: Machine,
     own: Cpu,
     before: Map<String, Value>,
 }
 
-impl Watch {
+impl NoiseMonitor {
     pub(crate) fn start() -> anyhow::Result<Self> {
         let mut before = Map::new();
-        before.insert("load".to_owned(), json!(proc::load_average()?));
-        before.insert("dirty_mb".to_owned(), json!(megabytes(proc::dirty_bytes()?)));
-        before.insert("available_mb".to_owned(), json!(megabytes(proc::available_bytes()?)));
+        before.insert("load".to_owned(), json!(procfs::load_average()?));
+        before.insert("dirty_mb".to_owned(), json!(megabytes(procfs::dirty_bytes()?)));
+        before.insert("available_mb".to_owned(), json!(megabytes(procfs::available_bytes()?)));
         Ok(Self { machine: Machine::now()?, own: Cpu::own()?, before })
     }
 
@@ -104,7 +104,7 @@ impl Watch {
 }
 
 fn verdict(others: f64, idle: f64, steal: f64) -> Option<String> {
-    if others > OTHERS_MAX {
+    if others > OTHER_CPU_MAX {
         return Some(format!("others used {:.0} % of the machine", others * 100.0));
     }
     if idle > IDLE_MAX {

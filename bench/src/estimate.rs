@@ -10,7 +10,7 @@ use crate::stats::median;
 use crate::subject::Subject;
 
 /// The key of a run's wall time, including setup and cleanup, in its recorded environment.
-pub(crate) const WALL: &str = "wall_s";
+pub(crate) const WALL_TIME_KEY: &str = "wall_s";
 
 /// Seconds of runs by scenario, case and subject.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl Estimates {
         let mut all: BTreeMap<_, Vec<f64>> = BTreeMap::new();
         for text in lines {
             for line in text.lines().filter_map(|line| Measurement::from_line(line).ok()) {
-                let wall = line.environment.get(WALL).and_then(serde_json::Value::as_f64);
+                let wall = line.environment.get(WALL_TIME_KEY).and_then(serde_json::Value::as_f64);
                 if let Some(wall) = wall.filter(|_| line.quick == plan.quick) {
                     all.entry((line.scenario, line.case, line.subject)).or_default().push(wall);
                 }
@@ -84,10 +84,10 @@ mod tests {
             round: 1,
             attempt: 1,
             void: None,
-            figures: crate::metric::Figures::new(),
+            figures: crate::metric::Metrics::new(),
             environment: serde_json::Map::new(),
         };
-        line.environment.insert(WALL.to_owned(), 100.5.into());
+        line.environment.insert(WALL_TIME_KEY.to_owned(), 100.5.into());
         std::fs::write(folder.path().join("produce.jsonl"), line.to_line()).unwrap();
         let known = Estimates::read(PLAN, folder.path());
         assert_eq!(known.of_run(scenario.id, case, subject), 100.5);

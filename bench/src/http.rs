@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 
 /// The response timeout.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The initial buffer size. The buffer grows with the responses.
 const BUFFER: usize = 16 << 10;
@@ -21,7 +21,7 @@ pub(crate) struct Connection {
 
 /// A complete response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct HttpResponse<'a> {
     pub(crate) status: u16,
     pub(crate) body: &'a [u8],
 }
@@ -30,7 +30,7 @@ impl Connection {
     pub(crate) fn open(address: SocketAddr) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         Ok(Self { stream, buffer: vec![0; BUFFER] })
     }
 
@@ -40,21 +40,21 @@ impl Connection {
     }
 
     /// Waits for the response to the last request.
-    pub(crate) fn answer(&mut self) -> anyhow::Result<Answer<'_>> {
+    pub(crate) fn answer(&mut self) -> anyhow::Result<HttpResponse<'_>> {
         let mut filled = 0;
         let head = loop {
             if filled == self.buffer.len() {
                 self.buffer.resize(2 * filled, 0);
             }
             let count = self.stream.read(&mut self.buffer[filled..])?;
-            ensure!(count > 0, "the connection was closed within an answer");
+            ensure!(count > 0, "the connection was closed within a response");
             filled += count;
             match Head::of(&self.buffer[..filled])? {
                 Some(head) if head.end <= filled => break head,
                 _ => {}
             }
         };
-        Ok(Answer { status: head.status, body: &self.buffer[head.body_at..head.end] })
+        Ok(HttpResponse { status: head.status, body: &self.buffer[head.body_at..head.end] })
     }
 }
 

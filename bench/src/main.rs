@@ -4,8 +4,6 @@
 //! subcommands as child processes. The `scenario` module explains how the parts fit together.
 
 mod admin;
-mod arena;
-mod ceiling;
 mod cluster;
 mod console;
 mod environment;
@@ -14,25 +12,27 @@ mod http;
 mod measurement;
 mod metric;
 mod node;
-mod probe;
-mod proc;
+mod node_identity;
+mod null_broker;
+mod prefault;
 mod process;
+mod procfs;
 mod profile;
 mod raw;
 mod report;
 mod runner;
 mod scenario;
 mod scenarios;
-mod seat;
 mod server;
 mod stats;
 mod streams;
 mod subject;
 mod summary;
 mod sync_methods;
+mod testbed;
 mod timeline;
 mod tools;
-mod warm;
+mod warm_up;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -66,7 +66,7 @@ enum Verb {
     /// Run scenarios and write their results
     Run(RunArguments),
     /// Run the null broker, which discards records
-    Ceiling { address: SocketAddr },
+    NullBroker { address: SocketAddr },
     /// Regenerate tables and plots from the raw results
     Report {
         /// Directory of the raw results
@@ -154,7 +154,7 @@ struct Options {
 fn main() -> ExitCode {
     let result = match Arguments::parse().verb {
         Verb::Run(arguments) => run(arguments),
-        Verb::Ceiling { address } => ceiling::serve(address),
+        Verb::NullBroker { address } => null_broker::serve(address),
         Verb::Report { out } => report::write(&out),
         Verb::Raw(arguments) => raw::run(arguments),
         Verb::Streams(arguments) => streams::run(&arguments),
@@ -167,7 +167,7 @@ fn main() -> ExitCode {
                 .and_then(|()| report::write(&out))
         }
         Verb::SyncMethods { dir } => sync_methods::run(&dir),
-        Verb::Memory { bytes } => probe::hold(bytes),
+        Verb::Memory { bytes } => prefault::hold(bytes),
         Verb::Node(NodeArguments { keld, kafka, runs, out }) => {
             let options = Options { keld, kafka_jars: kafka, runs, out };
             node::run(&options).and_then(|()| report::write(&options.out))
@@ -256,6 +256,7 @@ fn list(plan: Plan, out: &Path, chosen: &[Scenario]) {
 }
 
 /// A session's name: its UTC start time, to the second.
+#[expect(clippy::disallowed_methods, reason = "results record the real date")]
 fn session() -> anyhow::Result<String> {
     Ok(jiff::Timestamp::now().round(jiff::Unit::Second)?.to_string())
 }

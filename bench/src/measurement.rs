@@ -3,7 +3,7 @@
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::subject::Subject;
 
 /// One run.
@@ -21,7 +21,7 @@ pub(crate) struct Measurement {
     pub(crate) attempt: u32,
     /// The reason why the run is invalid. A failed run also has no metrics.
     pub(crate) void: Option<String>,
-    pub(crate) figures: Figures,
+    pub(crate) figures: Metrics,
     /// The machine's state: load, steal, other processes' CPU time, memory probe and versions.
     pub(crate) environment: Map<String, Value>,
 }
@@ -99,7 +99,7 @@ fn rounded(value: f64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Figures, Measurement, Subject, json};
+    use super::{Measurement, Metrics, Subject, json};
 
     #[test]
     fn a_line_is_read_as_it_was_written() {
@@ -113,7 +113,7 @@ mod tests {
             round: 3,
             attempt: 2,
             void: Some("others used 40 % of the machine".to_owned()),
-            figures: Figures::from([("mb_s".to_owned(), 123.456)]),
+            figures: Metrics::from([("mb_s".to_owned(), 123.456)]),
             environment,
         };
         let read = Measurement::from_line(&measurement.to_line()).unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 /// The results of one run, by the keys of [`METRICS`].
-pub(crate) type Figures = BTreeMap<String, f64>;
+pub(crate) type Metrics = BTreeMap<String, f64>;
 
 /// Whether higher or lower values are better.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,7 +15,7 @@ pub(crate) enum Better {
 /// The definition of a metric.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Metric {
-    /// Its key in [`Figures`] and in the raw lines.
+    /// Its key in [`Metrics`] and in the raw lines.
     pub(crate) key: &'static str,
     /// Its heading in a table, with the unit.
     pub(crate) title: &'static str,

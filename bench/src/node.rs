@@ -81,9 +81,9 @@ fn measure(subject: &Subject<'_>, runs: usize, raw: &mut fs::File) -> anyhow::Re
         let mut broker = Broker::start((subject.command)(&[&properties], Verb::Start), address)?;
         let start_ms = broker.first_answer()?.as_secs_f64() * 1e3;
         pause(SETTLE);
-        let (before, began) = (broker.processor_time()?, now());
+        let (before, began) = (broker.cpu_time()?, now());
         pause(IDLE);
-        let used = broker.processor_time()?.saturating_sub(before);
+        let used = broker.cpu_time()?.saturating_sub(before);
         let idle_percent = used.as_secs_f64() / began.elapsed().as_secs_f64() * 100.0;
         let resident_mb = broker.resident_bytes()? as f64 / 1e6;
         writeln!(

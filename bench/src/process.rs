@@ -13,7 +13,7 @@ use anyhow::{Context, bail};
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
 
 /// Timeout for the broker's first response.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running broker; killed when dropped.
 #[derive(Debug)]
@@ -41,8 +41,8 @@ impl Broker {
             if let Some(status) = self.child.try_wait()? {
                 bail!("the broker ended with {status} before it answered");
             }
-            if self.started.elapsed() > PATIENCE {
-                bail!("no answer within {PATIENCE:?}");
+            if self.started.elapsed() > TIMEOUT {
+                bail!("no response within {TIMEOUT:?}");
             }
             pause(Duration::from_micros(500));
         }
@@ -50,12 +50,12 @@ impl Broker {
 
     fn ask(&self) -> anyhow::Result<()> {
         let mut stream = TcpStream::connect(self.address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(&API_VERSIONS)?;
         let mut head = [0; 8];
         stream.read_exact(&mut head)?;
         if head[4..] != [0, 0, 0, 7] {
-            bail!("an answer to another request");
+            bail!("wrong correlation ID");
         }
         Ok(())
     }
@@ -69,7 +69,7 @@ impl Broker {
     }
 
     /// User and system time of all threads so far.
-    pub(crate) fn processor_time(&self) -> anyhow::Result<Duration> {
+    pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
         // `schedstat` has nanoseconds per thread, which is finer than the ticks of `stat`.
         let mut nanoseconds = 0;
         for task in fs::read_dir(format!("/proc/{}/task", self.child.id()))? {

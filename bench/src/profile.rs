@@ -19,9 +19,9 @@ use inferno::flamegraph;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::probe::Reserve;
+use crate::prefault::MemoryReserve;
 use crate::raw::{NewTopic, Replicas};
-use crate::scenarios::Beside;
+use crate::scenarios::BackgroundClient;
 use crate::server::{Server, complete, pause};
 use crate::subject::{Program, Subject};
 use crate::tools::Tools;
@@ -193,7 +193,7 @@ pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
         |line: &&str| chosen.iter().any(|load| line.contains(&format!("\"id\":\"{}\"", load.id)));
     let mut lines: Vec<String> =
         old.lines().filter(|line| !is_new(line)).map(str::to_owned).collect();
-    let mut reserve = Reserve::default();
+    let mut reserve = MemoryReserve::default();
     for load in chosen {
         eprintln!("{}: {SECONDS} s", load.title);
         reserve.take(MEMORY_BYTES, &tools.scratch)?;
@@ -223,7 +223,7 @@ fn record(tools: &Tools, load: &Load) -> anyhow::Result<String> {
     };
     cluster.client()?.create_topics(&[topic])?.none()?;
     cluster.wait_until_served(TOPIC, 1, Duration::from_secs(60))?;
-    let working = Beside::start((load.command)(tools, cluster.first(), SECONDS + 4)?)?;
+    let working = BackgroundClient::start((load.command)(tools, cluster.first(), SECONDS + 4)?)?;
     pause(WARMING);
     let directory = tempfile::tempdir_in(&tools.scratch)?;
     let data = directory.path().join("perf.data");

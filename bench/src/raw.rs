@@ -5,20 +5,20 @@
 //! `seconds`, `bytes` and `records` of uncompressed values, `p50_ms` to `max_ms`, `client_user_s`
 //! and `client_sys_s`. It talks to one broker, which must lead every partition.
 
-mod acceptance;
 mod avro;
 mod client;
+mod cluster_state;
+mod compaction_input;
 mod engine;
 mod groups;
-mod keyed;
 mod latency;
-mod loads;
-mod lookups;
-mod protected;
 mod reassignment;
-mod replicated;
-mod replies;
 mod requests;
+mod responses;
+mod schema_lookups;
+mod tls;
+mod workloads;
+mod write_probe;
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -28,17 +28,17 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
-pub(crate) use acceptance::{Acceptance, Place};
 pub(crate) use avro::SCHEMA as EVENT_SCHEMA;
 pub(crate) use client::{Client, first_acknowledged};
+pub(crate) use cluster_state::NodeReplicas;
 pub(crate) use groups::wait_for_groups;
-pub(crate) use replicated::ReplicasOf;
 pub(crate) use requests::{Coordinated, NewTopic, Replicas, record_batch};
+pub(crate) use write_probe::{NodeAddress, WriteProbe};
 
 use crate::server::now;
 use engine::{Outcome, Plan};
-use loads::{Commits, EndToEnd, EndToEndParts, Fetches, Kind, Prepared};
 use requests::FetchLimits;
+use workloads::{Commits, EndToEnd, EndToEndParts, Fetches, Kind, Prepared};
 
 /// `keld-bench raw`.
 #[derive(Debug, Args)]
@@ -56,9 +56,9 @@ enum RequestKind {
     /// Produce at a fixed rate and long-poll, measuring latency from the scheduled time.
     EndToEnd(EndToEndArguments),
     /// Produce distinct lz4 batches with random keys.
-    Keyed(keyed::Keyed),
+    Keyed(compaction_input::Keyed),
     /// Produce batches of 63 records to partition 0 over TLS, with five requests in flight.
-    Protected(protected::Protected),
+    Protected(tls::TlsProduce),
     /// Metadata of the topics NAME0 to NAMEn.
     Metadata(Metadata),
     /// ApiVersions.
@@ -68,7 +68,7 @@ enum RequestKind {
     /// Create the topics NAME0 to NAMEn, then wait for their leaders.
     CreateTopics(CreateTopics),
     /// Look up schemas by ID in the schema registry.
-    Lookups(lookups::Lookups),
+    Lookups(schema_lookups::Lookups),
     /// Join a new group with one member per partition.
     Members(groups::Members),
     /// Accept all records of a topic with the members of a share group.
@@ -240,7 +240,7 @@ fn now_ms() -> i64 {
 impl Common {
     fn plan(&self) -> anyhow::Result<Plan> {
         if self.connections == 0 || self.depth == 0 {
-            bail!("at least one connection with one request under way");
+            bail!("at least one connection with one request in flight");
         }
         Ok(Plan {
             address: resolve(&self.bootstrap)?,
@@ -270,7 +270,7 @@ impl Common {
         line.insert("seconds".to_owned(), json!(seconds));
         line.insert("requests_s".to_owned(), json!(outcome.answered as f64 / seconds));
         outcome.latencies.describe(&mut line);
-        if let Ok((user, system)) = own_processor_time() {
+        if let Ok((user, system)) = own_cpu_time() {
             line.insert("client_user_s".to_owned(), json!(user));
             line.insert("client_sys_s".to_owned(), json!(system));
         }
@@ -279,7 +279,7 @@ impl Common {
 }
 
 /// This process' user and system seconds so far.
-fn own_processor_time() -> anyhow::Result<(f64, f64)> {
+fn own_cpu_time() -> anyhow::Result<(f64, f64)> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
     let ticks = |at: usize| -> anyhow::Result<f64> {
@@ -392,7 +392,7 @@ impl OffsetCommit {
             templates.push((0..self.partitions).map(commit).collect::<anyhow::Result<_>>()?);
         }
         if self.common.depth != 1 {
-            bail!("commits are templates: one under way on a connection");
+            bail!("commits are templates: one in flight on a connection");
         }
         let outcome = engine::run(plan, &mut Commits { templates, offset: 0 })?;
         Ok(self.common.describe(outcome))

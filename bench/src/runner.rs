@@ -8,15 +8,15 @@ use std::time::Instant;
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
-use crate::arena::Arena;
-use crate::environment::{self, Watch};
-use crate::estimate::{Estimates, WALL};
+use crate::environment::{self, NoiseMonitor};
+use crate::estimate::{Estimates, WALL_TIME_KEY};
 use crate::measurement::Measurement;
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::scenario::{Case, Plan, Scenario};
 use crate::server::now;
 use crate::subject::Subject;
 use crate::summary;
+use crate::testbed::Testbed;
 use crate::tools::Tools;
 
 /// Maximum number of attempts to get a valid run.
@@ -26,17 +26,17 @@ const ATTEMPTS_MAX: u32 = 3;
 const FAILURES_MAX: u32 = 2;
 
 /// Further rounds are skipped once the projected time exceeds the budget by this factor.
-const LATE: f64 = 1.05;
+const BUDGET_OVERRUN_MAX: f64 = 1.05;
 
 /// After this many seconds of estimated work, the remaining estimate is scaled by the observed
 /// error.
-const LEARNING: f64 = 120.0;
+const CALIBRATION_SECONDS: f64 = 120.0;
 
 /// A benchmark session.
 #[derive(Debug)]
 pub(crate) struct Runner {
     plan: Plan,
-    arena: Arena,
+    testbed: Testbed,
     out: PathBuf,
     session: String,
     fixed: Map<String, Value>,
@@ -56,11 +56,11 @@ impl Runner {
     ) -> anyhow::Result<Self> {
         fs::create_dir_all(&out).with_context(|| format!("make {}", out.display()))?;
         let fixed = environment::fixed(&tools);
-        let arena = Arena::new(plan, tools);
+        let testbed = Testbed::new(plan, tools);
         let estimates = Estimates::read(plan, &out);
         Ok(Self {
             plan,
-            arena,
+            testbed,
             out,
             session,
             fixed,
@@ -114,8 +114,8 @@ impl Runner {
                     lines.push(line);
                 }
             }
-            if round < rounds && self.is_late(LATE) {
-                eprintln!("   no further rounds of {}, to be done in time", case.name);
+            if round < rounds && self.is_late(BUDGET_OVERRUN_MAX) {
+                eprintln!("   no further rounds of {}, to stay within the time budget", case.name);
                 for round in round + 1..=rounds {
                     for subject in order(case, round) {
                         self.left -= self.estimates.of_run(scenario.id, case, subject);
@@ -125,9 +125,9 @@ impl Runner {
             }
         }
         eprint!("{}", summary::of_case(case, &lines));
-        if let Err(error) = self.arena.end_case() {
+        if let Err(error) = self.testbed.end_case() {
             eprintln!("   cannot clean up after {}: {error:#}; new servers", case.name);
-            self.arena.clear();
+            self.testbed.clear();
         }
     }
 
@@ -140,7 +140,7 @@ impl Runner {
     /// The remaining seconds, corrected by the accuracy of the estimates so far.
     fn seconds_left(&self) -> f64 {
         let (done, took) = (self.planned - self.left, self.began.elapsed().as_secs_f64());
-        let factor = if done > LEARNING { (took / done).clamp(0.5, 2.0) } else { 1.0 };
+        let factor = if done > CALIBRATION_SECONDS { (took / done).clamp(0.5, 2.0) } else { 1.0 };
         self.left * factor
     }
 
@@ -164,18 +164,18 @@ impl Runner {
                 round,
                 attempt,
                 void: None,
-                figures: Figures::new(),
+                figures: Metrics::new(),
                 environment: self.fixed.clone(),
             };
             if let Err(error) = self.attempt(case, &mut measurement) {
                 measurement.void = Some(Measurement::failure(&error));
                 // The server's state is unknown, so replace it.
-                self.arena.forget(subject);
+                self.testbed.forget(subject);
             }
             if let Err(error) = self.keep(&measurement) {
                 eprintln!("   cannot write the raw line: {error:#}");
             }
-            self.tell(&measurement, case);
+            self.print_progress(&measurement, case);
             let again = match measurement.failed() {
                 Some(_) => attempt < attempts.min(FAILURES_MAX),
                 None => measurement.void.is_some() && attempt < attempts,
@@ -190,28 +190,28 @@ impl Runner {
     fn attempt(&mut self, case: &Case, measurement: &mut Measurement) -> anyhow::Result<()> {
         let subject = measurement.subject;
         if case.own_servers {
-            self.arena.clear();
+            self.testbed.clear();
         } else {
-            self.arena.seat(case.nodes);
-            self.arena.cluster(subject)?;
+            self.testbed.identity(case.nodes);
+            self.testbed.cluster(subject)?;
         }
         let began = now();
         if case.nodes > 1 {
-            self.arena.settle_others(subject)?;
+            self.testbed.settle_others(subject)?;
         }
         rustix::fs::sync();
-        let probe = self.arena.take_memory(case.memory_bytes)?;
-        let watch = Watch::start()?;
-        self.arena.begin_run()?;
-        measurement.figures = (case.run)(&mut self.arena, subject)?;
-        let (used, idle) = self.arena.end_run(subject)?;
+        let probe = self.testbed.take_memory(case.memory_bytes)?;
+        let watch = NoiseMonitor::start()?;
+        self.testbed.begin_run()?;
+        measurement.figures = (case.run)(&mut self.testbed, subject)?;
+        let (used, idle) = self.testbed.end_run(subject)?;
         let (noise, noisy) = watch.end(used, idle)?;
-        self.arena.clean()?;
+        self.testbed.clean()?;
         let environment = &mut measurement.environment;
         let rate = |value: f64| json!((value * 100.0).round() / 100.0);
         environment.insert("page_cache_gb_s".to_owned(), rate(probe.0));
         environment.extend(noise);
-        environment.insert(WALL.to_owned(), rate(began.elapsed().as_secs_f64()));
+        environment.insert(WALL_TIME_KEY.to_owned(), rate(began.elapsed().as_secs_f64()));
         measurement.void = probe.void().or(noisy);
         Ok(())
     }
@@ -228,7 +228,7 @@ impl Runner {
     }
 
     /// One line of progress.
-    fn tell(&self, measurement: &Measurement, case: &Case) {
+    fn print_progress(&self, measurement: &Measurement, case: &Case) {
         let void = measurement.void.as_ref().map_or(String::new(), |why| {
             let kind = if measurement.failed().is_some() { "" } else { "void: " };
             format!("  {kind}{why}")
@@ -274,7 +274,7 @@ mod tests {
     fn order_turns_every_other_round() {
         let case = case("x", true, &DEFAULTS, &["mb_s"], |_, _| Ok(Default::default()));
         let (a, b, c) = (Subject::KeldReplicated, Subject::Kafka, Subject::KeldFsync);
-        assert_eq!(order(&case, 1), [Subject::Ceiling, a, b, c]);
+        assert_eq!(order(&case, 1), [Subject::NullBroker, a, b, c]);
         assert_eq!(order(&case, 2), [c, b, a]);
         assert_eq!(order(&case, 3), [a, b, c]);
         assert_eq!(order(&case, 4), [c, b, a]);

@@ -2,7 +2,7 @@
 //!
 //! A [`Scenario`] is a table: its [`Case`]s are the rows and their [`Subject`]s the columns. The
 //! runner runs each subject of a case once per round, reversing the order every other round (A B B
-//! A). It calls [`Case::run`] with the [`Arena`], which owns the servers. `run` creates a topic,
+//! A). It calls [`Case::run`] with the [`Testbed`], which owns the servers. `run` creates a topic,
 //! runs a client process and returns its metrics, to which the arena adds the server's resource
 //! usage:
 //!
@@ -17,9 +17,9 @@
 //! A scenario that starts and stops its own servers, such as for startup times, uses `Server`
 //! directly.
 
-use crate::arena::Arena;
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::subject::Subject;
+use crate::testbed::Testbed;
 
 /// How thoroughly to measure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -89,7 +89,7 @@ pub(crate) struct Limit {
 }
 
 /// Runs one subject once.
-pub(crate) type Run = Box<dyn Fn(&mut Arena, Subject) -> anyhow::Result<Figures>>;
+pub(crate) type Run = Box<dyn Fn(&mut Testbed, Subject) -> anyhow::Result<Metrics>>;
 
 /// One row of a table.
 pub(crate) struct Case {
@@ -139,11 +139,11 @@ pub(crate) fn case(
     ceiling: bool,
     comparisons: &[Comparison],
     metrics: &'static [&'static str],
-    run: impl Fn(&mut Arena, Subject) -> anyhow::Result<Figures> + 'static,
+    run: impl Fn(&mut Testbed, Subject) -> anyhow::Result<Metrics> + 'static,
 ) -> Case {
     let mut subjects = Vec::new();
     if ceiling {
-        subjects.push(Subject::Ceiling);
+        subjects.push(Subject::NullBroker);
     }
     for subject in comparisons.iter().flat_map(|pair| [pair.ours, pair.theirs]) {
         if !subjects.contains(&subject) {
@@ -153,7 +153,7 @@ pub(crate) fn case(
     Case {
         name: name.into(),
         subjects,
-        once: vec![Subject::Ceiling],
+        once: vec![Subject::NullBroker],
         comparisons: comparisons.to_vec(),
         metrics,
         goals: Vec::new(),
@@ -212,7 +212,7 @@ impl Case {
     }
 
     /// Gives a headline case at least three rounds.
-    pub(crate) fn foremost(self) -> Self {
+    pub(crate) fn headline(self) -> Self {
         self.rounds_at_least(3)
     }
 

@@ -32,7 +32,7 @@ mod transactions;
 mod tuned_kafka;
 mod writer;
 
-pub(crate) use support::Beside;
+pub(crate) use support::BackgroundClient;
 
 use crate::scenario::Scenario;
 

@@ -11,8 +11,8 @@ use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::proc::{Cpu, Footprint};
-use crate::seat::Seat;
+use crate::node_identity::NodeIdentity;
+use crate::procfs::{Cpu, Footprint};
 use crate::subject::Program;
 use crate::tools::Tools;
 
@@ -20,7 +20,7 @@ use crate::tools::Tools;
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
 
 /// Timeout for a server's first response, and for its shutdown.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// A server with a directory of its own; killed when dropped.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ pub(crate) struct Server {
     program: Program,
     tools: Tools,
     directory: TempDir,
-    seat: Seat,
+    identity: NodeIdentity,
     child: Option<Child>,
     started: Instant,
 }
@@ -52,13 +52,13 @@ impl Server {
         tools: &Tools,
         options: &[(&str, &str)],
     ) -> anyhow::Result<Self> {
-        let seat = Seat::of_cluster(1)?.pop().context("one seat was asked for")?;
-        Self::prepare_in(seat, program, tools, options)
+        let identity = NodeIdentity::of_cluster(1)?.pop().context("one node was requested")?;
+        Self::prepare_in(identity, program, tools, options)
     }
 
     /// Formats a cluster node without starting it.
     pub(crate) fn prepare_in(
-        seat: Seat,
+        identity: NodeIdentity,
         program: Program,
         tools: &Tools,
         options: &[(&str, &str)],
@@ -67,14 +67,20 @@ impl Server {
             .prefix(program.name())
             .tempdir_in(&tools.scratch)
             .with_context(|| format!("a directory in {}", tools.scratch.display()))?;
-        let mut text = seat.properties(program, &directory.path().join("log"));
+        let mut text = identity.properties(program, &directory.path().join("log"));
         for (key, value) in program.options().iter().chain(options) {
             text.push_str(&format!("{key}={value}\n"));
         }
         fs::write(directory.path().join("server.properties"), text)?;
-        let server =
-            Self { program, tools: tools.clone(), directory, seat, child: None, started: now() };
-        if let Some(format) = tools.format(program, &server.properties_file(), &server.seat) {
+        let server = Self {
+            program,
+            tools: tools.clone(),
+            directory,
+            identity,
+            child: None,
+            started: now(),
+        };
+        if let Some(format) = tools.format(program, &server.properties_file(), &server.identity) {
             complete(format)?;
         }
         Ok(server)
@@ -89,7 +95,8 @@ impl Server {
     /// Starts the process without waiting.
     pub(crate) fn spawn(&mut self) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "{} runs already", self.program.name());
-        let mut command = self.tools.serve(self.program, &self.properties_file(), &self.seat)?;
+        let mut command =
+            self.tools.serve(self.program, &self.properties_file(), &self.identity)?;
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_file())?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.started = now();
@@ -105,9 +112,9 @@ impl Server {
             }
             let child = self.child.as_mut().context("nothing was started")?;
             if let Some(status) = child.try_wait()? {
-                bail!("{} ended with {status}: {}", self.program.name(), self.last_words());
+                bail!("{} ended with {status}: {}", self.program.name(), self.output_tail());
             }
-            ensure!(self.started.elapsed() < PATIENCE, "no answer within {PATIENCE:?}");
+            ensure!(self.started.elapsed() < TIMEOUT, "no response within {TIMEOUT:?}");
             pause(Duration::from_micros(500));
         }
     }
@@ -123,10 +130,10 @@ impl Server {
         kill_process(self.process()?, Signal::TERM)?;
         let mut child = self.child.take().context("nothing runs")?;
         while child.try_wait()?.is_none() {
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 child.kill()?;
                 child.wait()?;
-                bail!("{} did not stop within {PATIENCE:?}", self.program.name());
+                bail!("{} did not stop within {TIMEOUT:?}", self.program.name());
             }
             pause(Duration::from_micros(500));
         }
@@ -145,12 +152,12 @@ impl Server {
         self.program
     }
 
-    pub(crate) fn seat(&self) -> &Seat {
-        &self.seat
+    pub(crate) fn identity(&self) -> &NodeIdentity {
+        &self.identity
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        self.seat.address()
+        self.identity.address()
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -194,7 +201,7 @@ impl Server {
     }
 
     /// The tail of the process's output.
-    pub(crate) fn last_words(&self) -> String {
+    pub(crate) fn output_tail(&self) -> String {
         let text = fs::read(self.log_file()).unwrap_or_default();
         let from = text.len().saturating_sub(2000);
         String::from_utf8_lossy(&text[from..]).into_owned()
@@ -223,11 +230,11 @@ impl Drop for Server {
 /// One ApiVersions request on a connection of its own.
 fn ask(address: SocketAddr) -> anyhow::Result<()> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(&API_VERSIONS)?;
     let mut head = [0; 8];
     stream.read_exact(&mut head)?;
-    ensure!(head[4..] == [0, 0, 0, 7], "an answer to another request");
+    ensure!(head[4..] == [0, 0, 0, 7], "wrong correlation ID");
     Ok(())
 }
 

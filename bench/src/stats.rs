@@ -80,7 +80,7 @@ impl Ratio {
     }
 
     /// Whether the interval excludes 1. Otherwise no difference may be claimed.
-    pub(crate) fn is_sure(self) -> bool {
+    pub(crate) fn is_significant(self) -> bool {
         self.low > 1.0 || self.high < 1.0
     }
 }
@@ -127,7 +127,7 @@ mod tests {
         // The machine was half as fast for the second pair, which does not affect the ratio.
         let ratio = Ratio::of(&[(200.0, 100.0), (100.0, 50.0), (220.0, 100.0)]).unwrap();
         assert_eq!(ratio.median, 2.0);
-        assert!(ratio.low >= 2.0 && ratio.high <= 2.2 && ratio.is_sure());
+        assert!(ratio.low >= 2.0 && ratio.high <= 2.2 && ratio.is_significant());
     }
 
     #[test]
@@ -137,7 +137,7 @@ mod tests {
         assert_eq!(ratio, Ratio::of(&pairs).unwrap());
         assert!(0.8 <= ratio.low && ratio.low < ratio.median);
         assert!(ratio.median < ratio.high && ratio.high <= 1.2);
-        assert!(!ratio.is_sure());
+        assert!(!ratio.is_significant());
     }
 
     #[test]

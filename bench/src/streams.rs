@@ -16,7 +16,7 @@ use keld_streams::{Application, Settings, Topology, Updates, Windows};
 use keld_types::{PartitionIndex, TopicName};
 use serde_json::json;
 
-use crate::proc::Memory;
+use crate::procfs::Memory;
 use crate::server::{now, pause};
 
 /// Partitions of every topic.
@@ -27,7 +27,7 @@ pub(crate) const WORDS: u64 = 8;
 const VOCABULARY: u64 = 10_000;
 
 /// Timeout for an application's run.
-const PATIENCE: Duration = Duration::from_mins(30);
+const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// An application's workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -101,7 +101,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     settings.updates = Updates::Last;
     let application = Application::start(topology(arguments, &counter), settings)?;
     let next = || {
-        notes.recv_timeout(PATIENCE).with_context(|| {
+        notes.recv_timeout(TIMEOUT).with_context(|| {
             format!("{} of {all} calls are done", counter.calls.load(Ordering::Relaxed))
         })
     };
@@ -109,7 +109,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     if arguments.dies {
         // Records count once they are committed.
         while application.counts().read < all {
-            ensure!(end.elapsed() < PATIENCE, "{:?} of {all} are committed", application.counts());
+            ensure!(end.elapsed() < TIMEOUT, "{:?} of {all} are committed", application.counts());
             pause(Duration::from_millis(10));
         }
         drop(application);
@@ -219,7 +219,7 @@ pub(crate) fn fill(arguments: &FillArguments) -> anyhow::Result<()> {
             };
             producer.send(record).await?;
         }
-        producer.close(PATIENCE).await?;
+        producer.close(TIMEOUT).await?;
         anyhow::Ok(())
     });
     written.context("it panicked")??;

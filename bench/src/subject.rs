@@ -5,7 +5,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Program {
     /// The null broker, which acks immediately and discards records.
-    Ceiling,
+    NullBroker,
     Keld,
     /// Keld with an authorizer; its ACLs and quotas are set by the case.
     KeldGuarded,
@@ -18,7 +18,7 @@ pub(crate) enum Program {
 impl Program {
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Ceiling => "ceiling",
+            Self::NullBroker => "ceiling",
             Self::Keld => "keld",
             Self::KeldGuarded => "keld-guarded",
             Self::Kafka => "kafka",
@@ -37,7 +37,7 @@ impl Program {
                 ),
                 ("allow.everyone.if.no.acl.found", "true"),
             ],
-            Self::Ceiling | Self::Keld | Self::Kafka => &[],
+            Self::NullBroker | Self::Keld | Self::Kafka => &[],
         }
     }
 }
@@ -45,7 +45,7 @@ impl Program {
 /// A program with a durability.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Subject {
-    Ceiling,
+    NullBroker,
     /// `keld.durability=fsync`, Keld's default: acks=all after the records are on stable storage.
     KeldFsync,
     /// `keld.durability=replicated`: what Kafka does by default.
@@ -74,7 +74,7 @@ pub(crate) enum Subject {
 
 impl Subject {
     pub(crate) const ALL: [Self; 13] = [
-        Self::Ceiling,
+        Self::NullBroker,
         Self::KeldFsync,
         Self::KeldReplicated,
         Self::KeldMemory,
@@ -92,7 +92,7 @@ impl Subject {
     /// The column heading in result tables.
     pub(crate) fn label(self) -> &'static str {
         match self {
-            Self::Ceiling => "Null broker",
+            Self::NullBroker => "Null broker",
             Self::KeldFsync => "Keld `fsync`",
             Self::KeldReplicated => "Keld `replicated`",
             Self::KeldMemory => "Keld `memory`",
@@ -111,7 +111,7 @@ impl Subject {
     /// The name in the raw results and in plots.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::Ceiling => "ceiling",
+            Self::NullBroker => "ceiling",
             Self::KeldFsync => "keld fsync",
             Self::KeldReplicated => "keld replicated",
             Self::KeldMemory => "keld memory",
@@ -134,7 +134,7 @@ impl Subject {
 
     pub(crate) fn program(self) -> Program {
         match self {
-            Self::Ceiling => Program::Ceiling,
+            Self::NullBroker => Program::NullBroker,
             Self::KeldFsync
             | Self::KeldReplicated
             | Self::KeldMemory
@@ -152,7 +152,7 @@ impl Subject {
     /// The topic configs that select this durability.
     pub(crate) fn topic_options(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            Self::Ceiling
+            Self::NullBroker
             | Self::Kafka
             | Self::KafkaTuned
             | Self::MirrorMaker

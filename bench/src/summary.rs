@@ -43,7 +43,7 @@ pub(crate) fn of_case(case: &Case, lines: &[Measurement]) -> String {
             let (Some(metric), Some(ratio)) = (metric(key), ratio(lines, *comparison, key)) else {
                 continue;
             };
-            let mark = if ratio.is_sure() { "" } else { "?" };
+            let mark = if ratio.is_significant() { "" } else { "?" };
             text.push_str(&format!(
                 " {} {:.2} [{:.2}..{:.2}]{mark};",
                 metric.title, ratio.median, ratio.low, ratio.high

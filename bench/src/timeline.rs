@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
-use crate::metric::Figures;
+use crate::metric::Metrics;
 
 /// The width of a window of the time line.
 pub(crate) const WINDOW: Duration = Duration::from_millis(100);
@@ -64,7 +64,7 @@ impl Timeline {
     }
 
     /// Adds `gap_s`, `gap_before_s` and the windows.
-    pub(crate) fn describe(&self, figures: &mut Figures) -> anyhow::Result<()> {
+    pub(crate) fn describe(&self, figures: &mut Metrics) -> anyhow::Result<()> {
         let (after, before) = self.gaps().context("nothing was acknowledged any more")?;
         figures.insert("gap_s".to_owned(), after);
         figures.insert("gap_before_s".to_owned(), before);
@@ -81,7 +81,7 @@ fn key(at: usize) -> String {
 }
 
 /// Extracts each window's time relative to the event, in seconds, and its ack count.
-pub(crate) fn points(figures: &Figures) -> Vec<(f64, f64)> {
+pub(crate) fn points(figures: &Metrics) -> Vec<(f64, f64)> {
     let counts = (0..).map_while(|at| figures.get(&key(at)).copied());
     counts
         .enumerate()
@@ -91,7 +91,7 @@ pub(crate) fn points(figures: &Figures) -> Vec<(f64, f64)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Figures, Timeline, WINDOWS, points};
+    use super::{Metrics, Timeline, WINDOWS, points};
 
     /// Every 10 ms for 3 s, then nothing for a second and a half, then every 10 ms for 3 s.
     fn timeline() -> Timeline {
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn windows_count_from_two_seconds_before_the_moment() {
-        let mut figures = Figures::new();
+        let mut figures = Metrics::new();
         timeline().describe(&mut figures).unwrap();
         let points = points(&figures);
         assert_eq!(points.len(), WINDOWS);

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 
-use crate::seat::Seat;
+use crate::node_identity::NodeIdentity;
 use crate::subject::{Program, Subject};
 
 /// The paths of the built and downloaded programs.
@@ -56,10 +56,10 @@ impl Tools {
         &self,
         program: Program,
         properties: &Path,
-        seat: &Seat,
+        identity: &NodeIdentity,
     ) -> Option<Command> {
         let mut command = match program {
-            Program::Ceiling => return None,
+            Program::NullBroker => return None,
             Program::Keld | Program::KeldGuarded => {
                 let mut command = Command::new(&self.keld);
                 command.args(["storage", "format"]);
@@ -71,7 +71,7 @@ impl Tools {
                 command
             }
         };
-        command.args(["-t", seat.cluster_id(), "-c"]).arg(properties);
+        command.args(["-t", identity.cluster_id(), "-c"]).arg(properties);
         Some(command)
     }
 
@@ -80,12 +80,12 @@ impl Tools {
         &self,
         program: Program,
         properties: &Path,
-        seat: &Seat,
+        identity: &NodeIdentity,
     ) -> anyhow::Result<Command> {
         Ok(match program {
-            Program::Ceiling => {
-                let mut command = self.own("ceiling")?;
-                command.arg(seat.address().to_string());
+            Program::NullBroker => {
+                let mut command = self.own("null-broker")?;
+                command.arg(identity.address().to_string());
                 command
             }
             Program::Keld | Program::KeldGuarded => {
@@ -94,7 +94,7 @@ impl Tools {
                 command
             }
             Program::Kafka | Program::KafkaTuned => {
-                let heap = seat.heap();
+                let heap = identity.heap();
                 let (least, most) = (format!("-Xms{heap}"), format!("-Xmx{heap}"));
                 let options: Vec<&str> = JVM.into_iter().chain([&*least, &*most]).collect();
                 let mut command = self.java(&options);

@@ -3,7 +3,7 @@
 use anyhow::{bail, ensure};
 
 use crate::cargo::{self, cargo};
-use crate::{codegen, docs, layers, lint, rooms, supply, tidy};
+use crate::{codegen, docs, layers, licenses, lint, rooms, tidy};
 
 /// Runs all steps, even after a failure, so that one run reports every problem.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
@@ -15,7 +15,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
         ("tidy", &tidy::run),
         ("layers", &layers::run),
         ("rooms", &rooms::run),
-        ("supply", &supply::run),
+        ("licenses", &licenses::run),
         ("codegen --check", &|| codegen::run(&flag)),
         ("docs --check", &|| docs::run(&flag)),
         ("lint", &lint::run),

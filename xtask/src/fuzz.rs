@@ -5,7 +5,7 @@
 //! last line reports the passes, the seeds and the CPU time excluding compilation.
 
 use crate::cargo;
-use crate::test::say;
+use crate::test::print_line;
 use anyhow::{Context, Result, bail, ensure};
 use std::fs;
 use std::process::Command;
@@ -32,7 +32,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     }
     #[expect(clippy::disallowed_methods, reason = "a person says how long it may take")]
     let begun = Instant::now();
-    let before = processor_seconds();
+    let before = cpu_seconds();
     let mut seed = first;
     let outcome = loop {
         let outcome = pass(seed);
@@ -41,7 +41,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
         }
         seed += 1;
     };
-    let used = match before.zip(processor_seconds()) {
+    let used = match before.zip(cpu_seconds()) {
         Some((before, after)) => {
             let seconds = after.saturating_sub(before);
             format!("{} min {} s", seconds / 60, seconds % 60)
@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     };
     let passes = seed - first + 1;
     let found = if outcome.is_ok() { "nothing found" } else { "the last one failed" };
-    say(&format!("\npasses {passes}, seeds {first} to {seed}, processor time {used}: {found}"));
+    print_line(&format!("\npasses {passes}, seeds {first} to {seed}, CPU time {used}: {found}"));
     outcome
 }
 
@@ -64,7 +64,7 @@ fn tests_of(package: &str) -> Command {
 }
 
 fn pass(seed: u64) -> Result<()> {
-    say(&format!("\n== seed {seed}"));
+    print_line(&format!("\n== seed {seed}"));
     for [package, filter] in TESTS {
         let mut command = tests_of(package);
         command.args(["--", filter]);
@@ -76,7 +76,7 @@ fn pass(seed: u64) -> Result<()> {
 }
 
 /// The CPU time of all finished child processes, if the system reports it.
-fn processor_seconds() -> Option<u64> {
+fn cpu_seconds() -> Option<u64> {
     seconds_of_children(&fs::read_to_string("/proc/self/stat").ok()?)
 }
 

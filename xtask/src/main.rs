@@ -9,6 +9,7 @@ mod fuzz;
 mod guard;
 mod import_schemas;
 mod layers;
+mod licenses;
 mod lint;
 mod package;
 mod rooms;
@@ -17,7 +18,6 @@ mod schema;
 #[path = "../../crates/testing/testkit/src/setup.rs"]
 #[allow(dead_code, unreachable_pub, reason = "the suites use more of it")]
 mod setup;
-mod supply;
 mod test;
 mod tidy;
 

@@ -12,9 +12,9 @@
 mod chart;
 mod deb;
 mod image;
+mod install_test;
 mod rpm;
 mod tree;
-mod trial;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -24,10 +24,10 @@ use std::process::Command;
 use anyhow::{Context, bail, ensure};
 
 use crate::cargo::cargo;
-use crate::test::say;
+use crate::test::print_line;
 
 pub(crate) const BINARY: &str = "target/dist/keld";
-const FOLDER: &str = "target/package";
+const DIRECTORY: &str = "target/package";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The binary and version to package.
@@ -65,12 +65,12 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     };
     let content = Content { binary: &binary, version: VERSION, is_quick };
     if is_test {
-        return trial::run(&content);
+        return install_test::run(&content);
     }
     for (kind, pack) in KINDS {
         if words.is_empty() || words.iter().any(|word| word == kind) {
             let package = pack(&content)?;
-            say(&format!("wrote {}", package.display()));
+            print_line(&format!("wrote {}", package.display()));
         }
     }
     Ok(())

@@ -6,7 +6,7 @@
 //! failure does not stop a pass.
 
 use crate::cargo::{self, cargo};
-use crate::test::say;
+use crate::test::print_line;
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -21,12 +21,12 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     cargo(&["build", "--bin", "keld"])?;
     let mut tally = Tally::default();
     for pass in 1..=passes {
-        say(&format!("\n== pass {pass} of {passes}"));
+        print_line(&format!("\n== pass {pass} of {passes}"));
         tests(&filters, &mut tally)?;
     }
-    say("\nsummary: passes, failures, longest time without an acknowledgement");
+    print_line("\nsummary: passes, failures, longest time without an acknowledgement");
     for line in tally.lines() {
-        say(&line);
+        print_line(&line);
     }
     let failed: u32 = tally.0.values().map(|scenario| scenario.failed).sum();
     ensure!(!tally.0.is_empty(), "no scenario ran");
@@ -66,7 +66,7 @@ fn tests(filters: &[&str], tally: &mut Tally) -> Result<()> {
     let mut results = 0;
     for line in BufReader::new(output).lines() {
         let line = line?;
-        say(&line);
+        print_line(&line);
         results += u32::from(tally.read(&line));
     }
     let status = child.wait()?;

@@ -39,7 +39,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let apart = spawn(|| run_at_low_priority(SEPARATE_JOBS));
     let packed = step(&mut done, "install the packages and run the image", || {
         if let Some(reason) = crate::package::missing_for_test() {
-            say(&format!("NOT RUN: {reason}"));
+            print_line(&format!("NOT RUN: {reason}"));
             return Ok(());
         }
         crate::package::run(&["test", "--binary", "target/debug/keld"].map(str::to_owned))
@@ -62,11 +62,11 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     integrated?;
     step(&mut done, "unit tests", || tests(&["--lib", "--bins"], arguments, &mut counts, || ()))?;
     step(&mut done, "doc tests", || tests(&["--doc"], arguments, &mut counts, || ()))?;
-    say("\nsummary");
+    print_line("\nsummary");
     for (name, time) in &done {
-        say(&format!("  {:>5} s  {name}", time.as_secs()));
+        print_line(&format!("  {:>5} s  {name}", time.as_secs()));
     }
-    say(&format!("{} passed, {} failed", counts.passed, counts.failed));
+    print_line(&format!("{} passed, {} failed", counts.passed, counts.failed));
     ensure!(counts.failed == 0, "{} tests failed: {}", counts.failed, counts.names.join(", "));
     ensure!(counts.passed > 0, "no test ran");
     checked
@@ -89,7 +89,7 @@ fn run_at_low_priority(all: &[&[&str]]) -> Result<()> {
         let mut command = cargo::at_lowest_priority();
         let output = command.args(*arguments).output().with_context(|| format!("start {line}"))?;
         let said = [output.stdout, output.stderr].concat();
-        say(&format!("\n== {line}: {}\n{}", output.status, String::from_utf8_lossy(&said)));
+        print_line(&format!("\n== {line}: {}\n{}", output.status, String::from_utf8_lossy(&said)));
         failed.extend((!output.status.success()).then_some(line));
     }
     ensure!(failed.is_empty(), "{} failed; see the output above", failed.join(" and "));
@@ -101,7 +101,7 @@ fn step(
     name: &'static str,
     work: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
-    say(&format!("\n== {name}"));
+    print_line(&format!("\n== {name}"));
     #[expect(clippy::disallowed_methods, reason = "a person reads how long a step took")]
     let start = Instant::now();
     work().with_context(|| format!("step failed: {name}"))?;
@@ -150,7 +150,7 @@ fn tests(
         if let Some(begin) = at_first_line.take() {
             begin();
         }
-        say(&line);
+        print_line(&line);
         if let Some(name) =
             line.strip_prefix("test ").and_then(|rest| rest.strip_suffix(" ... FAILED"))
         {
@@ -185,7 +185,7 @@ fn number_before(text: &str, word: &str) -> u64 {
         .unwrap_or(0)
 }
 
-pub(crate) fn say(line: &str) {
+pub(crate) fn print_line(line: &str) {
     // There is nowhere to report a closed standard output.
     let _ = writeln!(std::io::stdout(), "{line}");
 }

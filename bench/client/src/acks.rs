@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::librdkafka::{self, ACKNOWLEDGED, Consumer, FAILED};
-use crate::{Job, Poller, Result, SILENCE, ZERO, payload};
+use crate::{Job, Poller, RECORD_TIMEOUT, Result, ZERO, payload};
 
 /// Each acknowledged record's number, starting at 1, and ack time in microseconds since [`ZERO`].
 static ACKNOWLEDGEMENTS: Mutex<Vec<(u64, u32)>> = Mutex::new(Vec::new());
@@ -27,14 +27,14 @@ fn acknowledged(number: u64) {
 }
 
 /// The signals received from the harness.
-struct Told {
+struct Signals {
     /// The time of the last mark in microseconds, or 0.
     mark_us: AtomicU64,
     is_over: AtomicBool,
 }
 
-fn listen() -> Arc<Told> {
-    let told = Arc::new(Told { mark_us: AtomicU64::new(0), is_over: AtomicBool::new(false) });
+fn listen() -> Arc<Signals> {
+    let told = Arc::new(Signals { mark_us: AtomicU64::new(0), is_over: AtomicBool::new(false) });
     let heard = Arc::clone(&told);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines() {
@@ -79,8 +79,8 @@ pub fn run(job: &Job) -> Result<()> {
     let seconds = (ZERO.elapsed() - start).as_secs_f64();
     poller.end()?;
     let all = ACKNOWLEDGEMENTS.lock().map_err(|_| "a recorder panicked")?;
-    keep_times(job, &all)?;
-    let there = Found::read(job, sent)?;
+    write_ack_times(job, &all)?;
+    let there = ReadCounts::read(job, sent)?;
     let lost = all.iter().filter(|(number, _)| there.times(*number) == 0).count();
     println!(
         "{{\"records\":{sent},\"acknowledged\":{},\"failed\":{},\"seconds\":{seconds:.6},\"mark_us\":{},\
@@ -94,7 +94,7 @@ pub fn run(job: &Job) -> Result<()> {
 }
 
 /// Writes the ack times in microseconds, four bytes each.
-fn keep_times(job: &Job, all: &[(u64, u32)]) -> Result<()> {
+fn write_ack_times(job: &Job, all: &[(u64, u32)]) -> Result<()> {
     let Some(path) = &job.times else { return Ok(()) };
     let bytes: Vec<u8> = all.iter().flat_map(|(_, us)| us.to_le_bytes()).collect();
     std::fs::File::create(path)
@@ -103,9 +103,9 @@ fn keep_times(job: &Job, all: &[(u64, u32)]) -> Result<()> {
 }
 
 /// How often each record was read, indexed by its number minus 1.
-struct Found(Vec<u32>);
+struct ReadCounts(Vec<u32>);
 
-impl Found {
+impl ReadCounts {
     /// Reads the whole topic, which must have no other producer.
     fn read(job: &Job, sent: u64) -> Result<Self> {
         let properties = job.consumer_properties(None);
@@ -126,7 +126,7 @@ impl Found {
             });
             if records > before {
                 last = Instant::now();
-            } else if last.elapsed() > SILENCE {
+            } else if last.elapsed() > RECORD_TIMEOUT {
                 return Err(format!("{records} of {wanted} records came"));
             }
         }

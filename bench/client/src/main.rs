@@ -33,7 +33,7 @@ use librdkafka::{ACKNOWLEDGED, Consumer, FAILED, Producer};
 type Result<T> = std::result::Result<T, String>;
 
 /// A consumer fails after this long without a record.
-const SILENCE: Duration = Duration::from_secs(15);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The maximum warm-up of an open-loop run, during which latencies are not recorded.
 const WARMING: Duration = Duration::from_secs(2);
@@ -283,7 +283,7 @@ fn drain(consumer: &Consumer, wanted: u64, mut seen: impl FnMut()) -> Result<(u6
         if records > before {
             seen();
             last = Instant::now();
-        } else if last.elapsed() > SILENCE {
+        } else if last.elapsed() > RECORD_TIMEOUT {
             return Err(format!("{records} of {wanted} records came"));
         }
     }
@@ -299,7 +299,7 @@ fn fanout(job: &Job) -> Result<()> {
         let consumer = Consumer::subscribe(&properties, &job.topic)?;
         let began = Instant::now();
         while consumer.assigned() == 0 {
-            if began.elapsed() > SILENCE {
+            if began.elapsed() > RECORD_TIMEOUT {
                 return Err(format!("group {name} got no partitions"));
             }
             consumer.poll(10, |_| ());
@@ -394,7 +394,7 @@ fn open_loop(job: &Job, consumed: bool) -> Result<()> {
     let seconds = (ZERO.elapsed() - start).as_secs_f64();
     let flushed = Instant::now();
     while consumed && got.load(Ordering::Relaxed) < total {
-        if flushed.elapsed() > SILENCE {
+        if flushed.elapsed() > RECORD_TIMEOUT {
             return Err(format!("{} of {total} records came", got.load(Ordering::Relaxed)));
         }
         std::thread::sleep(Duration::from_millis(5));

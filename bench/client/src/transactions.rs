@@ -14,11 +14,11 @@ use crate::{Job, Result, payload};
 
 /// Delivery reports are served after this many records. With a separate polling thread, a flush
 /// would see the last ack up to 10 ms late.
-const SERVED: u64 = 64;
+const POLL_EVERY_RECORDS: u64 = 64;
 
 /// Maximum number of unacknowledged records. At the limit the client waits until half are
 /// acknowledged, because refilling one slot at a time would produce small batches.
-const WAITING: u64 = 12_000;
+const QUEUED_RECORDS_MAX: u64 = 12_000;
 
 /// Sends all records and prints the results.
 pub fn run(job: &Job) -> Result<()> {
@@ -47,11 +47,11 @@ pub fn run(job: &Job) -> Result<()> {
             producer.send(job.partition(sent), &[], value, 0)?;
             bytes += value.len() as u64;
             sent += 1;
-            if sent % SERVED == 0 {
+            if sent % POLL_EVERY_RECORDS == 0 {
                 producer.poll(0);
             }
-            if waiting(sent) >= WAITING {
-                while waiting(sent) > WAITING / 2 {
+            if waiting(sent) >= QUEUED_RECORDS_MAX {
+                while waiting(sent) > QUEUED_RECORDS_MAX / 2 {
                     producer.poll(5);
                 }
             }

@@ -12,12 +12,12 @@ use keld_wire::messages::MetadataResponse;
 use keld_wire::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use keld_wire::{Response, Rpc, parse_response};
 
-use super::replies;
 use super::requests::{self, Coordinated, NewTopic, Resource};
+use super::responses;
 use crate::server::{now, pause};
 
 /// The response timeout.
-const ANSWER_MAX: Duration = Duration::from_mins(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Maximum plausible response size.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
@@ -33,7 +33,7 @@ impl Client {
         let stream =
             TcpStream::connect(address).with_context(|| format!("cannot connect to {address}"))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
         Ok(Self { stream })
     }
 
@@ -44,7 +44,7 @@ impl Client {
         self.stream.read_exact(&mut prefix)?;
         let length = usize::try_from(u32::from_be_bytes(prefix))?;
         if length > ANSWER_BYTES_MAX {
-            bail!("an answer of {length} bytes");
+            bail!("a response of {length} bytes");
         }
         let mut answer = vec![0; length];
         self.stream.read_exact(&mut answer)?;
@@ -57,26 +57,26 @@ impl Client {
     }
 
     /// Creates topics in one request and returns a summary of the errors.
-    pub(crate) fn create_topics(&mut self, topics: &[NewTopic]) -> anyhow::Result<Refused> {
+    pub(crate) fn create_topics(&mut self, topics: &[NewTopic]) -> anyhow::Result<RequestError> {
         let request = requests::create_topics(topics);
         match self.call(request, requests::CREATE_TOPICS_VERSION)? {
             Response::CreateTopics(response) => {
-                Ok(Refused::of(response.topics.iter().map(|topic| topic.error_code)))
+                Ok(RequestError::of(response.topics.iter().map(|topic| topic.error_code)))
             }
-            other => bail!("not an answer to CreateTopics: {other:?}"),
+            other => bail!("unexpected response to CreateTopics: {other:?}"),
         }
     }
 
     /// Deletes topics in one request; those that do not exist are no error.
-    pub(crate) fn delete_topics(&mut self, topics: &[String]) -> anyhow::Result<Refused> {
+    pub(crate) fn delete_topics(&mut self, topics: &[String]) -> anyhow::Result<RequestError> {
         const UNKNOWN_TOPIC_OR_PARTITION: ErrorCode = ErrorCode::from_code(3);
         let request = requests::delete_topics(topics);
         match self.call(request, requests::DELETE_TOPICS_VERSION)? {
             Response::DeleteTopics(response) => {
                 let codes = response.responses.iter().map(|topic| topic.error_code);
-                Ok(Refused::of(codes.filter(|code| *code != UNKNOWN_TOPIC_OR_PARTITION)))
+                Ok(RequestError::of(codes.filter(|code| *code != UNKNOWN_TOPIC_OR_PARTITION)))
             }
-            other => bail!("not an answer to DeleteTopics: {other:?}"),
+            other => bail!("unexpected response to DeleteTopics: {other:?}"),
         }
     }
 
@@ -112,9 +112,9 @@ impl Client {
         let request = requests::alter(resource, name, options);
         match self.call(request, requests::ALTER_CONFIGS_VERSION)? {
             Response::IncrementalAlterConfigs(response) => {
-                Refused::of(response.responses.iter().map(|one| one.error_code)).none()
+                RequestError::of(response.responses.iter().map(|one| one.error_code)).none()
             }
-            other => bail!("not an answer to IncrementalAlterConfigs: {other:?}"),
+            other => bail!("unexpected response to IncrementalAlterConfigs: {other:?}"),
         }
     }
 
@@ -126,7 +126,7 @@ impl Client {
         let request = requests::metadata(topics, create);
         match self.call(request, requests::METADATA_VERSION)? {
             Response::Metadata(response) => Ok(response),
-            other => bail!("not an answer to Metadata: {other:?}"),
+            other => bail!("unexpected response to Metadata: {other:?}"),
         }
     }
 
@@ -134,7 +134,7 @@ impl Client {
     pub(crate) fn wait_for_leaders(
         &mut self,
         topics: &[String],
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<()> {
         let began = now();
         loop {
@@ -151,8 +151,8 @@ impl Client {
             {
                 return Ok(());
             }
-            if began.elapsed() > patience {
-                bail!("no leaders for {} topics after {patience:?}", topics.len());
+            if began.elapsed() > timeout {
+                bail!("no leaders for {} topics after {timeout:?}", topics.len());
             }
             pause(Duration::from_millis(5));
         }
@@ -164,10 +164,10 @@ impl Client {
         &mut self,
         topic: &str,
         partitions: u32,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<()> {
         let all: Vec<i32> = (0..i32::try_from(partitions)?).collect();
-        self.wait_until_all_served(topic, &all, patience)
+        self.wait_until_all_served(topic, &all, timeout)
     }
 
     /// Like `wait_until_served`, for the given partitions.
@@ -175,17 +175,17 @@ impl Client {
         &mut self,
         topic: &str,
         partitions: &[i32],
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<()> {
         let began = now();
         loop {
             let found = self.list_offsets(topic, partitions)?;
-            let refused = Refused::of(found.iter().map(|one| one.error_code));
+            let refused = RequestError::of(found.iter().map(|one| one.error_code));
             if refused.count == 0 && found.len() == partitions.len() {
                 return Ok(());
             }
-            if began.elapsed() > patience {
-                bail!("{topic} is not served after {patience:?}: {:?}", refused.first);
+            if began.elapsed() > timeout {
+                bail!("{topic} is not served after {timeout:?}: {:?}", refused.first);
             }
             pause(Duration::from_millis(5));
         }
@@ -201,7 +201,7 @@ impl Client {
             Response::ListOffsets(answer) => {
                 Ok(answer.topics.into_iter().flat_map(|topic| topic.partitions).collect())
             }
-            other => bail!("not an answer to ListOffsets: {other:?}"),
+            other => bail!("unexpected response to ListOffsets: {other:?}"),
         }
     }
 
@@ -223,12 +223,12 @@ impl Client {
         &mut self,
         topic: &str,
         end: i64,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<()> {
         let began = now();
         while self.ends(topic, 1)?.is_none_or(|ends| ends.iter().any(|found| *found < end)) {
-            if began.elapsed() > patience {
-                bail!("{topic} has less than {end} records after {patience:?}");
+            if began.elapsed() > timeout {
+                bail!("{topic} has less than {end} records after {timeout:?}");
             }
             pause(Duration::from_millis(1));
         }
@@ -239,18 +239,18 @@ impl Client {
     pub(crate) fn wait_for_coordinator(
         &mut self,
         whose: Coordinated<'_>,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<()> {
         let began = now();
         loop {
             let request = requests::find_coordinator(whose);
             match self.call(request, requests::FIND_COORDINATOR_VERSION)? {
                 Response::FindCoordinator(answer) if answer.error_code.is_none() => return Ok(()),
-                Response::FindCoordinator(answer) if began.elapsed() > patience => {
+                Response::FindCoordinator(answer) if began.elapsed() > timeout => {
                     bail!("no coordinator of {whose:?}: {:?}", answer.error_code)
                 }
                 Response::FindCoordinator(_) => pause(Duration::from_millis(10)),
-                other => bail!("not an answer to FindCoordinator: {other:?}"),
+                other => bail!("unexpected response to FindCoordinator: {other:?}"),
             }
         }
     }
@@ -260,14 +260,14 @@ impl Client {
     pub(super) fn wait_for_commit(
         &mut self,
         frame: &[u8],
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<()> {
         let began = now();
         loop {
             let answer = self.exchange(frame)?;
-            match replies::offset_commit(answer.get(4..).context("a short answer")?)? {
+            match responses::offset_commit(answer.get(4..).context("a short response")?)? {
                 0 => return Ok(()),
-                error if began.elapsed() > patience => bail!("error {error} to a commit"),
+                error if began.elapsed() > timeout => bail!("error {error} to a commit"),
                 _ => pause(Duration::from_millis(10)),
             }
         }
@@ -276,18 +276,18 @@ impl Client {
     /// Produces a prepared frame; the error code and the base offset.
     pub(crate) fn produce(&mut self, frame: &[u8]) -> anyhow::Result<(i16, i64)> {
         let answer = self.exchange(frame)?;
-        replies::produce(answer.get(4..).context("a short answer")?)
+        responses::produce(answer.get(4..).context("a short response")?)
     }
 }
 
 /// The error count and first error of a batched request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Refused {
+pub(crate) struct RequestError {
     pub(crate) count: usize,
     pub(crate) first: ErrorCode,
 }
 
-impl Refused {
+impl RequestError {
     pub(super) fn of(codes: impl Iterator<Item = ErrorCode>) -> Self {
         let mut refused = codes.filter(|code| !code.is_none()).peekable();
         let first = refused.peek().copied().unwrap_or_default();
@@ -305,7 +305,7 @@ impl Refused {
 
 /// The startup milestones of a node.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct FirstAnswer {
+pub(crate) struct FirstAck {
     /// Until a connection was accepted.
     pub(crate) connected: Duration,
     /// Until the topic's metadata had a leader.
@@ -320,32 +320,32 @@ pub(crate) fn first_acknowledged(
     address: SocketAddr,
     topic: &str,
     began: Instant,
-    patience: Duration,
-) -> anyhow::Result<FirstAnswer> {
+    timeout: Duration,
+) -> anyhow::Result<FirstAck> {
     let batch = requests::record_batch(1, 100, 1)?;
     let frame = requests::produce(topic, 0, 1, &batch)?;
     let names = [topic.to_owned()];
     let (mut connected, mut metadata) = (None, None);
-    while began.elapsed() < patience {
+    while began.elapsed() < timeout {
         let Ok(mut client) = Client::connect(address) else {
             pause(Duration::from_micros(500));
             continue;
         };
         connected.get_or_insert_with(|| began.elapsed());
-        while began.elapsed() < patience {
+        while began.elapsed() < timeout {
             let Ok(answer) = client.metadata(&names, true) else { break };
-            let led = answer.topics.iter().any(|topic| {
+            let partitions_with_leader = answer.topics.iter().any(|topic| {
                 topic.error_code.is_none()
                     && topic
                         .partitions
                         .iter()
                         .any(|one| one.partition_index == 0 && one.leader_id >= 0)
             });
-            if led {
+            if partitions_with_leader {
                 metadata.get_or_insert_with(|| began.elapsed());
                 match client.produce(&frame) {
                     Ok((0, _)) => {
-                        return Ok(FirstAnswer {
+                        return Ok(FirstAck {
                             connected: connected.unwrap_or_default(),
                             metadata: metadata.unwrap_or_default(),
                             acknowledged: began.elapsed(),
@@ -359,5 +359,5 @@ pub(crate) fn first_acknowledged(
         }
         pause(Duration::from_millis(1));
     }
-    bail!("no record acknowledged by {address} within {patience:?}")
+    bail!("no record acknowledged by {address} within {timeout:?}")
 }

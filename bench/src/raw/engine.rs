@@ -43,7 +43,7 @@ pub(super) trait Load {
 
     /// Whether this is an auxiliary connection, which sends whenever it can, outside the plan's
     /// count and rate.
-    fn is_aside(&self, _connection: usize) -> bool {
+    fn is_background(&self, _connection: usize) -> bool {
         false
     }
 
@@ -86,7 +86,7 @@ struct Connection {
     /// The scheduled times of the in-flight requests, indexed by correlation ID modulo depth.
     due: Vec<Instant>,
     correlation_id: u32,
-    under_way: usize,
+    in_flight: usize,
     /// The request being written. `head` holds its first bytes and `written` the progress.
     writing: Option<usize>,
     head: [u8; HEAD_LENGTH],
@@ -130,7 +130,7 @@ pub(super) fn run<L: Load>(plan: Plan, load: &mut L) -> anyhow::Result<Outcome> 
             stream,
             due: vec![began; plan.depth],
             correlation_id: 0,
-            under_way: 0,
+            in_flight: 0,
             writing: None,
             head: [0; HEAD_LENGTH],
             written: 0,
@@ -172,11 +172,11 @@ impl<L: Load> Engine<'_, L> {
         let mut heard = self.began;
         loop {
             self.send_due()?;
-            if self.drained && self.planned_under_way() == 0 && self.load.is_complete() {
+            if self.drained && self.planned_in_flight() == 0 && self.load.is_complete() {
                 self.outcome.elapsed = self.began.elapsed();
                 return Ok(self.outcome);
             }
-            let timeout = self.patience();
+            let timeout = self.timeout();
             let count = match epoll::wait(&self.epoll, &mut events[..], Some(&timeout)) {
                 Ok(count) => count,
                 Err(rustix::io::Errno::INTR) => 0,
@@ -193,17 +193,17 @@ impl<L: Load> Engine<'_, L> {
                     self.watch(index, false)?;
                 }
             }
-            if count == 0 && self.planned_under_way() > 0 && heard.elapsed() > SILENCE_MAX {
-                let under_way = self.planned_under_way();
-                bail!("no answer for {SILENCE_MAX:?} with {under_way} requests under way");
+            if count == 0 && self.planned_in_flight() > 0 && heard.elapsed() > SILENCE_MAX {
+                let in_flight = self.planned_in_flight();
+                bail!("no response for {SILENCE_MAX:?} with {in_flight} requests in flight");
             }
         }
     }
 
     /// The number of planned requests in flight.
-    fn planned_under_way(&self) -> usize {
-        let planned = |(index, _): &(usize, &Connection)| !self.load.is_aside(*index);
-        self.connections.iter().enumerate().filter(planned).map(|(_, one)| one.under_way).sum()
+    fn planned_in_flight(&self) -> usize {
+        let planned = |(index, _): &(usize, &Connection)| !self.load.is_background(*index);
+        self.connections.iter().enumerate().filter(planned).map(|(_, one)| one.in_flight).sum()
     }
 
     /// When the next request is due, in open loop.
@@ -212,7 +212,7 @@ impl<L: Load> Engine<'_, L> {
     }
 
     /// The epoll timeout: until shortly before the next request is due.
-    fn patience(&self) -> Timespec {
+    fn timeout(&self) -> Timespec {
         let second = Timespec { tv_sec: 1, tv_nsec: 0 };
         let Some(rate) = self.plan.rate else { return second };
         if self.drained || self.full {
@@ -231,7 +231,7 @@ impl<L: Load> Engine<'_, L> {
     fn send_due(&mut self) -> anyhow::Result<()> {
         let count = self.connections.len();
         for index in 0..count {
-            if self.load.is_aside(index) {
+            if self.load.is_background(index) {
                 self.start(index, now())?;
             }
         }
@@ -261,7 +261,7 @@ impl<L: Load> Engine<'_, L> {
             }
             let index = self.turn;
             self.turn = (self.turn + 1) % count;
-            if !self.load.is_aside(index) && self.start(index, due)? {
+            if !self.load.is_background(index) && self.start(index, due)? {
                 self.sent += 1;
                 full = 0;
             } else {
@@ -270,14 +270,14 @@ impl<L: Load> Engine<'_, L> {
         }
         // Every connection is full, or out of requests for good.
         self.full = true;
-        self.drained = self.planned_under_way() == 0;
+        self.drained = self.planned_in_flight() == 0;
         Ok(())
     }
 
     /// Starts a request on a connection with room for one.
     fn start(&mut self, index: usize, due: Instant) -> anyhow::Result<bool> {
         let connection = &mut self.connections[index];
-        if connection.writing.is_some() || connection.under_way >= self.plan.depth {
+        if connection.writing.is_some() || connection.in_flight >= self.plan.depth {
             return Ok(false);
         }
         let Some(request) = self.load.next(index, due) else { return Ok(false) };
@@ -287,7 +287,7 @@ impl<L: Load> Engine<'_, L> {
         let slot = connection.correlation_id as usize % self.plan.depth;
         connection.due[slot] = due;
         connection.correlation_id = connection.correlation_id.wrapping_add(1);
-        connection.under_way += 1;
+        connection.in_flight += 1;
         connection.writing = Some(request);
         connection.written = 0;
         if self.write(index)? {
@@ -335,7 +335,7 @@ impl<L: Load> Engine<'_, L> {
             Ok(count) => connection.filled += count,
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
-            Err(error) => return Err(error).context("cannot read an answer"),
+            Err(error) => return Err(error).context("cannot read a response"),
         }
         let mut at = 0;
         let mut whole = 0;
@@ -346,12 +346,12 @@ impl<L: Load> Engine<'_, L> {
                 break;
             }
             let answer = &connection.buffer[at + 4..at + whole];
-            let id: [u8; 4] = answer.get(..4).context("an answer without an id")?.try_into()?;
+            let id: [u8; 4] = answer.get(..4).context("a response without an id")?.try_into()?;
             let slot = u32::from_be_bytes(id) as usize % self.plan.depth;
             let due = connection.due[slot];
-            connection.under_way =
-                connection.under_way.checked_sub(1).context("an answer nobody asked for")?;
-            if !self.load.is_aside(index) {
+            connection.in_flight =
+                connection.in_flight.checked_sub(1).context("unsolicited response")?;
+            if !self.load.is_background(index) {
                 if due.saturating_duration_since(self.began) >= self.plan.warm {
                     self.outcome.latencies.record(due.elapsed());
                 }
@@ -382,7 +382,7 @@ mod tests {
     use std::net::TcpListener;
     use std::thread;
 
-    use super::super::loads::{Kind, Prepared};
+    use super::super::workloads::{Kind, Prepared};
     use super::*;
 
     /// A fake broker that responds with each request's last byte as the error code.

@@ -25,7 +25,7 @@ use super::resolve;
 use crate::server::{now, pause};
 
 /// Timeout for each workload in this module.
-const PATIENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// `keld-bench raw members`: measures the time until every member of a new group has a partition.
 #[derive(Clone, Debug, Args)]
@@ -117,7 +117,7 @@ impl Members {
     pub(super) fn run(&self) -> anyhow::Result<Map<String, Value>> {
         let mut client = Client::connect(resolve(&self.bootstrap)?)?;
         let group = format!("{}-members", self.topic);
-        client.wait_for_coordinator(Coordinated::Group(&group), PATIENCE)?;
+        client.wait_for_coordinator(Coordinated::Group(&group), TIMEOUT)?;
         let member = |number| Member {
             id: format!("member-{number:05}").as_str().into(),
             epoch: 0,
@@ -127,13 +127,13 @@ impl Members {
         let mut members: Vec<Member> = (0..self.members).map(member).collect();
         let (mut latencies, began) = (Latencies::new(), now());
         while members.iter().any(|member| member.partitions != 1) {
-            ensure!(began.elapsed() < PATIENCE, "{group} is not assigned after {PATIENCE:?}");
+            ensure!(began.elapsed() < TIMEOUT, "{group} is not assigned after {TIMEOUT:?}");
             for member in &mut members {
                 let request = member.heartbeat(&group, &self.topic);
                 let asked = now();
                 let response = match client.call(request, 0)? {
                     Response::ConsumerGroupHeartbeat(response) => response,
-                    other => bail!("not an answer to a heartbeat: {other:?}"),
+                    other => bail!("unexpected response to a heartbeat: {other:?}"),
                 };
                 latencies.record(asked.elapsed());
                 match response.error_code {
@@ -166,7 +166,7 @@ impl Members {
 }
 
 /// A share group member with its own connection.
-struct Sharer {
+struct ShareMember {
     client: Client,
     group: String,
     id: Str,
@@ -177,7 +177,7 @@ struct Sharer {
 /// A member's acquired records, as `(partition, first offset, last offset)`.
 type Held = Vec<(i32, i64, i64)>;
 
-impl Sharer {
+impl ShareMember {
     /// Joins the group and waits for an assignment.
     fn join(
         address: SocketAddr,
@@ -198,7 +198,7 @@ impl Sharer {
             };
             let response = match client.call(request, 1)? {
                 Response::ShareGroupHeartbeat(response) => response,
-                other => bail!("not an answer to a heartbeat: {other:?}"),
+                other => bail!("unexpected response to a heartbeat: {other:?}"),
             };
             if response.error_code.is_none() {
                 epoch = response.member_epoch;
@@ -209,7 +209,7 @@ impl Sharer {
                 let group = group.to_owned();
                 return Ok((Self { client, group, id, topic, partitions }, epoch));
             }
-            ensure!(began.elapsed() < PATIENCE, "no partitions: {:?}", response.error_code);
+            ensure!(began.elapsed() < TIMEOUT, "no partitions: {:?}", response.error_code);
             pause(Duration::from_millis(50));
         }
     }
@@ -252,7 +252,7 @@ impl Sharer {
         };
         match self.client.call(request, 2)? {
             Response::ShareFetch(response) => Ok(response),
-            other => bail!("not an answer to ShareFetch: {other:?}"),
+            other => bail!("unexpected response to ShareFetch: {other:?}"),
         }
     }
 }
@@ -284,18 +284,18 @@ impl Shares {
         let address = resolve(&self.bootstrap)?;
         let group = format!("{}-shared", self.topic);
         let mut client = Client::connect(address)?;
-        client.wait_for_coordinator(Coordinated::Group(&group), PATIENCE)?;
+        client.wait_for_coordinator(Coordinated::Group(&group), TIMEOUT)?;
         client.alter_group(&group, &[("share.auto.offset.reset", "earliest")])?;
         let mut members = Vec::new();
         for number in 0..self.members {
-            members.push(Sharer::join(address, &group, number, &self.topic)?.0);
+            members.push(ShareMember::join(address, &group, number, &self.topic)?.0);
         }
         let (accepted, began) = (AtomicU64::new(0), now());
         let accepted = &accepted;
-        let work = |mut member: Sharer| -> anyhow::Result<u64> {
+        let work = |mut member: ShareMember| -> anyhow::Result<u64> {
             let (mut epoch, mut held, mut requests) = (0, Held::new(), 0);
             while accepted.load(Ordering::Relaxed) < self.records {
-                ensure!(began.elapsed() < PATIENCE, "not read after {PATIENCE:?}");
+                ensure!(began.elapsed() < TIMEOUT, "not read after {TIMEOUT:?}");
                 let response = member.fetch(epoch, &held)?;
                 accepted.fetch_add(count(&held), Ordering::Relaxed);
                 held = taken(&response)?;
@@ -328,14 +328,14 @@ impl Groups {
     pub(super) fn run(&self) -> anyhow::Result<Map<String, Value>> {
         let address = resolve(&self.bootstrap)?;
         let mut client = Client::connect(address)?;
-        client.wait_for_coordinator(Coordinated::Group("kept"), PATIENCE)?;
+        client.wait_for_coordinator(Coordinated::Group("kept"), TIMEOUT)?;
         let began = now();
         let work = |worker: usize| -> anyhow::Result<()> {
             let mut client = Client::connect(address)?;
             for number in (worker..self.groups).step_by(self.connections.max(1)) {
                 let mut commit = requests::offset_commit(&group_name(number), &self.topic, 0)?;
                 commit.set_offset(i64::try_from(number)?);
-                client.wait_for_commit(&commit.bytes, PATIENCE)?;
+                client.wait_for_commit(&commit.bytes, TIMEOUT)?;
             }
             Ok(())
         };
@@ -364,7 +364,7 @@ pub(crate) fn wait_for_groups(address: SocketAddr, groups: usize) -> anyhow::Res
         ..OffsetFetchRequestGroup::default()
     };
     let wanted: Vec<_> = (0..groups).step_by((groups / 1_000).max(1)).map(asked).collect();
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < TIMEOUT {
         let request =
             OffsetFetchRequest { groups: wanted.clone(), ..OffsetFetchRequest::default() };
         let answer = Client::connect(address).and_then(|mut client| client.call(request, 8));
@@ -377,5 +377,5 @@ pub(crate) fn wait_for_groups(address: SocketAddr, groups: usize) -> anyhow::Res
         }
         pause(Duration::from_millis(2));
     }
-    bail!("groups are not loaded after {PATIENCE:?}")
+    bail!("groups are not loaded after {TIMEOUT:?}")
 }

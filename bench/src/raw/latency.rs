@@ -6,7 +6,7 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 /// Longer latencies are clamped to this value.
-const LONGEST: Duration = Duration::from_mins(5);
+const LATENCY_MAX: Duration = Duration::from_mins(5);
 
 /// The reported percentiles. Those above p99 are omitted if there are too few samples.
 const POINTS: [(&str, f64); 5] =
@@ -20,7 +20,7 @@ pub(crate) struct Latencies {
 
 impl Latencies {
     pub(crate) fn new() -> Self {
-        let longest = u64::try_from(LONGEST.as_nanos()).unwrap_or(u64::MAX);
+        let longest = u64::try_from(LATENCY_MAX.as_nanos()).unwrap_or(u64::MAX);
         let mut histogram = Histogram::new_with_bounds(1, longest, 3)
             .expect("one is below the longest, and three digits are allowed");
         // Disable resizing, so that nothing is allocated during a run.
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn a_latency_beyond_the_longest_counts_as_the_longest() {
         let mut latencies = Latencies::new();
-        latencies.record(LONGEST * 3);
+        latencies.record(LATENCY_MAX * 3);
         assert!(latencies.at_ms(1.0) < 301_000.0);
         assert_eq!(latencies.count(), 1);
     }

@@ -7,7 +7,7 @@ use keld_wire::messages::alter_partition_reassignments_request::{
 };
 use keld_wire::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
 
-use super::client::{Client, Refused};
+use super::client::{Client, RequestError};
 use super::requests::text;
 
 const VERSION: i16 = 0;
@@ -37,9 +37,9 @@ impl Client {
             Response::AlterPartitionReassignments(answer) => {
                 ensure!(answer.error_code.is_none(), "not moved: {:?}", answer.error_code);
                 let all = answer.responses.iter().flat_map(|topic| &topic.partitions);
-                Refused::of(all.map(|one| one.error_code)).none()
+                RequestError::of(all.map(|one| one.error_code)).none()
             }
-            other => bail!("not an answer to AlterPartitionReassignments: {other:?}"),
+            other => bail!("unexpected response to AlterPartitionReassignments: {other:?}"),
         }
     }
 
@@ -54,7 +54,7 @@ impl Client {
                 ensure!(answer.error_code.is_none(), "moves: {:?}", answer.error_code);
                 Ok(answer.topics.iter().map(|topic| topic.partitions.len()).sum())
             }
-            other => bail!("not an answer to ListPartitionReassignments: {other:?}"),
+            other => bail!("unexpected response to ListPartitionReassignments: {other:?}"),
         }
     }
 }

@@ -69,7 +69,7 @@ impl Verdict {
 
 /// A goal or limit, with the measured result.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Judged {
+pub(super) struct GoalResult {
     pub(super) metric: &'static Metric,
     /// The subject, if it is not Keld's side of the first comparison.
     pub(super) other: Option<Subject>,
@@ -78,7 +78,7 @@ pub(super) struct Judged {
     pub(super) verdict: Option<Verdict>,
 }
 
-impl Judged {
+impl GoalResult {
     /// The metric's title, followed by the subject if it is not the default one.
     pub(super) fn title(&self) -> String {
         let other = self.other.map_or(String::new(), |other| format!(", {}", other.name()));
@@ -109,7 +109,7 @@ impl CaseResult {
     }
 
     /// Evaluates the ratio goals, then the limits.
-    pub(super) fn judged(&self) -> Vec<Judged> {
+    pub(super) fn goal_results(&self) -> Vec<GoalResult> {
         let Some(comparison) = self.first() else { return Vec::new() };
         let ratios = self.case.goals.iter().filter_map(|goal| {
             let metric = metric(goal.metric)?;
@@ -118,7 +118,7 @@ impl CaseResult {
             let verdict = ratio.map(|ratio| {
                 judge(metric.better, goal.ratio, ratio.median, (ratio.low, ratio.high))
             });
-            Some(Judged {
+            Some(GoalResult {
                 metric,
                 other: (goal.comparison > 0).then_some(comparison.ours),
                 wanted: format!("{} {:.2}×", sign(metric.better), goal.ratio),
@@ -131,7 +131,7 @@ impl CaseResult {
             let verdict = spread.map(|spread| {
                 judge(metric.better, limit.value, spread.median, (spread.least, spread.most))
             });
-            Some(Judged {
+            Some(GoalResult {
                 metric,
                 other: None,
                 wanted: format!("{} {}", sign(metric.better), limit.value),
@@ -186,7 +186,7 @@ fn group(whole: &str) -> String {
 
 /// Formats as `1.52× [1.48..1.55]`, with a question mark if the interval contains 1.
 pub(super) fn ratio_text(ratio: Ratio) -> String {
-    let mark = if ratio.is_sure() { "" } else { " ?" };
+    let mark = if ratio.is_significant() { "" } else { " ?" };
     if ratio.pairs == 1 {
         return format!("{}× (1 run)", factor(ratio.median));
     }

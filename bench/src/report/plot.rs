@@ -44,7 +44,7 @@ pub(super) fn write(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<
 /// The colour of a subject in every plot.
 fn colour(subject: Subject) -> RGBColor {
     match subject {
-        Subject::Ceiling => RGBColor(150, 150, 150),
+        Subject::NullBroker => RGBColor(150, 150, 150),
         Subject::KeldFsync | Subject::KeldStreams => RGBColor(0, 90, 160),
         Subject::KeldReplicated => RGBColor(0, 150, 110),
         Subject::KeldMemory | Subject::KeldGuarded => RGBColor(90, 180, 230),

@@ -108,7 +108,7 @@ fn machine(run: &Measurement) -> String {
 /// One line per goal of a case, for the terminal.
 pub(super) fn goals(scenario: &str, case: &CaseResult) -> String {
     let mut text = String::new();
-    for goal in case.judged() {
+    for goal in case.goal_results() {
         let verdict = goal.verdict.map_or("not measured", Verdict::word);
         let (name, title) = (&case.case.name, goal.title());
         text += &format!("goal of {scenario}, {name}: {title} {}: {verdict}\n", goal.wanted);

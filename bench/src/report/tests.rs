@@ -2,13 +2,13 @@
 
 use super::case_result::{CaseResult, Verdict, factor, ratio_text, results_of, shown};
 use super::*;
-use crate::metric::{Figures, metric};
+use crate::metric::{Metrics, metric};
 use crate::scenario::{Case, DEFAULTS, case};
 use crate::stats::Ratio;
 use crate::subject::Subject;
 
 fn one_case() -> Case {
-    case("a case", true, &DEFAULTS, &["mb_s", "cpu_s_gb"], |_, _| Ok(Figures::new()))
+    case("a case", true, &DEFAULTS, &["mb_s", "cpu_s_gb"], |_, _| Ok(Metrics::new()))
         .goal("mb_s", 1.6)
         .goal("cpu_s_gb", 0.35)
         .limit("cpu_s_gb", 0.5)
@@ -25,7 +25,7 @@ fn line(session: &str, subject: Subject, round: u32, mb_s: f64) -> Measurement {
         round,
         attempt: 1,
         void: None,
-        figures: Figures::from([("mb_s".to_owned(), mb_s), ("cpu_s_gb".to_owned(), cpu)]),
+        figures: Metrics::from([("mb_s".to_owned(), mb_s), ("cpu_s_gb".to_owned(), cpu)]),
         environment: serde_json::Map::new(),
     }
 }
@@ -83,8 +83,8 @@ fn a_subject_with_void_runs_only_is_marked() {
 
 #[test]
 fn goals_are_judged_by_the_direction_of_their_figure() {
-    let judged = result(&lines()).judged();
-    let words: Vec<_> = judged.iter().map(|one| (one.wanted.as_str(), one.verdict)).collect();
+    let goal_results = result(&lines()).goal_results();
+    let words: Vec<_> = goal_results.iter().map(|one| (one.wanted.as_str(), one.verdict)).collect();
     assert_eq!(
         words,
         [
@@ -101,11 +101,11 @@ fn a_goal_of_the_second_comparison_says_whose_it_is() {
     let mut lines = lines();
     lines.push(line("2026-01-02", Subject::KeldFsync, 1, 90.0));
     let case = one_case().second_goal("mb_s", 1.0);
-    let judged = results_of(case, &lines).unwrap().judged();
-    let second = judged.iter().find(|one| one.other.is_some()).unwrap();
+    let goal_results = results_of(case, &lines).unwrap().goal_results();
+    let second = goal_results.iter().find(|one| one.other.is_some()).unwrap();
     assert_eq!(second.title(), "MB/s, keld fsync");
     assert_eq!(second.verdict, Some(Verdict::Missed));
-    assert_eq!(judged[0].title(), "MB/s");
+    assert_eq!(goal_results[0].title(), "MB/s");
 }
 
 #[test]

@@ -6,9 +6,9 @@ use anyhow::ensure;
 
 use super::produce::raw_load;
 use super::producers::{Librdkafka, METRICS, RAW_METRICS};
-use crate::arena::Arena;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::subject::Subject;
+use crate::testbed::Testbed;
 
 /// The authorization and quota scenario.
 pub(crate) const SCENARIO: Scenario =
@@ -26,8 +26,10 @@ fn cases(plan: Plan) -> Vec<Case> {
         arguments: &[],
     };
     let raw = raw_load(63, plan.amount(12_000));
-    let by_library = move |arena: &mut Arena, subject| load.run(guard(arena, subject)?, subject);
-    let by_driver = move |arena: &mut Arena, subject| raw.run(guard(arena, subject)?, subject);
+    let by_library =
+        move |testbed: &mut Testbed, subject| load.run(guard(testbed, subject)?, subject);
+    let by_driver =
+        move |testbed: &mut Testbed, subject| raw.run(guard(testbed, subject)?, subject);
     let cases = [
         case("librdkafka, 64 KiB batches", false, &GUARDED, METRICS, by_library)
             .memory(load.bytes()),
@@ -39,18 +41,18 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 /// Sets the ACL and quotas on the node that has an authorizer. This is idempotent.
-fn guard(arena: &mut Arena, subject: Subject) -> anyhow::Result<&mut Arena> {
+fn guard(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<&mut Testbed> {
     const LINES: [&str; 2] = [
         "acl add ANONYMOUS all -t bench-*",
         "kafka-configs --alter --entity-type clients --entity-default --add-config \
          producer_byte_rate=100000000000,consumer_byte_rate=100000000000,request_percentage=10000",
     ];
-    let address = arena.address(subject)?.to_string();
+    let address = testbed.address(subject)?.to_string();
     for line in LINES.iter().filter(|_| subject == Subject::KeldGuarded) {
-        let mut command = Command::new(&arena.tools().keld);
+        let mut command = Command::new(&testbed.tools().keld);
         let output =
             command.args(line.split(' ')).args(["--bootstrap-server", &address]).output()?;
         ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     }
-    Ok(arena)
+    Ok(testbed)
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::ensure;
 
-use crate::arena::{Arena, run_client};
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::raw::{Client, Coordinated, names};
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{now, pause};
 use crate::subject::Subject;
+use crate::testbed::{Testbed, run_client};
 
 /// The metadata and offsets scenario.
 pub(crate) const SCENARIO: Scenario =
@@ -23,7 +23,7 @@ const REQUESTS: &[&str] = &["requests_s", "cpu_us_request", "p50_ms", "p99_ms", 
 /// Timeout for the directories of deleted topics to disappear.
 const DELETION: Duration = Duration::from_mins(1);
 
-const LIKE: [Comparison; 1] =
+const SAME_DURABILITY: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -33,18 +33,18 @@ fn cases(plan: Plan) -> Vec<Case> {
         ("CreateTopics, 100 per request", 1_000, 100, 1.5),
     ] {
         let topics = plan.amount(topics);
-        let run = move |arena: &mut Arena, subject| {
-            let prefix = prefix(arena, subject)?;
-            arena.settle(subject)?;
-            let address = arena.address(subject)?;
-            let mut client = arena.tools().raw("create-topics", address, &prefix)?;
+        let run = move |testbed: &mut Testbed, subject| {
+            let prefix = prefix(testbed, subject)?;
+            testbed.settle(subject)?;
+            let address = testbed.address(subject)?;
+            let mut client = testbed.tools().raw("create-topics", address, &prefix)?;
             client.args(["--topics", &topics.to_string(), "--each", &each.to_string()]);
-            let figures = arena.measure(subject, client)?;
-            delete(arena, subject, &prefix, topics)?;
+            let figures = testbed.measure(subject, client)?;
+            delete(testbed, subject, &prefix, topics)?;
             Ok(figures)
         };
         cases.push(
-            case(name, false, &LIKE, CREATE, run)
+            case(name, false, &SAME_DURABILITY, CREATE, run)
                 .goal("operations_s", rate)
                 .goal("cpu_us_operation", 0.3)
                 .takes(8)
@@ -56,33 +56,33 @@ fn cases(plan: Plan) -> Vec<Case> {
     {
         let (topics, requests) =
             (if topics == 1 { 1 } else { plan.amount(topics) }, plan.amount(requests));
-        let run = move |arena: &mut Arena, subject| {
-            let prefix = prefix(arena, subject)?;
-            let address = arena.address(subject)?;
-            let mut create = arena.tools().raw("create-topics", address, &prefix)?;
+        let run = move |testbed: &mut Testbed, subject| {
+            let prefix = prefix(testbed, subject)?;
+            let address = testbed.address(subject)?;
+            let mut create = testbed.tools().raw("create-topics", address, &prefix)?;
             create.args(["--topics", &topics.to_string(), "--each", "100"]);
             run_client(create)?;
-            arena.settle(subject)?;
-            let mut client = arena.tools().raw("metadata", address, &prefix)?;
+            testbed.settle(subject)?;
+            let mut client = testbed.tools().raw("metadata", address, &prefix)?;
             client.args(["--topics", &topics.to_string(), "--requests", &requests.to_string()]);
-            let figures = arena.measure(subject, client)?;
-            delete(arena, subject, &prefix, topics)?;
+            let figures = testbed.measure(subject, client)?;
+            delete(testbed, subject, &prefix, topics)?;
             Ok(figures)
         };
-        cases.push(requests_case(name, &LIKE, run));
+        cases.push(requests_case(name, &SAME_DURABILITY, run));
     }
     for (name, connections, requests) in
         [("OffsetCommit, 1 connection", 1, 30_000), ("OffsetCommit, 16 connections", 16, 100_000)]
     {
         let requests = plan.amount(requests);
-        let run = move |arena: &mut Arena, subject| {
-            let topic = arena.fresh_topic(subject, 16, &[])?;
-            let address = arena.address(subject)?;
-            keep_offsets_as(address, subject)?;
-            let mut client = arena.tools().raw("offset-commit", address, &topic)?;
+        let run = move |testbed: &mut Testbed, subject| {
+            let topic = testbed.fresh_topic(subject, 16, &[])?;
+            let address = testbed.address(subject)?;
+            set_offsets_durability(address, subject)?;
+            let mut client = testbed.tools().raw("offset-commit", address, &topic)?;
             client.args(["--partitions", "16", "--requests", &requests.to_string()]);
             client.args(["--connections", &connections.to_string()]);
-            arena.measure(subject, client)
+            testbed.measure(subject, client)
         };
         cases.push(requests_case(name, &DEFAULTS, run));
     }
@@ -92,7 +92,7 @@ fn cases(plan: Plan) -> Vec<Case> {
 fn requests_case(
     name: &str,
     comparisons: &[Comparison],
-    run: impl Fn(&mut Arena, Subject) -> anyhow::Result<Figures> + 'static,
+    run: impl Fn(&mut Testbed, Subject) -> anyhow::Result<Metrics> + 'static,
 ) -> Case {
     case(name, false, comparisons, REQUESTS, run)
         .goal("requests_s", 1.5)
@@ -103,7 +103,7 @@ fn requests_case(
 
 /// Gives `__consumer_offsets` the subject's durability. Kafka does not fsync it, but Keld does by
 /// default.
-fn keep_offsets_as(address: SocketAddr, subject: Subject) -> anyhow::Result<()> {
+fn set_offsets_durability(address: SocketAddr, subject: Subject) -> anyhow::Result<()> {
     let options = subject.topic_options();
     if options.is_empty() {
         return Ok(());
@@ -114,13 +114,13 @@ fn keep_offsets_as(address: SocketAddr, subject: Subject) -> anyhow::Result<()> 
 }
 
 /// A topic name prefix that is unique to this run.
-fn prefix(arena: &mut Arena, subject: Subject) -> anyhow::Result<String> {
-    Ok(format!("{}-", arena.fresh_topic(subject, 1, &[])?))
+fn prefix(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<String> {
+    Ok(format!("{}-", testbed.fresh_topic(subject, 1, &[])?))
 }
 
 /// Deletes the topics of a run and waits until their directories are gone.
-fn delete(arena: &mut Arena, subject: Subject, prefix: &str, count: u64) -> anyhow::Result<()> {
-    let server = arena.server(subject)?;
+fn delete(testbed: &mut Testbed, subject: Subject, prefix: &str, count: u64) -> anyhow::Result<()> {
+    let server = testbed.server(subject)?;
     let mut client = Client::connect(server.address())?;
     for names in names(prefix, usize::try_from(count)?).chunks(100) {
         client.delete_topics(names)?.none()?;

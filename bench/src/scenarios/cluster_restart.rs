@@ -5,13 +5,13 @@ use std::time::Duration;
 use super::replication::NODES;
 use super::startup::rest;
 use super::support::put;
-use crate::arena::Arena;
 use crate::cluster::Cluster;
-use crate::metric::Figures;
-use crate::raw::{Acceptance, NewTopic, Replicas, names};
+use crate::metric::Metrics;
+use crate::raw::{NewTopic, Replicas, WriteProbe, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{now, pause};
 use crate::subject::Subject;
+use crate::testbed::Testbed;
 
 /// The cluster startup, failover and shutdown scenario.
 pub(crate) const SCENARIO: Scenario =
@@ -30,24 +30,24 @@ const METRICS: &[&str] = &[
     "rss_mb",
 ];
 
-const LIKE: [Comparison; 1] =
+const SAME_DURABILITY: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
 /// Timeout for each wait.
-const PATIENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 /// How long a large cluster settles between events, and how long idle CPU is sampled.
 const SETTLE: Duration = Duration::from_secs(5);
 
 /// Shutdown timeout when all nodes stop at once and so lose their quorum.
-const GRACE: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn cases(plan: Plan) -> Vec<Case> {
-    let run = |arena: &mut Arena, subject| cluster(arena, subject, 1, 1_000);
+    let run = |testbed: &mut Testbed, subject| cluster(testbed, subject, 1, 1_000);
     let many = plan.amount(20);
-    let large = move |arena: &mut Arena, subject| cluster(arena, subject, many, 5_000);
+    let large = move |testbed: &mut Testbed, subject| cluster(testbed, subject, many, 5_000);
     vec![
-        case("1,000 partitions, three replicas", false, &LIKE, METRICS, run)
+        case("1,000 partitions, three replicas", false, &SAME_DURABILITY, METRICS, run)
             .goal("cluster_start_s", 0.25)
             .goal("failover_s", 0.25)
             .goal("stop_s", 0.25)
@@ -57,23 +57,29 @@ fn cases(plan: Plan) -> Vec<Case> {
             .with_own_servers()
             // Includes the heaps, which Kafka touches at startup.
             .memory(2 << 30),
-        case(format!("{},000 partitions, three replicas", many * 5), false, &LIKE, METRICS, large)
-            .only(Subject::KeldReplicated)
-            .rounds_at_most(1)
-            .takes(180)
-            .with_own_servers()
-            .memory(6 << 30),
+        case(
+            format!("{},000 partitions, three replicas", many * 5),
+            false,
+            &SAME_DURABILITY,
+            METRICS,
+            large,
+        )
+        .only(Subject::KeldReplicated)
+        .rounds_at_most(1)
+        .takes(180)
+        .with_own_servers()
+        .memory(6 << 30),
     ]
 }
 
 fn cluster(
-    arena: &mut Arena,
+    testbed: &mut Testbed,
     subject: Subject,
     topics: u64,
     partitions: i32,
-) -> anyhow::Result<Figures> {
-    let mut cluster = Cluster::start(subject.program(), arena.tools(), NODES, &[])?;
-    let mut figures = Figures::new();
+) -> anyhow::Result<Metrics> {
+    let mut cluster = Cluster::start(subject.program(), testbed.tools(), NODES, &[])?;
+    let mut figures = Metrics::new();
     let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     let options = [subject.topic_options(), cluster.topic_options()].concat();
     let names = names("many-", usize::try_from(topics)?);
@@ -85,8 +91,7 @@ fn cluster(
     };
     let places = cluster.places();
     let accept = |began| {
-        let of =
-            |_, name: &String| Acceptance::of(name, partitions)?.wait(&places, began, PATIENCE);
+        let of = |_, name: &String| WriteProbe::of(name, partitions)?.wait(&places, began, TIMEOUT);
         names.iter().try_fold(Duration::ZERO, of)
     };
     // With 100,000 partitions, followers never fall below the idle threshold of `rest`.
@@ -103,7 +108,7 @@ fn cluster(
     }
     put(&mut figures, "create_s", accept(began)?);
     for name in &names {
-        cluster.wait_until_served(name, u32::try_from(partitions)?, PATIENCE)?;
+        cluster.wait_until_served(name, u32::try_from(partitions)?, TIMEOUT)?;
     }
     settle(&cluster)?;
     let before = cluster.cpu()?;
@@ -116,21 +121,21 @@ fn cluster(
 
     let id = cluster.other_than(cluster.controller()?)?;
     put(&mut figures, "stop_s", cluster.node_mut(id)?.stop()?);
-    cluster.wait_until_gone(id, PATIENCE)?;
-    put(&mut figures, "isr_s", cluster.start_again(id, PATIENCE)?);
+    cluster.wait_until_gone(id, TIMEOUT)?;
+    put(&mut figures, "isr_s", cluster.start_again(id, TIMEOUT)?);
     settle(&cluster)?;
 
     let began = now();
     cluster.node_mut(id)?.kill()?;
     put(&mut figures, "failover_s", accept(began)?);
-    cluster.wait_until_gone(id, PATIENCE)?;
-    put(&mut figures, "crash_isr_s", cluster.start_again(id, PATIENCE)?);
+    cluster.wait_until_gone(id, TIMEOUT)?;
+    put(&mut figures, "crash_isr_s", cluster.start_again(id, TIMEOUT)?);
     settle(&cluster)?;
 
-    cluster.stop(GRACE)?;
+    cluster.stop(SHUTDOWN_TIMEOUT)?;
     let began = now();
     cluster.spawn()?;
     put(&mut figures, "cluster_start_s", accept(began)?);
-    crate::arena::describe(cluster.footprint()?, cluster.cpu()?, &mut figures);
+    crate::testbed::describe(cluster.footprint()?, cluster.cpu()?, &mut figures);
     Ok(figures)
 }

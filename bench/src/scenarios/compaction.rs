@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use super::support::{bytes_of, segments};
-use crate::arena::{Arena, derive, run_client};
-use crate::metric::Figures;
-use crate::proc::Cpu;
+use crate::metric::Metrics;
+use crate::procfs::Cpu;
 use crate::raw::{Client, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::Subject;
+use crate::testbed::{Testbed, derive, run_client};
 
 /// The compaction scenario.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "compaction", title: "Log compaction", cases };
@@ -20,37 +20,37 @@ pub(crate) const SCENARIO: Scenario = Scenario { id: "compaction", title: "Log c
 const METRICS: &[&str] =
     &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "seconds", "peak_rss_mb", "kept_mb"];
 
-const LIKE: [Comparison; 1] =
+const SAME_DURABILITY: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
 const TOPIC: &str = "compacted";
 
 /// Compaction is finished after this long without activity. It exceeds the cleaner's backoff.
-const QUIET: Duration = Duration::from_secs(6);
+const IDLE_AFTER: Duration = Duration::from_secs(6);
 
 /// Timeout for each wait, including the whole compaction.
-const PATIENCE: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 
 const STEP: Duration = Duration::from_millis(10);
 
 fn cases(plan: Plan) -> Vec<Case> {
     let records = plan.amount(5_000_000);
-    let run = move |arena: &mut Arena, subject| compact(arena, subject, records);
+    let run = move |testbed: &mut Testbed, subject| compact(testbed, subject, records);
     vec![
-        case("500,000 keys, lz4", false, &LIKE, METRICS, run)
+        case("500,000 keys, lz4", false, &SAME_DURABILITY, METRICS, run)
             .goal("mb_s", 4.0)
             .goal("cpu_s_gb", 0.33)
             .half_the_rounds(plan)
-            .foremost()
+            .headline()
             .takes(75)
             .with_own_servers()
             .memory(records * 700),
     ]
 }
 
-fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
+fn compact(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow::Result<Metrics> {
     let options = [("log.cleaner.backoff.ms", "100")];
-    let mut server = Server::start(subject.program(), arena.tools(), &options)?;
+    let mut server = Server::start(subject.program(), testbed.tools(), &options)?;
     let mut client = Client::connect(server.address())?;
     let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let configs = subject
@@ -68,9 +68,9 @@ fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<
             configs,
         }])?
         .none()?;
-    client.wait_for_leaders(&[TOPIC.to_owned()], PATIENCE)?;
-    client.wait_until_served(TOPIC, 1, PATIENCE)?;
-    let mut fill = arena.tools().raw("keyed", server.address(), TOPIC)?;
+    client.wait_for_leaders(&[TOPIC.to_owned()], TIMEOUT)?;
+    client.wait_until_served(TOPIC, 1, TIMEOUT)?;
+    let mut fill = testbed.tools().raw("keyed", server.address(), TOPIC)?;
     fill.args(["--count", &records.to_string(), "--keys", "500000"]);
     run_client(fill)?;
     super::startup::rest(&|| server.cpu())?;
@@ -80,8 +80,8 @@ fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<
         &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")],
     )?;
     let (seconds, used) = watch(&server)?;
-    let mut figures = Figures::new();
-    crate::arena::describe(server.footprint()?, used, &mut figures);
+    let mut figures = Metrics::new();
+    crate::testbed::describe(server.footprint()?, used, &mut figures);
     let kept = bytes_of(&segments(&server.data_directory(), TOPIC, 0)?);
     ensure!(kept < bytes * 3 / 4, "{kept} of {bytes} bytes are left: that was no compaction");
     figures.insert("bytes".to_owned(), bytes as f64);
@@ -108,10 +108,10 @@ fn watch(server: &Server) -> anyhow::Result<(f64, Cpu)> {
             used = server.cpu()? - before;
         }
         match last_at {
-            Some(at) if at.elapsed() > QUIET => {
+            Some(at) if at.elapsed() > IDLE_AFTER => {
                 return Ok((at.saturating_duration_since(began).as_secs_f64(), used));
             }
-            _ => ensure!(began.elapsed() < PATIENCE, "not compacted within {PATIENCE:?}"),
+            _ => ensure!(began.elapsed() < TIMEOUT, "not compacted within {TIMEOUT:?}"),
         }
     }
 }

@@ -25,9 +25,10 @@ fn cases(plan: Plan) -> Vec<Case> {
             properties,
             arguments: &["--json"],
         };
-        let mut case =
-            case(codec, true, &DEFAULTS, METRICS, move |arena, subject| load.run(arena, subject))
-                .memory(load.bytes() / 2);
+        let mut case = case(codec, true, &DEFAULTS, METRICS, move |testbed, subject| {
+            load.run(testbed, subject)
+        })
+        .memory(load.bytes() / 2);
         if codec != "none" {
             case = case.goal("mb_s", 1.0).goal("cpu_s_gb", 0.5);
         } else {

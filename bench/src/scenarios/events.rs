@@ -18,15 +18,15 @@ use serde_json::Value;
 use self::database::Database;
 use super::support::{left, put};
 use crate::admin::Admin;
-use crate::arena::{Arena, derive, describe};
 use crate::http::{Connection, post};
-use crate::metric::Figures;
-use crate::proc::{Cpu, Footprint};
+use crate::metric::Metrics;
 use crate::process::complete;
+use crate::procfs::{Cpu, Footprint};
 use crate::raw::Client;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::{Program, Subject};
+use crate::testbed::{Testbed, derive, describe};
 
 /// The pipes scenario.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "events", title: "Connectors", cases };
@@ -37,7 +37,7 @@ const RSYSLOG: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::Rsyslog }];
 
 /// Timeout for each wait.
-const PATIENCE: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 const STEP: Duration = Duration::from_millis(2);
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -49,12 +49,12 @@ fn cases(plan: Plan) -> Vec<Case> {
         false,
         &DEBEZIUM,
         &["p50_ms", "p99_ms", "max_ms", "lost", "overload", "offered_s", "kept_s", "taken_s"],
-        move |arena, _| critical(arena, seconds),
+        move |testbed, _| critical(testbed, seconds),
     )
     .only(Subject::KeldFsync);
     let database = |name: &str, is_snapshot: bool| {
-        case(name, false, &DEBEZIUM, metrics, move |arena, subject| {
-            tables(arena, subject, rows, is_snapshot)
+        case(name, false, &DEBEZIUM, metrics, move |testbed, subject| {
+            tables(testbed, subject, rows, is_snapshot)
         })
         .goal("records_s", 3.0)
         .goal("cpu_us_record", 0.25)
@@ -64,17 +64,17 @@ fn cases(plan: Plan) -> Vec<Case> {
         chatter.limit("p99_ms", 20.0).limit("lost", 0.0),
         database("PostgreSQL, snapshot", true),
         database("PostgreSQL, changes", false),
-        case("log file", false, &RSYSLOG, metrics, move |arena, subject| {
-            file(arena, subject, lines)
+        case("log file", false, &RSYSLOG, metrics, move |testbed, subject| {
+            file(testbed, subject, lines)
         }),
     ];
     cases.into_iter().map(|case| case.with_own_servers().takes(40)).collect()
 }
 
 /// A helper process, killed when dropped.
-struct Beside(Child);
+struct ChildProcess(Child);
 
-impl Drop for Beside {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // The child is not reaped yet, so its PID cannot have been reused.
         let _ended = self.0.kill();
@@ -82,22 +82,27 @@ impl Drop for Beside {
     }
 }
 
-impl Beside {
+impl ChildProcess {
     fn start(mut command: Command) -> anyhow::Result<Self> {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         Ok(Self(command.spawn().with_context(|| format!("cannot start {command:?}"))?))
     }
 }
 
-fn node(arena: &mut Arena) -> anyhow::Result<Server> {
-    let folders = arena.tools().scratch.display().to_string();
+fn node(testbed: &mut Testbed) -> anyhow::Result<Server> {
+    let folders = testbed.tools().scratch.display().to_string();
     let options = [("keld.pipes.enable", "true"), ("keld.pipes.folders", &folders)];
-    Server::start(Program::Keld, arena.tools(), &options)
+    Server::start(Program::Keld, testbed.tools(), &options)
 }
 
 /// Creates a pipe.
-fn declare(arena: &Arena, node: &Server, name: &str, settings: &[String]) -> anyhow::Result<()> {
-    let mut command = Command::new(&arena.tools().keld);
+fn declare(
+    testbed: &Testbed,
+    node: &Server,
+    name: &str,
+    settings: &[String],
+) -> anyhow::Result<()> {
+    let mut command = Command::new(&testbed.tools().keld);
     command.args(["pipe", "create", name, "-b", &node.address().to_string()]);
     for setting in settings {
         command.args(["-c", setting]);
@@ -112,25 +117,24 @@ fn end(client: &mut Client, topic: &str) -> u64 {
 }
 
 /// Measures from the first record after offset `from` until `records` records have been added.
-fn grown(
+fn measure_ingestion(
     node: &Server,
     worker: u32,
     topic: &str,
     (from, records): (u64, u64),
-) -> anyhow::Result<Figures> {
+) -> anyhow::Result<Metrics> {
     let (mut client, waited) = (Client::connect(node.address())?, now());
     let before = Cpu::of(worker)?;
     while end(&mut client, topic) <= from {
-        left(waited, PATIENCE).context("nothing has come")?;
+        left(waited, TIMEOUT).context("no record arrived")?;
         pause(STEP);
     }
     let began = now();
     while end(&mut client, topic) < from + records {
-        left(began, PATIENCE)
-            .with_context(|| format!("{} came", end(&mut client, topic) - from))?;
+        left(began, TIMEOUT).with_context(|| format!("{} came", end(&mut client, topic) - from))?;
         pause(STEP);
     }
-    let mut figures = Figures::new();
+    let mut figures = Metrics::new();
     put(&mut figures, "seconds", began.elapsed());
     describe(Footprint::of(worker)?, Cpu::of(worker)? - before, &mut figures);
     figures.insert("records".to_owned(), records as f64);
@@ -139,14 +143,14 @@ fn grown(
 }
 
 /// Each sender waits for its response, so it takes many senders to overload the node.
-const CHATTERERS: u32 = 48;
+const DEBUG_SENDERS: u32 = 48;
 
 /// Low-priority events per request body.
 const BODY_EVENTS: u64 = 500;
 
 /// Counts of low-priority events, according to the responses.
 #[derive(Clone, Copy, Default)]
-struct Told {
+struct EventCounts {
     sent: u64,
     written: u64,
     /// Sampled or shed.
@@ -154,16 +158,16 @@ struct Told {
 }
 
 /// Sends one request of low-priority events every `apart`, until `is_over` is set.
-fn chat(
+fn send_debug_events(
     at: SocketAddr,
     level: &str,
     apart: Duration,
     is_over: &AtomicBool,
-) -> anyhow::Result<Told> {
+) -> anyhow::Result<EventCounts> {
     let event = format!("{{\"level\":\"{level}\",\"msg\":\"{}\"}}", "x".repeat(100));
     let body = format!("[{}]", vec![event; usize::try_from(BODY_EVENTS)?].join(","));
     let (request, mut connection) = (post("/", &body), Connection::open(at)?);
-    let (mut told, mut due) = (Told::default(), now());
+    let (mut told, mut due) = (EventCounts::default(), now());
     while !is_over.load(Ordering::Relaxed) {
         pause(due.saturating_duration_since(now()));
         due += apart;
@@ -180,20 +184,21 @@ fn chat(
 }
 
 /// Runs `beside` while `senders` threads send low-priority events.
-fn crowd<T>(
+fn under_debug_load<T>(
     at: SocketAddr,
     senders: u32,
     level: &str,
     apart: Duration,
     beside: impl FnOnce() -> anyhow::Result<T>,
-) -> anyhow::Result<(Told, T)> {
+) -> anyhow::Result<(EventCounts, T)> {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
-        let senders: Vec<_> =
-            (0..senders).map(|_| scope.spawn(|| chat(at, level, apart, &is_over))).collect();
+        let senders: Vec<_> = (0..senders)
+            .map(|_| scope.spawn(|| send_debug_events(at, level, apart, &is_over)))
+            .collect();
         let done = beside();
         is_over.store(true, Ordering::Relaxed);
-        let mut all = Told::default();
+        let mut all = EventCounts::default();
         for sender in senders {
             let told = sender.join().map_err(|_| anyhow::anyhow!("a sender panicked"))??;
             all.sent += told.sent;
@@ -209,7 +214,7 @@ const CRITICAL: u64 = 100;
 const SENDERS: usize = 8;
 
 /// Sends a critical event and waits until it is durable.
-fn matter(connection: &mut Connection) -> anyhow::Result<()> {
+fn send_critical_event(connection: &mut Connection) -> anyhow::Result<()> {
     connection.send(&post("/", "{\"level\":\"error\",\"msg\":\"it matters\"}"))?;
     let status = connection.answer()?.status;
     ensure!(status == 200, "a critical event was answered by {status}");
@@ -227,7 +232,7 @@ fn times(at: SocketAddr, seconds: u64) -> anyhow::Result<Histogram<u64>> {
                 for number in (first..seconds * CRITICAL).step_by(SENDERS) {
                     let due = began + Duration::from_micros(number * 1_000_000 / CRITICAL);
                     pause(due.saturating_duration_since(now()));
-                    matter(&mut connection)?;
+                    send_critical_event(&mut connection)?;
                     times.record(u64::try_from(due.elapsed().as_micros())?)?;
                 }
                 anyhow::Ok(times)
@@ -242,14 +247,14 @@ fn times(at: SocketAddr, seconds: u64) -> anyhow::Result<Histogram<u64>> {
     })
 }
 
-fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
-    let node = node(arena)?;
+fn critical(testbed: &mut Testbed, seconds: u64) -> anyhow::Result<Metrics> {
+    let node = node(testbed)?;
     let at = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
     let listen = format!("source.listen={at}");
-    declare(arena, &node, "web", &["source=http".to_owned(), listen])?;
+    declare(testbed, &node, "web", &["source=http".to_owned(), listen])?;
     let waited = now();
     while TcpStream::connect(at).is_err() {
-        left(waited, PATIENCE).context("the pipe does not listen")?;
+        left(waited, TIMEOUT).context("the pipe does not listen")?;
         pause(STEP);
     }
     let wait = |seconds| {
@@ -259,14 +264,15 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
         }
     };
     // The first events create the topics.
-    matter(&mut Connection::open(at)?)?;
-    crowd(at, 1, "info", Duration::ZERO, wait(1))?;
-    let (first, ()) = crowd(at, 6, "debug", Duration::ZERO, wait(seconds.div_ceil(3)))?;
-    let (alone, ()) = crowd(at, 6, "info", Duration::ZERO, wait(seconds.div_ceil(3)))?;
+    send_critical_event(&mut Connection::open(at)?)?;
+    under_debug_load(at, 1, "info", Duration::ZERO, wait(1))?;
+    let (first, ()) = under_debug_load(at, 6, "debug", Duration::ZERO, wait(seconds.div_ceil(3)))?;
+    let (alone, ()) = under_debug_load(at, 6, "info", Duration::ZERO, wait(seconds.div_ceil(3)))?;
     let taken_s = alone.written.max(first.written) as f64 / seconds.div_ceil(3) as f64;
     let apart =
-        Duration::from_secs_f64(f64::from(CHATTERERS) * BODY_EVENTS as f64 / (3.0 * taken_s));
-    let (offered, times) = crowd(at, CHATTERERS, "debug", apart, || times(at, seconds))?;
+        Duration::from_secs_f64(f64::from(DEBUG_SENDERS) * BODY_EVENTS as f64 / (3.0 * taken_s));
+    let (offered, times) =
+        under_debug_load(at, DEBUG_SENDERS, "debug", apart, || times(at, seconds))?;
     let mut client = Client::connect(node.address())?;
     let missing = (seconds * CRITICAL + 1).saturating_sub(end(&mut client, "events-critical"));
     ensure!(offered.sent == offered.written + offered.left_out, "the counters do not add up");
@@ -274,8 +280,8 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
     let written = first.written + offered.written;
     client.wait_for_end("events-debug", i64::try_from(written)?, Duration::from_secs(10))?;
     let kept = end(&mut client, "events-debug");
-    ensure!(kept == written, "the topic has {kept} events of chatter");
-    let mut figures = Figures::new();
+    ensure!(kept == written, "the topic has {kept} debug events");
+    let mut figures = Metrics::new();
     for (name, part) in [("p50_ms", 0.5), ("p99_ms", 0.99), ("max_ms", 1.0)] {
         figures.insert(name.to_owned(), times.value_at_quantile(part) as f64 / 1e3);
     }
@@ -289,13 +295,13 @@ fn critical(arena: &mut Arena, seconds: u64) -> anyhow::Result<Figures> {
 }
 
 fn tables(
-    arena: &mut Arena,
+    testbed: &mut Testbed,
     subject: Subject,
     rows: u64,
     is_snapshot: bool,
-) -> anyhow::Result<Figures> {
-    let node = node(arena)?;
-    let database = Database::start(&arena.tools().scratch)?;
+) -> anyhow::Result<Metrics> {
+    let node = node(testbed)?;
+    let database = Database::start(&testbed.tools().scratch)?;
     database.ask("CREATE TABLE items (id int PRIMARY KEY, name text, price numeric(9,2), stock int, seen timestamp)")?;
     let inserted = |range: &str| {
         format!(
@@ -323,30 +329,30 @@ fn tables(
             database.settings("database.", ["hostname", "port", "user", "password", "dbname"])
         );
         let files = [("worker.properties", worker), ("connector.properties", connector)];
-        let mut command = arena.tools().debezium()?;
+        let mut command = testbed.tools().debezium()?;
         for (name, text) in files {
             let path = folder.join(name);
             fs::write(&path, text)?;
             command.arg(path);
         }
-        beside = Some(Beside::start(command)?);
+        beside = Some(ChildProcess::start(command)?);
     } else {
         let settings =
             database.settings("source.", ["host", "port", "user", "password", "database"]);
         let settings = settings.lines().map(str::to_owned).chain(["source=postgres".to_owned()]);
-        declare(arena, &node, "shop", &settings.collect::<Vec<_>>())?;
+        declare(testbed, &node, "shop", &settings.collect::<Vec<_>>())?;
     }
     let worker = beside.as_ref().map_or_else(|| node.pid(), |beside| Ok(beside.0.id()))?;
     let topic = "shop.public.items";
     if is_snapshot {
-        return grown(&node, worker, topic, (0, rows));
+        return measure_ingestion(&node, worker, topic, (0, rows));
     }
-    grown(&node, worker, topic, (0, there))?;
+    measure_ingestion(&node, worker, topic, (0, there))?;
     // Wait for one change after the snapshot, which proves that the replication slot exists.
     let (mut client, waited) = (Client::connect(node.address())?, now());
     insert(there + 1, there + 1)?;
     while end(&mut client, topic) <= there {
-        left(waited, PATIENCE).context("no change has come")?;
+        left(waited, TIMEOUT).context("no change arrived")?;
         pause(STEP);
     }
     pause(Duration::from_secs(1));
@@ -360,15 +366,15 @@ fn tables(
                 "DO $$ BEGIN FOR at IN {first}..{last} BY 1000 LOOP {each}; COMMIT; END LOOP; END $$"
             ))
         });
-        let figures = grown(&node, worker, topic, (from, rows / 1000 * 1000));
+        let figures = measure_ingestion(&node, worker, topic, (from, rows / 1000 * 1000));
         writer.join().map_err(|_| anyhow::anyhow!("the writer panicked"))??;
         figures
     })
 }
 
-fn file(arena: &mut Arena, subject: Subject, lines: u64) -> anyhow::Result<Figures> {
-    let node = node(arena)?;
-    let folder = tempfile::tempdir_in(&arena.tools().scratch)?;
+fn file(testbed: &mut Testbed, subject: Subject, lines: u64) -> anyhow::Result<Metrics> {
+    let node = node(testbed)?;
+    let folder = tempfile::tempdir_in(&testbed.tools().scratch)?;
     let path = folder.path().join("shop.log");
     let line = |number: u64| format!("INFO {number:010} {}\n", "x".repeat(83));
     let text: String = (0..lines).map(line).collect();
@@ -394,10 +400,10 @@ fn file(arena: &mut Arena, subject: Subject, lines: u64) -> anyhow::Result<Figur
         );
         let mut command = Command::new("rsyslogd");
         command.args(["-n", "-i"]).arg(folder.path().join("pid")).arg("-f").arg(conf);
-        let beside = Beside::start(command)?;
-        return grown(&node, beside.0.id(), "lines", (0, lines));
+        let beside = ChildProcess::start(command)?;
+        return measure_ingestion(&node, beside.0.id(), "lines", (0, lines));
     }
     let paths = format!("source.paths={}", path.display());
-    declare(arena, &node, "lines", &["source=file".to_owned(), "to=lines".to_owned(), paths])?;
-    grown(&node, node.pid()?, "lines", (0, lines))
+    declare(testbed, &node, "lines", &["source=file".to_owned(), "to=lines".to_owned(), paths])?;
+    measure_ingestion(&node, node.pid()?, "lines", (0, lines))
 }

@@ -7,26 +7,26 @@ use rustix::process::Signal;
 use super::replication::NODES;
 use super::support::put;
 use super::writer::Writer;
-use crate::arena::Arena;
 use crate::cluster::Cluster;
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{now, pause};
 use crate::subject::Subject;
+use crate::testbed::Testbed;
 
 /// The failover scenario.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "failover", title: "Leader failover", cases };
 
 const METRICS: &[&str] = &["gap_s", "isr_s", "lost", "duplicated", "gap_before_s"];
 
-const LIKE: [Comparison; 1] =
+const SAME_DURABILITY: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
 /// Timeout for the cluster to detect a failure or readmit a node.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long records flow before the event and after recovery.
-const CALM: Duration = Duration::from_secs(2);
+const STEADY_TIME: Duration = Duration::from_secs(2);
 
 /// How long a leader hangs.
 const HANG: Duration = Duration::from_secs(15);
@@ -62,14 +62,14 @@ impl Event {
 
     /// Injects the failure and brings the node back. Returns the time from its restart or
     /// resumption until it is in sync.
-    fn happen(self, cluster: &mut Cluster, id: i32) -> anyhow::Result<Duration> {
+    fn inject(self, cluster: &mut Cluster, id: i32) -> anyhow::Result<Duration> {
         match self {
             Self::LeaderHangs => {
                 cluster.node(id)?.signal(Signal::STOP)?;
                 pause(HANG);
                 cluster.node(id)?.signal(Signal::CONT)?;
                 let began = now();
-                cluster.wait_until_in_sync(id, PATIENCE)?;
+                cluster.wait_until_in_sync(id, TIMEOUT)?;
                 return Ok(began.elapsed());
             }
             Self::LeaderStopped => {
@@ -79,50 +79,57 @@ impl Event {
                 cluster.node_mut(id)?.kill()?;
             }
         }
-        cluster.wait_until_gone(id, PATIENCE)?;
-        pause(CALM);
-        cluster.start_again(id, PATIENCE)
+        cluster.wait_until_gone(id, TIMEOUT)?;
+        pause(STEADY_TIME);
+        cluster.start_again(id, TIMEOUT)
     }
 }
 
 fn cases(_: Plan) -> Vec<Case> {
     let event = |name, comparisons: &[Comparison], event: Event| {
-        case(name, false, comparisons, METRICS, move |arena, subject| run(arena, subject, event))
-            .with_nodes(NODES)
-            .takes(20)
-            .memory(1 << 30)
+        case(name, false, comparisons, METRICS, move |testbed, subject| {
+            run(testbed, subject, event)
+        })
+        .with_nodes(NODES)
+        .takes(20)
+        .memory(1 << 30)
     };
     vec![
         event("leader killed (SIGKILL)", &DEFAULTS, Event::LeaderKilled)
             .limit("gap_s", 2.0)
             .limit("isr_s", 2.0)
             .limit("lost", 0.0),
-        event("leader and active controller killed", &LIKE, Event::LeaderAndControllerKilled)
-            .limit("gap_s", 2.0)
-            .limit("isr_s", 2.0)
-            .limit("lost", 0.0),
+        event(
+            "leader and active controller killed",
+            &SAME_DURABILITY,
+            Event::LeaderAndControllerKilled,
+        )
+        .limit("gap_s", 2.0)
+        .limit("isr_s", 2.0)
+        .limit("lost", 0.0),
         event("leader stopped (SIGTERM)", &DEFAULTS, Event::LeaderStopped)
             .limit("gap_s", 0.1)
             .limit("isr_s", 2.0)
             .limit("lost", 0.0),
-        event("active controller killed, not a replica", &LIKE, Event::ControllerKilled)
+        event("active controller killed, not a replica", &SAME_DURABILITY, Event::ControllerKilled)
             .limit("gap_s", 0.1)
             .limit("lost", 0.0),
-        event("leader hangs for 15 s (SIGSTOP)", &LIKE, Event::LeaderHangs).limit("lost", 0.0),
+        event("leader hangs for 15 s (SIGSTOP)", &SAME_DURABILITY, Event::LeaderHangs)
+            .limit("lost", 0.0),
     ]
 }
 
-fn run(arena: &mut Arena, subject: Subject, event: Event) -> anyhow::Result<Figures> {
-    let controller = arena.cluster(subject)?.controller()?;
+fn run(testbed: &mut Testbed, subject: Subject, event: Event) -> anyhow::Result<Metrics> {
+    let controller = testbed.cluster(subject)?.controller()?;
     let (replicas, node) = event.places(controller);
-    let topic = arena.placed_topic(subject, vec![replicas])?;
-    let tools = arena.tools().clone();
-    let cluster = arena.cluster(subject)?;
+    let topic = testbed.topic_with_assignment(subject, vec![replicas])?;
+    let tools = testbed.tools().clone();
+    let cluster = testbed.cluster(subject)?;
     let mut writer = Writer::start(&tools, cluster, &topic)?;
-    pause(CALM);
+    pause(STEADY_TIME);
     writer.mark()?;
-    let in_sync = event.happen(cluster, node)?;
-    pause(CALM);
+    let in_sync = event.inject(cluster, node)?;
+    pause(STEADY_TIME);
     let mut figures = writer.finish()?;
     put(&mut figures, "isr_s", in_sync);
     Ok(figures)

@@ -14,13 +14,13 @@ fn cases(plan: Plan) -> Vec<Case> {
         [("1 group", 1, 600_000), ("4 groups", 4, 500_000), ("16 groups", 16, 120_000)]
     {
         let records = plan.amount(records);
-        let mut case = case(name, false, &DEFAULTS, METRICS, move |arena, subject| {
-            let topic = arena.fresh_topic(subject, 1, &[])?;
-            let address = arena.address(subject)?;
-            let mut client = arena.tools().client("fanout", address, &topic);
+        let mut case = case(name, false, &DEFAULTS, METRICS, move |testbed, subject| {
+            let topic = testbed.fresh_topic(subject, 1, &[])?;
+            let address = testbed.address(subject)?;
+            let mut client = testbed.tools().client("fanout", address, &topic);
             client.args(["--groups", &groups.to_string(), "--records", &records.to_string()]);
             client.args(["--size", "1024", "-X", "acks=1", "-X", "linger.ms=5"]);
-            arena.measure(subject, client)
+            testbed.measure(subject, client)
         });
         if groups == 4 {
             case = case.goal("mb_s", 1.1).goal("cpu_s_gb", 0.7);

@@ -1,7 +1,7 @@
 //! The overhead of idempotence.
 
 use super::producers::{Java, Librdkafka, METRICS};
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 
 /// The idempotent producer scenario.
@@ -28,20 +28,21 @@ fn cases(plan: Plan) -> Vec<Case> {
     let mut cases = Vec::new();
     for (name, properties) in [("idempotence off", PLAIN), ("idempotence on", IDEMPOTENT)] {
         let load = load(properties);
-        let mut case =
-            case(name, true, &DEFAULTS, METRICS, move |arena, subject| load.run(arena, subject))
-                .memory(load.bytes());
+        let mut case = case(name, true, &DEFAULTS, METRICS, move |testbed, subject| {
+            load.run(testbed, subject)
+        })
+        .memory(load.bytes());
         if properties == IDEMPOTENT {
-            case = case.goal("cpu_s_gb", 0.4).second_goal("mb_s", 1.2).foremost();
+            case = case.goal("cpu_s_gb", 0.4).second_goal("mb_s", 1.2).headline();
         } else {
             case = case.half_the_rounds(plan);
         }
         cases.push(case);
     }
-    let both = move |arena: &mut crate::arena::Arena, subject| {
-        let plain = load(PLAIN).run(arena, subject)?;
-        arena.clean()?;
-        let mut figures = load(IDEMPOTENT).run(arena, subject)?;
+    let both = move |testbed: &mut crate::testbed::Testbed, subject| {
+        let plain = load(PLAIN).run(testbed, subject)?;
+        testbed.clean()?;
+        let mut figures = load(IDEMPOTENT).run(testbed, subject)?;
         figures.insert("loss_percent".to_owned(), loss(&plain, &figures));
         Ok(figures)
     };
@@ -53,14 +54,14 @@ fn cases(plan: Plan) -> Vec<Case> {
             .memory(load(PLAIN).bytes()),
     );
     let java = Java { records: plan.amount(900_000) };
-    let by_java = move |arena: &mut crate::arena::Arena, subject| {
-        let address = arena.address(subject)?;
-        java.run(arena, subject, address, &[])
+    let by_java = move |testbed: &mut crate::testbed::Testbed, subject| {
+        let address = testbed.address(subject)?;
+        java.run(testbed, subject, address, &[])
     };
     cases.push(
         case("Java producer, default settings", false, &DEFAULTS, METRICS, by_java)
             .second_goal("mb_s", 1.2)
-            .foremost()
+            .headline()
             .takes(15)
             .memory(java.bytes()),
     );
@@ -68,18 +69,18 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 /// The throughput lost relative to `plain`, in percent. A gain counts as 0.
-pub(super) fn loss(plain: &Figures, idempotent: &Figures) -> f64 {
-    let rate = |figures: &Figures| figures.get("mb_s").copied().unwrap_or(0.0);
+pub(super) fn loss(plain: &Metrics, idempotent: &Metrics) -> f64 {
+    let rate = |figures: &Metrics| figures.get("mb_s").copied().unwrap_or(0.0);
     ((1.0 - rate(idempotent) / rate(plain).max(1e-9)) * 100.0).max(0.0)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Figures, loss};
+    use super::{Metrics, loss};
 
     #[test]
     fn loss_is_a_share_of_the_plain_rate() {
-        let rate = |value: f64| Figures::from([("mb_s".to_owned(), value)]);
+        let rate = |value: f64| Metrics::from([("mb_s".to_owned(), value)]);
         assert!((loss(&rate(400.0), &rate(300.0)) - 25.0).abs() < 1e-9);
         assert_eq!(loss(&rate(400.0), &rate(410.0)), 0.0);
     }

@@ -8,23 +8,23 @@ use anyhow::{Context, ensure};
 
 use super::startup::rest;
 use super::support::{BATCH, left, put};
-use crate::arena::{Arena, derive, describe, run_client};
-use crate::metric::Figures;
-use crate::proc::{Cpu, Footprint};
+use crate::metric::Metrics;
+use crate::node_identity::NodeIdentity;
+use crate::procfs::{Cpu, Footprint};
 use crate::raw::{Client, NewTopic, Replicas, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::seat::Seat;
 use crate::server::{Server, now, pause};
 use crate::subject::{Program, Subject};
+use crate::testbed::{Testbed, derive, describe, run_client};
 
 /// The cluster links scenario.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "links", title: "Cluster links", cases };
 
-const COMPARED: [Comparison; 1] =
+const COMPARISON: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::MirrorMaker }];
 
 /// Timeout for each wait.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const STEP: Duration = Duration::from_millis(2);
 const TOPIC: &str = "mirrored";
 const PARTITIONS: i32 = 4;
@@ -37,9 +37,9 @@ fn cases(plan: Plan) -> Vec<Case> {
         case(
             "backlog of 1 GB",
             false,
-            &COMPARED,
+            &COMPARISON,
             &["mb_s", "cpu_s_gb", "peak_rss_mb"],
-            move |arena, subject| volume(arena, subject, requests),
+            move |testbed, subject| volume(testbed, subject, requests),
         )
         .goal("mb_s", 3.0)
         .goal("cpu_s_gb", 0.15)
@@ -48,22 +48,22 @@ fn cases(plan: Plan) -> Vec<Case> {
         case(
             "live records",
             false,
-            &COMPARED,
+            &COMPARISON,
             &["p50_ms", "p99_ms", "max_ms", "cpu_us_record"],
-            move |arena, subject| as_they_come(arena, subject, seconds),
+            move |testbed, subject| live_latency(testbed, subject, seconds),
         )
         .limit("p99_ms", 10.0)
         .memory(64 << 20),
         case(
             format!("{topics} idle topics"),
             false,
-            &COMPARED,
+            &COMPARISON,
             &["cpu_percent", "rss_mb"],
-            move |arena, subject| idle(arena, subject, topics),
+            move |testbed, subject| idle(testbed, subject, topics),
         )
         .limit("cpu_percent", 1.0)
         .memory(64 << 20),
-        case("a new topic", false, &COMPARED, &["seconds"], new_topic)
+        case("a new topic", false, &COMPARISON, &["seconds"], new_topic)
             .only(Subject::KeldFsync)
             .limit("seconds", 5.0)
             .memory(64 << 20),
@@ -72,17 +72,17 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 /// The source cluster, the target node and the process that sets up or performs mirroring.
-struct Place {
+struct MirrorSetup {
     source: Server,
     target: Server,
     maker: Option<Child>,
 }
 
-impl Place {
-    fn start(arena: &mut Arena) -> anyhow::Result<Self> {
-        let source = Server::start(Program::Kafka, arena.tools(), &[])?;
-        let seat = Seat::of_another_cluster()?;
-        let mut target = Server::prepare_in(seat, Program::Keld, arena.tools(), &[])?;
+impl MirrorSetup {
+    fn start(testbed: &mut Testbed) -> anyhow::Result<Self> {
+        let source = Server::start(Program::Kafka, testbed.tools(), &[])?;
+        let identity = NodeIdentity::of_another_cluster()?;
+        let mut target = Server::prepare_in(identity, Program::Keld, testbed.tools(), &[])?;
         target.start_again()?;
         Ok(Self { source, target, maker: None })
     }
@@ -97,15 +97,15 @@ impl Place {
         let mut client = Client::connect(self.source.address())?;
         let new: Vec<NewTopic> = topics.iter().map(topic).collect();
         client.create_topics(&new)?.none()?;
-        client.wait_for_leaders(topics, PATIENCE)?;
+        client.wait_for_leaders(topics, TIMEOUT)?;
         for topic in topics {
-            client.wait_until_served(topic, partitions.cast_unsigned(), PATIENCE)?;
+            client.wait_until_served(topic, partitions.cast_unsigned(), TIMEOUT)?;
         }
         Ok(())
     }
 
     /// Starts mirroring `topics`.
-    fn mirror(&mut self, arena: &Arena, subject: Subject, topics: &str) -> anyhow::Result<()> {
+    fn mirror(&mut self, testbed: &Testbed, subject: Subject, topics: &str) -> anyhow::Result<()> {
         let (source, target) = (self.source.address(), self.target.address());
         let mut command = if subject == Subject::MirrorMaker {
             let file = self.target.data_directory().with_file_name("mirror-maker.properties");
@@ -120,11 +120,11 @@ impl Place {
                  config.storage.replication.factor=1\n"
             );
             fs::write(&file, text)?;
-            let mut command = arena.tools().mirror_maker()?;
+            let mut command = testbed.tools().mirror_maker()?;
             command.arg(file);
             command
         } else {
-            let mut command = Command::new(&arena.tools().keld);
+            let mut command = Command::new(&testbed.tools().keld);
             command.args(["link", "create", "source", "--from", &source.to_string()]);
             command.args(["--topics", &topics.replace(".*", "*"), "-b", &target.to_string()]);
             command
@@ -149,7 +149,7 @@ fn records_of(client: &mut Client, topic: &str, partitions: i32) -> anyhow::Resu
     Ok(ends.unwrap_or_default().into_iter().sum())
 }
 
-impl Drop for Place {
+impl Drop for MirrorSetup {
     fn drop(&mut self) {
         if let Some(mut child) = self.maker.take() {
             // The child is not reaped yet, so its PID cannot have been reused.
@@ -159,27 +159,27 @@ impl Drop for Place {
     }
 }
 
-fn volume(arena: &mut Arena, subject: Subject, requests: u64) -> anyhow::Result<Figures> {
-    let mut place = Place::start(arena)?;
+fn volume(testbed: &mut Testbed, subject: Subject, requests: u64) -> anyhow::Result<Metrics> {
+    let mut place = MirrorSetup::start(testbed)?;
     place.create(&[TOPIC.to_owned()], PARTITIONS)?;
-    let mut fill = arena.tools().raw("produce", place.source.address(), TOPIC)?;
+    let mut fill = testbed.tools().raw("produce", place.source.address(), TOPIC)?;
     fill.args(["--partitions", &PARTITIONS.to_string(), "--requests", &requests.to_string()]);
     fill.args(["--records", &BATCH.to_string(), "--depth", "5"]);
     run_client(fill)?;
-    place.mirror(arena, subject, TOPIC)?;
+    place.mirror(testbed, subject, TOPIC)?;
     let (mut client, waited) = (Client::connect(place.target.address())?, now());
     while records_of(&mut client, TOPIC, PARTITIONS)? == 0 {
-        left(waited, PATIENCE).context("nothing is mirrored")?;
+        left(waited, TIMEOUT).context("nothing is mirrored")?;
         pause(STEP);
     }
     let worker = place.worker(subject)?;
     let (before, began) = (Cpu::of(worker)?, now());
     let records = i64::try_from(requests * BATCH)?;
     while records_of(&mut client, TOPIC, PARTITIONS)? < records {
-        left(began, PATIENCE).context("not all is mirrored")?;
+        left(began, TIMEOUT).context("not all is mirrored")?;
         pause(STEP);
     }
-    let mut figures = Figures::new();
+    let mut figures = Metrics::new();
     put(&mut figures, "seconds", began.elapsed());
     describe(Footprint::of(worker)?, Cpu::of(worker)? - before, &mut figures);
     figures.insert("records".to_owned(), records as f64);
@@ -188,15 +188,15 @@ fn volume(arena: &mut Arena, subject: Subject, requests: u64) -> anyhow::Result<
     Ok(figures)
 }
 
-fn as_they_come(arena: &mut Arena, subject: Subject, seconds: u64) -> anyhow::Result<Figures> {
-    let mut place = Place::start(arena)?;
+fn live_latency(testbed: &mut Testbed, subject: Subject, seconds: u64) -> anyhow::Result<Metrics> {
+    let mut place = MirrorSetup::start(testbed)?;
     place.create(&[TOPIC.to_owned(), "warm".to_owned()], 1)?;
-    place.mirror(arena, subject, TOPIC)?;
+    place.mirror(testbed, subject, TOPIC)?;
     // Warm up the source, or its JIT compilation would dominate the measurement.
-    let mut warm = arena.tools().raw("produce", place.source.address(), "warm")?;
+    let mut warm = testbed.tools().raw("produce", place.source.address(), "warm")?;
     warm.args(["--requests", "20000", "--depth", "5"]);
     run_client(warm)?;
-    let mut load = arena.tools().raw("end-to-end", place.source.address(), TOPIC)?;
+    let mut load = testbed.tools().raw("end-to-end", place.source.address(), TOPIC)?;
     load.args(["--mirror", &place.target.address().to_string(), "--acks=-1", "--rate", "500"]);
     load.args(["--seconds", &(seconds + 3).to_string(), "--warm-seconds", "3", "--depth", "64"]);
     let worker = place.worker(subject)?;
@@ -207,46 +207,46 @@ fn as_they_come(arena: &mut Arena, subject: Subject, seconds: u64) -> anyhow::Re
     Ok(figures)
 }
 
-fn idle(arena: &mut Arena, subject: Subject, topics: usize) -> anyhow::Result<Figures> {
-    let mut place = Place::start(arena)?;
+fn idle(testbed: &mut Testbed, subject: Subject, topics: usize) -> anyhow::Result<Metrics> {
+    let mut place = MirrorSetup::start(testbed)?;
     let names = names("idle-", topics);
     for names in names.chunks(100) {
         place.create(names, 1)?;
     }
-    place.mirror(arena, subject, "idle-.*")?;
+    place.mirror(testbed, subject, "idle-.*")?;
     let (mut client, waited) = (Client::connect(place.target.address())?, now());
     while client.metadata(&names, false)?.topics.iter().any(|topic| !topic.error_code.is_none()) {
-        left(waited, PATIENCE).context("not all topics have a mirror")?;
+        left(waited, TIMEOUT).context("not all topics have a mirror")?;
         pause(STEP * 50);
     }
     let worker = place.worker(subject)?;
     rest(&|| Cpu::of(worker))?;
     let (before, began) = (Cpu::of(worker)?, now());
-    pause(Duration::from_secs(arena.plan().seconds(10)));
+    pause(Duration::from_secs(testbed.plan().seconds(10)));
     let used = Cpu::of(worker)? - before;
-    let mut figures = Figures::new();
+    let mut figures = Metrics::new();
     figures.insert("cpu_percent".to_owned(), used.total() / began.elapsed().as_secs_f64() * 100.0);
     describe(Footprint::of(worker)?, used, &mut figures);
     Ok(figures)
 }
 
-fn new_topic(arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
+fn new_topic(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     ensure!(subject != Subject::MirrorMaker, "it would take ten minutes");
-    let mut place = Place::start(arena)?;
+    let mut place = MirrorSetup::start(testbed)?;
     place.create(&["first".to_owned()], 1)?;
-    place.mirror(arena, subject, ".*")?;
+    place.mirror(testbed, subject, ".*")?;
     let (mut client, waited) = (Client::connect(place.target.address())?, now());
     while client.ends("first", 1)?.is_none() {
-        left(waited, PATIENCE).context("the first topic has no mirror")?;
+        left(waited, TIMEOUT).context("the first topic has no mirror")?;
         pause(STEP);
     }
     let began = now();
     place.create(&[TOPIC.to_owned()], 1)?;
-    let mut write = arena.tools().raw("produce", place.source.address(), TOPIC)?;
+    let mut write = testbed.tools().raw("produce", place.source.address(), TOPIC)?;
     write.args(["--requests", "1"]);
     run_client(write)?;
-    client.wait_for_end(TOPIC, 1, PATIENCE)?;
-    let mut figures = Figures::new();
+    client.wait_for_end(TOPIC, 1, TIMEOUT)?;
+    let mut figures = Metrics::new();
     put(&mut figures, "seconds", began.elapsed());
     Ok(figures)
 }

@@ -1,13 +1,13 @@
 //! A thousand partitions.
 
 use super::producers::{Librdkafka, METRICS, RAW_METRICS, Raw};
-use crate::arena::{Arena, run_client};
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::subject::Subject;
+use crate::testbed::{Testbed, run_client};
 
 /// The largest partition count.
-const MANY: u32 = 1000;
+const PARTITIONS_MAX: u32 = 1000;
 
 /// The many-partitions scenario, with smaller counts for comparison.
 pub(crate) const SCENARIO: Scenario =
@@ -30,38 +30,38 @@ fn cases(plan: Plan) -> Vec<Case> {
     ] {
         let settled = load(partitions, 500_000, SETTLED);
         cases.push(
-            case(name, false, &DEFAULTS, METRICS, move |arena, subject| {
-                again(arena, subject, settled)
+            case(name, false, &DEFAULTS, METRICS, move |testbed, subject| {
+                run_on_existing_topic(testbed, subject, settled)
             })
             .half_the_rounds(plan)
             .memory(settled.bytes()),
         );
     }
-    let settled = load(MANY, 500_000, SETTLED);
+    let settled = load(PARTITIONS_MAX, 500_000, SETTLED);
     cases.push(
         case(
             "librdkafka, 1,000 partitions, existing topic",
             true,
             &DEFAULTS,
             METRICS,
-            move |arena, subject| again(arena, subject, settled),
+            move |testbed, subject| run_on_existing_topic(testbed, subject, settled),
         )
         .goal("mb_s", 1.5)
         .goal("cpu_s_gb", 0.4)
         .takes(9)
         .memory(settled.bytes()),
     );
-    let fresh = load(MANY, 250_000, FRESH);
+    let fresh = load(PARTITIONS_MAX, 250_000, FRESH);
     cases.push(
         case(
             "librdkafka, 1,000 partitions, new topic",
             true,
             &DEFAULTS,
             METRICS,
-            move |arena, subject| {
-                let topic = arena.new_topic(subject, MANY, &[])?;
-                let client = fresh.command(arena, subject, &topic)?;
-                arena.measure(subject, client)
+            move |testbed, subject| {
+                let topic = testbed.new_topic(subject, PARTITIONS_MAX, &[])?;
+                let client = fresh.command(testbed, subject, &topic)?;
+                testbed.measure(subject, client)
             },
         )
         .goal("mb_s", 4.0)
@@ -70,7 +70,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         .memory(fresh.bytes()),
     );
     let raw = Raw {
-        partitions: MANY,
+        partitions: PARTITIONS_MAX,
         requests: plan.amount(80_000),
         seconds: 0,
         records: 4,
@@ -85,10 +85,10 @@ fn cases(plan: Plan) -> Vec<Case> {
             true,
             &DEFAULTS,
             RAW_METRICS,
-            move |arena, subject| {
-                let topic = written_before(arena, subject, settled)?;
-                let client = raw.command(arena, subject, &topic)?;
-                arena.measure(subject, client)
+            move |testbed, subject| {
+                let topic = existing_topic(testbed, subject, settled)?;
+                let client = raw.command(testbed, subject, &topic)?;
+                testbed.measure(subject, client)
             },
         )
         .half_the_rounds(plan)
@@ -99,21 +99,29 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 /// Runs a workload on a topic whose partitions already have data.
-fn again(arena: &mut Arena, subject: Subject, load: Librdkafka) -> anyhow::Result<Figures> {
-    let topic = written_before(arena, subject, load)?;
-    let client = load.command(arena, subject, &topic)?;
-    arena.measure(subject, client)
+fn run_on_existing_topic(
+    testbed: &mut Testbed,
+    subject: Subject,
+    load: Librdkafka,
+) -> anyhow::Result<Metrics> {
+    let topic = existing_topic(testbed, subject, load)?;
+    let client = load.command(testbed, subject, &topic)?;
+    testbed.measure(subject, client)
 }
 
 /// A topic shared by all rounds, with records in every partition.
-fn written_before(arena: &mut Arena, subject: Subject, load: Librdkafka) -> anyhow::Result<String> {
-    let (topic, is_new) = arena.kept_topic(subject, load.partitions)?;
+fn existing_topic(
+    testbed: &mut Testbed,
+    subject: Subject,
+    load: Librdkafka,
+) -> anyhow::Result<String> {
+    let (topic, is_new) = testbed.shared_topic(subject, load.partitions)?;
     if is_new {
         // Write one run's volume, so that the first blocks and the indexes already exist.
         let first = Librdkafka { records: load.records.max(1000), ..load };
-        let first = first.command(arena, subject, &topic)?;
+        let first = first.command(testbed, subject, &topic)?;
         run_client(first)?;
-        arena.settle(subject)?;
+        testbed.settle(subject)?;
     }
     Ok(topic)
 }

@@ -1,8 +1,8 @@
 //! Producing 1 KiB records to one partition, with librdkafka and the raw driver.
 
 use super::producers::{Librdkafka, METRICS, RAW_METRICS, Raw};
-use crate::arena::Arena;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
+use crate::testbed::Testbed;
 
 /// The single-partition scenario.
 pub(crate) const SCENARIO: Scenario =
@@ -27,8 +27,8 @@ fn cases(plan: Plan) -> Vec<Case> {
                 Librdkafka { partitions: 1, records, size: 1024, properties, arguments: &[] };
             let name = format!("librdkafka, {size} batches, acks={acks}");
             cases.push(
-                case(name, true, &DEFAULTS, METRICS, move |arena, subject| {
-                    load.run(arena, subject)
+                case(name, true, &DEFAULTS, METRICS, move |testbed, subject| {
+                    load.run(testbed, subject)
                 })
                 .goal("mb_s", throughput)
                 .goal("cpu_s_gb", cpu)
@@ -41,13 +41,13 @@ fn cases(plan: Plan) -> Vec<Case> {
         ("raw driver, batches of 1,000 records, acks=1", 1000, 1_000, 1.1, 0.55),
     ] {
         let load = raw_load(records, plan.amount(requests));
-        let run = move |arena: &mut Arena, subject| load.run(arena, subject);
+        let run = move |testbed: &mut Testbed, subject| load.run(testbed, subject);
         let case = case(name, true, &DEFAULTS, RAW_METRICS, run)
             .goal("mb_s", throughput)
             .goal("cpu_s_gb", cpu)
             .goal("p99_ms", 0.5)
             .memory(load.bytes());
-        cases.push(if records == 63 { case.limit("cpu_s_gb", 0.45).foremost() } else { case });
+        cases.push(if records == 63 { case.limit("cpu_s_gb", 0.45).headline() } else { case });
     }
     cases
 }

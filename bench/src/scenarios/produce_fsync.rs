@@ -19,12 +19,12 @@ fn cases(plan: Plan) -> Vec<Case> {
         let records = plan.amount(records);
         let load = Librdkafka { partitions: 1, records, size: 1024, properties, arguments: &[] };
         let mut case =
-            case(name, true, &FLUSHED, METRICS, move |arena, subject| load.run(arena, subject))
+            case(name, true, &FLUSHED, METRICS, move |testbed, subject| load.run(testbed, subject))
                 .goal("mb_s", throughput)
                 .goal("cpu_s_gb", cpu)
                 .memory(load.bytes());
         if properties == SMALL {
-            case = case.limit("mb_s", 600.0).limit("cpu_s_gb", 0.8).foremost();
+            case = case.limit("mb_s", 600.0).limit("cpu_s_gb", 0.8).headline();
         }
         cases.push(case);
     }
@@ -44,7 +44,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             true,
             &FLUSHED,
             RAW_METRICS,
-            move |arena, subject| batches.run(arena, subject),
+            move |testbed, subject| batches.run(testbed, subject),
         )
         .half_the_rounds(plan)
         .memory(batches.bytes()),
@@ -64,8 +64,8 @@ fn cases(plan: Plan) -> Vec<Case> {
             depth: 1,
             acks: -1,
         };
-        let mut case = case(name, true, &FLUSHED, REQUEST_METRICS, move |arena, subject| {
-            load.run(arena, subject)
+        let mut case = case(name, true, &FLUSHED, REQUEST_METRICS, move |testbed, subject| {
+            load.run(testbed, subject)
         });
         if connections > 1 {
             case = case.goal("requests_s", 5.0).goal("cpu_us_request", 0.2);

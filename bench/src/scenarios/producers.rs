@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use crate::arena::Arena;
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::subject::Subject;
+use crate::testbed::Testbed;
 
 /// The metrics in produce tables.
 pub(crate) const METRICS: &[&str] =
@@ -32,21 +32,21 @@ pub(crate) struct Librdkafka {
 
 impl Librdkafka {
     /// Runs the workload on a fresh topic.
-    pub(crate) fn run(self, arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
-        let topic = arena.fresh_topic(subject, self.partitions, &[])?;
-        let client = self.command(arena, subject, &topic)?;
-        arena.measure(subject, client)
+    pub(crate) fn run(self, testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
+        let topic = testbed.fresh_topic(subject, self.partitions, &[])?;
+        let client = self.command(testbed, subject, &topic)?;
+        testbed.measure(subject, client)
     }
 
     /// The client command for an existing topic.
     pub(crate) fn command(
         self,
-        arena: &mut Arena,
+        testbed: &mut Testbed,
         subject: Subject,
         topic: &str,
     ) -> anyhow::Result<Command> {
-        let address = arena.address(subject)?;
-        let mut client = arena.tools().client("produce", address, topic);
+        let address = testbed.address(subject)?;
+        let mut client = testbed.tools().client("produce", address, topic);
         client.args(["--partitions", &self.partitions.to_string()]);
         client.args(["--records", &self.records.to_string(), "--size", &self.size.to_string()]);
         client.args(self.arguments);
@@ -76,16 +76,16 @@ impl Java {
 
     pub(crate) fn run(
         self,
-        arena: &mut Arena,
+        testbed: &mut Testbed,
         subject: Subject,
         address: SocketAddr,
         properties: &[String],
-    ) -> anyhow::Result<Figures> {
-        let topic = arena.fresh_topic(subject, 1, &[])?;
+    ) -> anyhow::Result<Metrics> {
+        let topic = testbed.fresh_topic(subject, 1, &[])?;
         // Without a payload file, the tool would generate every byte randomly.
-        let payload = arena.tools().scratch.join("payload");
+        let payload = testbed.tools().scratch.join("payload");
         std::fs::write(&payload, "x".repeat(1024))?;
-        let java = arena.tools().java(&["-Xms512m", "-Xmx512m", "-XX:+UseSerialGC"]);
+        let java = testbed.tools().java(&["-Xms512m", "-Xmx512m", "-XX:+UseSerialGC"]);
         let (records, first) = (self.records.to_string(), (self.records / 3).to_string());
         let mut client = Command::new("bash");
         client.args(["-c", Self::FIGURES, &records]).arg(java.get_program()).args(java.get_args());
@@ -94,7 +94,7 @@ impl Java {
         client.arg("--payload-file").arg(payload);
         client.args(["--command-property", &format!("bootstrap.servers={address}")]);
         client.args(properties);
-        arena.measure(subject, client)
+        testbed.measure(subject, client)
     }
 
     /// The total size of the record values.
@@ -122,21 +122,21 @@ pub(crate) struct Raw {
 
 impl Raw {
     /// Runs the workload on a fresh topic.
-    pub(crate) fn run(self, arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
-        let topic = arena.fresh_topic(subject, self.partitions, &[])?;
-        let client = self.command(arena, subject, &topic)?;
-        arena.measure(subject, client)
+    pub(crate) fn run(self, testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
+        let topic = testbed.fresh_topic(subject, self.partitions, &[])?;
+        let client = self.command(testbed, subject, &topic)?;
+        testbed.measure(subject, client)
     }
 
     /// The driver command for an existing topic.
     pub(crate) fn command(
         self,
-        arena: &mut Arena,
+        testbed: &mut Testbed,
         subject: Subject,
         topic: &str,
     ) -> anyhow::Result<Command> {
-        let address = arena.address(subject)?;
-        let mut client = arena.tools().own("raw")?;
+        let address = testbed.address(subject)?;
+        let mut client = testbed.tools().own("raw")?;
         client.args(["produce", "--bootstrap", &address.to_string(), "--topic", topic]);
         for (flag, number) in [
             ("--partitions", u64::from(self.partitions)),

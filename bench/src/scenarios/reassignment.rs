@@ -7,13 +7,13 @@ use anyhow::ensure;
 use super::replication::NODES;
 use super::startup::rest;
 use super::support::{bytes_of, segments};
-use crate::arena::{Arena, derive, describe, run_client};
 use crate::cluster::Cluster;
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::raw::{NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{now, pause};
 use crate::subject::Subject;
+use crate::testbed::{Testbed, derive, describe, run_client};
 
 /// The throttled reassignment scenario.
 pub(crate) const SCENARIO: Scenario =
@@ -21,29 +21,29 @@ pub(crate) const SCENARIO: Scenario =
 
 const METRICS: &[&str] = &["off_throttle_percent", "mb_s", "seconds", "cpu_s_gb", "moved_mb"];
 
-const LIKE: [Comparison; 1] =
+const SAME_DURABILITY: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
 const TOPIC: &str = "moved";
 const PARTITIONS: u8 = 9;
 
 /// The ID of the new node.
-const NEWCOMER: i32 = 4;
+const NEW_BROKER_ID: i32 = 4;
 
 /// The throttle in bytes per second.
 const THROTTLE: u32 = 125_000_000;
 
 /// Timeout for the reassignment, which takes 80 s at the throttled rate.
-const PATIENCE: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 
 const STEP: Duration = Duration::from_millis(20);
 
 fn cases(plan: Plan) -> Vec<Case> {
     // 10 GB of values.
     let records = plan.amount(9_765_625);
-    let run = move |arena: &mut Arena, subject| add_and_move(arena, subject, records);
+    let run = move |testbed: &mut Testbed, subject| add_and_move(testbed, subject, records);
     vec![
-        case("10 GB at 125 MB/s", false, &LIKE, METRICS, run)
+        case("10 GB at 125 MB/s", false, &SAME_DURABILITY, METRICS, run)
             .limit("off_throttle_percent", 10.0)
             .rounds_at_most(1)
             .takes(if plan.quick { 40 } else { 120 })
@@ -53,8 +53,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-fn add_and_move(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
-    let mut cluster = Cluster::start(subject.program(), arena.tools(), NODES, &[])?;
+fn add_and_move(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow::Result<Metrics> {
+    let mut cluster = Cluster::start(subject.program(), testbed.tools(), NODES, &[])?;
     let own = |(key, value): &(&str, &str)| ((*key).to_owned(), (*value).to_owned());
     let ids: Vec<i32> = cluster.places().iter().map(|(id, _)| *id).collect();
     let topic = NewTopic {
@@ -66,26 +66,26 @@ fn add_and_move(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Re
         configs: subject.topic_options().iter().map(own).collect(),
     };
     cluster.client()?.create_topics(&[topic])?.none()?;
-    cluster.wait_until_served(TOPIC, u32::from(PARTITIONS), PATIENCE)?;
-    let mut fill = arena.tools().client("produce", cluster.address(), TOPIC);
+    cluster.wait_until_served(TOPIC, u32::from(PARTITIONS), TIMEOUT)?;
+    let mut fill = testbed.tools().client("produce", cluster.address(), TOPIC);
     fill.args(["--partitions", &PARTITIONS.to_string(), "--records", &records.to_string()]);
     fill.args(["--size", "1024", "-X", "acks=1", "-X", "linger.ms=5"]);
     run_client(fill)?;
-    cluster.join(arena.tools(), NEWCOMER)?;
+    cluster.join(testbed.tools(), NEW_BROKER_ID)?;
     rest(&|| cluster.cpu())?;
     throttle(&cluster)?;
 
     let (before, began) = (cluster.cpu()?, now());
     let mut client = cluster.client()?;
-    client.move_topic(TOPIC, i32::from(PARTITIONS), NEWCOMER)?;
+    client.move_topic(TOPIC, i32::from(PARTITIONS), NEW_BROKER_ID)?;
     while client.moving()? > 0 {
-        ensure!(began.elapsed() < PATIENCE, "still moving after {PATIENCE:?}");
+        ensure!(began.elapsed() < TIMEOUT, "still moving after {TIMEOUT:?}");
         pause(STEP);
     }
     let (seconds, used) = (began.elapsed().as_secs_f64(), cluster.cpu()? - before);
     let bytes = moved(&cluster)?;
     ensure!(bytes > records * 1024, "{bytes} bytes of {records} records came");
-    let mut figures = Figures::new();
+    let mut figures = Metrics::new();
     let mut put = |key: &str, value: f64| figures.insert(key.to_owned(), value);
     put("seconds", seconds);
     put("bytes", bytes as f64);
@@ -104,7 +104,7 @@ fn throttle(cluster: &Cluster) -> anyhow::Result<()> {
         ("follower.replication.throttled.rate", &*rate),
     ];
     for node in cluster.nodes() {
-        crate::raw::Client::connect(node.address())?.alter_broker(node.seat().id(), &rates)?;
+        crate::raw::Client::connect(node.address())?.alter_broker(node.identity().id(), &rates)?;
     }
     let all = [
         ("leader.replication.throttled.replicas", "*"),
@@ -115,7 +115,7 @@ fn throttle(cluster: &Cluster) -> anyhow::Result<()> {
 
 /// The total size of the segments on the new node.
 fn moved(cluster: &Cluster) -> anyhow::Result<u64> {
-    let data = cluster.node(NEWCOMER)?.data_directory();
+    let data = cluster.node(NEW_BROKER_ID)?.data_directory();
     (0..PARTITIONS)
         .map(|partition| Ok(bytes_of(&segments(&data, TOPIC, u32::from(partition))?)))
         .sum()

@@ -22,12 +22,13 @@ fn cases(plan: Plan) -> Vec<Case> {
     ] {
         let records = plan.amount(500_000);
         let load = Librdkafka { partitions, records, size: 1024, properties, arguments: &[] };
-        let case =
-            case(name, true, &DEFAULTS, METRICS, move |arena, subject| load.run(arena, subject));
+        let case = case(name, true, &DEFAULTS, METRICS, move |testbed, subject| {
+            load.run(testbed, subject)
+        });
         let case = match partitions {
             1 => {
                 let case = case.goal("mb_s", 2.2).goal("cpu_s_gb", 0.33);
-                case.limit("mb_s", 420.0).limit("cpu_s_gb", 2.2).foremost()
+                case.limit("mb_s", 420.0).limit("cpu_s_gb", 2.2).headline()
             }
             _ => case.goal("mb_s", 2.5).goal("cpu_s_gb", 0.25),
         };

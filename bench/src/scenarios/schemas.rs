@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 
 use super::startup::rest;
 use super::support::{BATCH, left, put};
-use crate::arena::{Arena, derive, describe, run_client};
 use crate::http::{Connection, get, post};
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::raw::{Client, EVENT_SCHEMA, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::Subject;
+use crate::testbed::{Testbed, derive, describe, run_client};
 
 /// The schemas scenario.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "schemas", title: "Schema Registry", cases };
@@ -35,13 +35,13 @@ const REGISTRY: &[&str] = &[
 const VALIDATION: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "p50_ms", "p99_ms"];
 
 /// Timeout for each wait.
-const PATIENCE: Duration = Duration::from_mins(2);
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 const TOPIC: &str = "visits";
 
 fn cases(plan: Plan) -> Vec<Case> {
     let schemas = plan.amount(10_000);
-    let registry = move |arena: &mut Arena, subject| registry(arena, subject, schemas);
+    let registry = move |testbed: &mut Testbed, subject| registry(testbed, subject, schemas);
     let mut cases = vec![
         alone("10,000 Avro schemas", Subject::KeldFsync, REGISTRY, registry)
             .limit("more_rss_mb", 100.0)
@@ -53,7 +53,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     ];
     let requests = plan.amount(16_000);
     for validation in ["none", "id", "structure"] {
-        let run = move |arena: &mut Arena, subject| checked(arena, subject, validation, requests);
+        let run =
+            move |testbed: &mut Testbed, subject| checked(testbed, subject, validation, requests);
         let name = format!("validation: {validation}");
         cases.push(
             alone(name, Subject::KeldReplicated, VALIDATION, run)
@@ -69,24 +70,24 @@ fn alone(
     name: impl Into<String>,
     subject: Subject,
     metrics: &'static [&'static str],
-    run: impl Fn(&mut Arena, Subject) -> anyhow::Result<Figures> + 'static,
+    run: impl Fn(&mut Testbed, Subject) -> anyhow::Result<Metrics> + 'static,
 ) -> Case {
     let comparison = Comparison { ours: subject, theirs: Subject::Kafka };
     case(name, false, &[comparison], metrics, run).only(subject).with_own_servers()
 }
 
 /// Starts a node and returns it with its registry address.
-fn start(arena: &mut Arena, subject: Subject) -> anyhow::Result<(Server, SocketAddr)> {
+fn start(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<(Server, SocketAddr)> {
     let registry = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
     let listener = format!("http://{registry}");
     let options = [("keld.registry.listeners", &*listener)];
-    let server = Server::start(subject.program(), arena.tools(), &options)?;
+    let server = Server::start(subject.program(), testbed.tools(), &options)?;
     wait_until_ready(&server, registry)?;
     Ok((server, registry))
 }
 
-fn registry(arena: &mut Arena, subject: Subject, schemas: u64) -> anyhow::Result<Figures> {
-    let (mut server, address) = start(arena, subject)?;
+fn registry(testbed: &mut Testbed, subject: Subject, schemas: u64) -> anyhow::Result<Metrics> {
+    let (mut server, address) = start(testbed, subject)?;
     rest(&|| server.cpu())?;
     let resident = |server: &Server| anyhow::Ok(server.footprint()?.memory.resident as f64 / 1e6);
     let idle_mb = resident(&server)?;
@@ -96,18 +97,18 @@ fn registry(arena: &mut Arena, subject: Subject, schemas: u64) -> anyhow::Result
     rest(&|| server.cpu())?;
     let more_mb = resident(&server)? - idle_mb;
 
-    let mut client = arena.tools().own("raw")?;
+    let mut client = testbed.tools().own("raw")?;
     client.args(["lookups", "--bootstrap", &address.to_string()]);
     client.args(["--schemas", &schemas.to_string()]);
-    client.args(["--seconds", &arena.plan().seconds(5).to_string()]);
+    client.args(["--seconds", &testbed.plan().seconds(5).to_string()]);
     let mut figures = beside(&server, client)?;
-    let lookups_s = figures.get("requests_s").copied().context("no rate of look-ups")?;
+    let lookups_s = figures.get("requests_s").copied().context("no rate of lookups")?;
 
     server.stop()?;
     server.spawn()?;
     wait_until_ready(&server, address)?;
     let answer = ask(address, &format!("/schemas/ids/{schemas}"))?;
-    ensure!(answer == 200, "a look-up was answered with {answer} after the start");
+    ensure!(answer == 200, "a lookup was answered with {answer} after the start");
     put(&mut figures, "ready_s", server.started().elapsed());
     figures.insert("idle_rss_mb".to_owned(), idle_mb);
     figures.insert("more_rss_mb".to_owned(), more_mb);
@@ -119,12 +120,12 @@ fn registry(arena: &mut Arena, subject: Subject, schemas: u64) -> anyhow::Result
 
 /// Produces events to a topic with the given `keld.schema.validation` mode.
 fn checked(
-    arena: &mut Arena,
+    testbed: &mut Testbed,
     subject: Subject,
     validation: &str,
     requests: u64,
-) -> anyhow::Result<Figures> {
-    let (mut server, registry) = start(arena, subject)?;
+) -> anyhow::Result<Metrics> {
+    let (mut server, registry) = start(testbed, subject)?;
     let id = register(&mut Connection::open(registry)?, &format!("{TOPIC}-value"), EVENT_SCHEMA)?;
     let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let validation = ("keld.schema.validation", validation);
@@ -138,10 +139,10 @@ fn checked(
             configs,
         }])?
         .none()?;
-    client.wait_for_leaders(&[TOPIC.to_owned()], PATIENCE)?;
-    client.wait_until_served(TOPIC, 1, PATIENCE)?;
+    client.wait_for_leaders(&[TOPIC.to_owned()], TIMEOUT)?;
+    client.wait_until_served(TOPIC, 1, TIMEOUT)?;
     let produce = |requests: u64| {
-        let mut produce = arena.tools().raw("produce", server.address(), TOPIC)?;
+        let mut produce = testbed.tools().raw("produce", server.address(), TOPIC)?;
         produce.args(["--requests", &requests.to_string(), "--depth", "5"]);
         produce.args(["--records", &BATCH.to_string(), "--schema", &id.to_string()]);
         anyhow::Ok(produce)
@@ -154,10 +155,10 @@ fn checked(
 }
 
 /// Runs a client and returns its metrics together with the server's resource use.
-fn beside(server: &Server, client: Command) -> anyhow::Result<Figures> {
+fn beside(server: &Server, client: Command) -> anyhow::Result<Metrics> {
     let before = server.cpu()?;
     let mut figures = run_client(client)
-        .with_context(|| format!("the server's last words: {}", server.last_words()))?;
+        .with_context(|| format!("the server's last output: {}", server.output_tail()))?;
     describe(server.footprint()?, server.cpu()? - before, &mut figures);
     derive(&mut figures);
     Ok(figures)
@@ -167,7 +168,7 @@ fn beside(server: &Server, client: Command) -> anyhow::Result<Figures> {
 fn wait_until_ready(server: &Server, registry: SocketAddr) -> anyhow::Result<()> {
     let began = now();
     while !matches!(ask(registry, "/status/ready"), Ok(200)) {
-        left(began, PATIENCE).with_context(|| format!("last words: {}", server.last_words()))?;
+        left(began, TIMEOUT).with_context(|| format!("last output: {}", server.output_tail()))?;
         pause(Duration::from_micros(500));
     }
     Ok(())

@@ -23,10 +23,12 @@ fn cases(plan: Plan) -> Vec<Case> {
             arguments: &[],
         };
         cases.push(
-            case(name, true, &DEFAULTS, METRICS, move |arena, subject| load.run(arena, subject))
-                .goal("records_s", 1.1)
-                .goal("cpu_s_gb", 0.4)
-                .memory(load.bytes()),
+            case(name, true, &DEFAULTS, METRICS, move |testbed, subject| {
+                load.run(testbed, subject)
+            })
+            .goal("records_s", 1.1)
+            .goal("cpu_s_gb", 0.4)
+            .memory(load.bytes()),
         );
     }
     for (name, connections, depth, partitions, rate, cpu) in [
@@ -46,8 +48,8 @@ fn cases(plan: Plan) -> Vec<Case> {
             depth,
             acks: 1,
         };
-        let mut case = case(name, true, &DEFAULTS, REQUEST_METRICS, move |arena, subject| {
-            load.run(arena, subject)
+        let mut case = case(name, true, &DEFAULTS, REQUEST_METRICS, move |testbed, subject| {
+            load.run(testbed, subject)
         });
         if partitions == 1 {
             case = case.goal("requests_s", rate).goal("cpu_us_request", cpu);
@@ -56,7 +58,7 @@ fn cases(plan: Plan) -> Vec<Case> {
         }
         if (partitions, depth) == (1, 1) {
             case = case.limit("cpu_us_request", if connections == 1 { 16.0 } else { 12.0 });
-            case = case.foremost();
+            case = case.headline();
         }
         cases.push(case.memory(256 << 20));
     }

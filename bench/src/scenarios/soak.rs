@@ -5,13 +5,13 @@ use std::time::Duration;
 use anyhow::Context;
 
 use super::support::BATCH;
-use crate::arena::{Arena, run_client};
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::raw::{Client, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::Server;
 use crate::stats::median;
 use crate::subject::Subject;
+use crate::testbed::{Testbed, run_client};
 
 /// The soak scenario.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "soak", title: "Soak test", cases };
@@ -40,7 +40,7 @@ const DESCRIPTORS: f64 = 24.0;
 fn cases(plan: Plan) -> Vec<Case> {
     let alone = [Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka }];
     let minutes = plan.minutes;
-    let run = move |arena: &mut Arena, subject| soak(arena, subject, minutes);
+    let run = move |testbed: &mut Testbed, subject| soak(testbed, subject, minutes);
     vec![
         case("half of the maximum rate", false, &alone, METRICS, run)
             .only(Subject::KeldFsync)
@@ -54,9 +54,9 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-fn soak(arena: &mut Arena, subject: Subject, minutes: u32) -> anyhow::Result<Figures> {
+fn soak(testbed: &mut Testbed, subject: Subject, minutes: u32) -> anyhow::Result<Metrics> {
     let options = [("log.retention.check.interval.ms", "5000")];
-    let mut server = Server::start(subject.program(), arena.tools(), &options)?;
+    let mut server = Server::start(subject.program(), testbed.tools(), &options)?;
     let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     let configs = subject
         .topic_options()
@@ -76,14 +76,14 @@ fn soak(arena: &mut Arena, subject: Subject, minutes: u32) -> anyhow::Result<Fig
         .none()?;
     client.wait_for_leaders(&[TOPIC.to_owned()], Duration::from_mins(1))?;
     client.wait_until_served(TOPIC, 1, Duration::from_mins(1))?;
-    let top = load(arena, &server, None, arena.plan().seconds(12))?;
+    let top = load(testbed, &server, None, testbed.plan().seconds(12))?;
     let rate = top.get("requests_s").copied().context("no rate")? / 2.0;
     let seconds = u64::from(minutes) * 60;
     let window = 60.min(seconds / 6).max(1);
     let before = server.cpu()?;
     let mut windows = Vec::new();
     for _ in 0..seconds / window {
-        let mut figures = load(arena, &server, Some(rate), window)?;
+        let mut figures = load(testbed, &server, Some(rate), window)?;
         let footprint = server.footprint()?;
         figures.insert("rss_mb".to_owned(), footprint.memory.resident as f64 / 1e6);
         figures.insert("descriptors".to_owned(), footprint.descriptors as f64);
@@ -92,20 +92,20 @@ fn soak(arena: &mut Arena, subject: Subject, minutes: u32) -> anyhow::Result<Fig
     let used = server.cpu()? - before;
     let mut figures = summary(&windows);
     figures.insert("minutes".to_owned(), f64::from(minutes));
-    crate::arena::describe(server.footprint()?, used, &mut figures);
-    crate::arena::derive(&mut figures);
+    crate::testbed::describe(server.footprint()?, used, &mut figures);
+    crate::testbed::derive(&mut figures);
     server.kill()?;
     Ok(figures)
 }
 
 /// Produces with `acks=all`, in an open loop at `rate` or else in a closed loop.
 fn load(
-    arena: &Arena,
+    testbed: &Testbed,
     server: &Server,
     rate: Option<f64>,
     seconds: u64,
-) -> anyhow::Result<Figures> {
-    let mut client = arena.tools().raw("produce", server.address(), TOPIC)?;
+) -> anyhow::Result<Metrics> {
+    let mut client = testbed.tools().raw("produce", server.address(), TOPIC)?;
     client.args(["--records", &BATCH.to_string(), "--acks", "-1"]);
     client.args(["--seconds", &seconds.to_string()]);
     match rate {
@@ -116,11 +116,11 @@ fn load(
 }
 
 /// Combines the windows into totals, medians and drift, and keeps each window's metrics.
-fn summary(windows: &[Figures]) -> Figures {
+fn summary(windows: &[Metrics]) -> Metrics {
     let column = |key: &str| -> Vec<f64> {
         windows.iter().filter_map(|window| window.get(key).copied()).collect()
     };
-    let mut figures = Figures::new();
+    let mut figures = Metrics::new();
     for key in ["bytes", "records", "requests", "seconds"] {
         figures.insert(key.to_owned(), column(key).iter().sum());
     }
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn windows_are_summed_and_kept() {
         let window = |p999: f64, files: f64| {
-            Figures::from([
+            Metrics::from([
                 ("bytes".to_owned(), 10.0),
                 ("p999_ms".to_owned(), p999),
                 ("descriptors".to_owned(), files),

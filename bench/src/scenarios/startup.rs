@@ -5,20 +5,20 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 
 use super::support::{BATCH, left, put};
-use crate::arena::{Arena, run_client};
-use crate::metric::Figures;
-use crate::proc::Cpu;
+use crate::metric::Metrics;
+use crate::procfs::Cpu;
 use crate::raw::{Client, NewTopic, Replicas, first_acknowledged, names};
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
 use crate::subject::Subject;
+use crate::testbed::{Testbed, run_client};
 
 /// The startup and shutdown scenario.
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "startup", title: "Startup and shutdown", cases };
 
 /// Timeout for each wait.
-const PATIENCE: Duration = Duration::from_mins(4);
+const TIMEOUT: Duration = Duration::from_mins(4);
 
 const EMPTY: &[&str] = &["start_s", "restart_s", "crash_s", "stop_s", "rss_mb"];
 const PARTITIONS: &[&str] = &[
@@ -33,7 +33,7 @@ const PARTITIONS: &[&str] = &[
 ];
 const UNFLUSHED: &[&str] = &["crash_s", "cpu_s", "rss_mb"];
 
-const LIKE: [Comparison; 1] =
+const SAME_DURABILITY: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -41,14 +41,14 @@ fn cases(plan: Plan) -> Vec<Case> {
     let many = if plan.quick { 2 } else { 10 };
     let records = plan.amount(1_000_000);
     vec![
-        case("nearly empty", false, &LIKE, EMPTY, empty)
+        case("nearly empty", false, &SAME_DURABILITY, EMPTY, empty)
             .limit("start_s", 0.05)
             .limit("stop_s", 0.2)
             .takes(9)
             .with_own_servers()
             .memory(64 << 20),
-        case("1,000 partitions", false, &LIKE, PARTITIONS, |arena, subject| {
-            partitions(arena, subject, 1)
+        case("1,000 partitions", false, &SAME_DURABILITY, PARTITIONS, |testbed, subject| {
+            partitions(testbed, subject, 1)
         })
         .limit("restart_s", 0.2)
         .limit("crash_s", 0.5)
@@ -58,23 +58,27 @@ fn cases(plan: Plan) -> Vec<Case> {
         .with_own_servers()
         .memory(64 << 20),
         case("after kill -9 with 1 GB in the active segment", false, &DEFAULTS, UNFLUSHED, {
-            move |arena: &mut Arena, subject| unflushed(arena, subject, records)
+            move |testbed: &mut Testbed, subject| unflushed(testbed, subject, records)
         })
         .limit("crash_s", 1.5)
         .half_the_rounds(plan)
         .takes(15)
         .with_own_servers()
         .memory(records * 1024),
-        case(format!("{many},000 partitions"), false, &LIKE, PARTITIONS, move |arena, subject| {
-            partitions(arena, subject, many)
-        })
+        case(
+            format!("{many},000 partitions"),
+            false,
+            &SAME_DURABILITY,
+            PARTITIONS,
+            move |testbed, subject| partitions(testbed, subject, many),
+        )
         .limit("create_s", 2.0)
         .limit("restart_s", 0.5)
         .limit("restart_all_s", 1.0)
         .limit("crash_all_s", 0.3)
         .limit("stop_s", 0.3)
         .rounds_at_most(1)
-        .foremost()
+        .headline()
         .once(Subject::Kafka)
         .takes(150)
         .with_own_servers()
@@ -83,22 +87,22 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 /// A formatted server that has not been started.
-fn prepare(arena: &mut Arena, subject: Subject) -> anyhow::Result<Server> {
-    Server::prepare(subject.program(), arena.tools(), &[])
+fn prepare(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Server> {
+    Server::prepare(subject.program(), testbed.tools(), &[])
 }
 
 /// Starts the process and returns the time until the first acknowledged record.
 fn start(server: &mut Server, topic: &str) -> anyhow::Result<Duration> {
     server.spawn()?;
-    let first = first_acknowledged(server.address(), topic, server.started(), PATIENCE)
-        .with_context(|| format!("the server's last words: {}", server.last_words()))?;
+    let first = first_acknowledged(server.address(), topic, server.started(), TIMEOUT)
+        .with_context(|| format!("the server's last output: {}", server.output_tail()))?;
     Ok(first.acknowledged)
 }
 
-fn empty(arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
+fn empty(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     const TOPIC: &str = "first";
-    let mut server = prepare(arena, subject)?;
-    let mut figures = Figures::new();
+    let mut server = prepare(testbed, subject)?;
+    let mut figures = Metrics::new();
     put(&mut figures, "start_s", start(&mut server, TOPIC)?);
     pause(Duration::from_millis(500));
     put(&mut figures, "stop_s", server.stop()?);
@@ -112,25 +116,25 @@ fn empty(arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
 }
 
 /// Runs the case with `topics` topics of 1,000 partitions each.
-fn partitions(arena: &mut Arena, subject: Subject, topics: usize) -> anyhow::Result<Figures> {
-    let mut server = prepare(arena, subject)?;
+fn partitions(testbed: &mut Testbed, subject: Subject, topics: usize) -> anyhow::Result<Metrics> {
+    let mut server = prepare(testbed, subject)?;
     let names = names("many-", topics);
     let last = names.last().context("at least one topic")?.clone();
-    let mut figures = Figures::new();
+    let mut figures = Metrics::new();
     start(&mut server, "first")?;
     let began = now();
     create(&server, subject, &names)?;
-    all_accept(arena, &server, &names, began)?;
+    all_accept(testbed, &server, &names, began)?;
     put(&mut figures, "create_s", began.elapsed());
     rest(&|| server.cpu())?;
     put(&mut figures, "stop_s", server.stop()?);
     put(&mut figures, "restart_s", start(&mut server, &last)?);
-    all_accept(arena, &server, &names, server.started())?;
+    all_accept(testbed, &server, &names, server.started())?;
     put(&mut figures, "restart_all_s", server.started().elapsed());
     rest(&|| server.cpu())?;
     server.kill()?;
     put(&mut figures, "crash_s", start(&mut server, &last)?);
-    all_accept(arena, &server, &names, server.started())?;
+    all_accept(testbed, &server, &names, server.started())?;
     put(&mut figures, "crash_all_s", server.started().elapsed());
     rest(&|| server.cpu())?;
     describe(&server, &mut figures)?;
@@ -153,24 +157,24 @@ pub(super) fn create(server: &Server, subject: Subject, names: &[String]) -> any
         };
         client.create_topics(&[topic])?.none()?;
     }
-    client.wait_for_leaders(names, PATIENCE)
+    client.wait_for_leaders(names, TIMEOUT)
 }
 
 /// Sends a record to every partition, retrying until all are acknowledged.
 fn all_accept(
-    arena: &Arena,
+    testbed: &Testbed,
     server: &Server,
     names: &[String],
     began: Instant,
 ) -> anyhow::Result<()> {
     for name in names {
         loop {
-            let mut client = arena.tools().raw("produce", server.address(), name)?;
+            let mut client = testbed.tools().raw("produce", server.address(), name)?;
             client.args(["--partitions", "1000", "--requests", "1000", "--record-size", "1000"]);
             client.args(["--connections", "4", "--depth", "8"]);
             match run_client(client) {
                 Ok(_) => break,
-                Err(error) => drop(left(began, PATIENCE).context(error)?),
+                Err(error) => drop(left(began, TIMEOUT).context(error)?),
             }
             pause(Duration::from_millis(2));
         }
@@ -182,7 +186,7 @@ fn all_accept(
 pub(super) fn rest(cpu: &dyn Fn() -> anyhow::Result<Cpu>) -> anyhow::Result<()> {
     const STEP: Duration = Duration::from_millis(500);
     let began = now();
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < TIMEOUT {
         let before = cpu()?;
         pause(STEP);
         if (cpu()? - before).total() < 0.15 * STEP.as_secs_f64() {
@@ -192,9 +196,9 @@ pub(super) fn rest(cpu: &dyn Fn() -> anyhow::Result<Cpu>) -> anyhow::Result<()> 
     Ok(())
 }
 
-fn unflushed(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
+fn unflushed(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow::Result<Metrics> {
     const TOPIC: &str = "large";
-    let mut server = prepare(arena, subject)?;
+    let mut server = prepare(testbed, subject)?;
     server.start_again()?;
     let own = |text: &str| text.to_owned();
     let configs =
@@ -208,14 +212,14 @@ fn unflushed(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Resul
             configs,
         }])?
         .none()?;
-    client.wait_for_leaders(&[own(TOPIC)], PATIENCE)?;
-    client.wait_until_served(TOPIC, 1, PATIENCE)?;
-    let mut fill = arena.tools().raw("produce", server.address(), TOPIC)?;
+    client.wait_for_leaders(&[own(TOPIC)], TIMEOUT)?;
+    client.wait_until_served(TOPIC, 1, TIMEOUT)?;
+    let mut fill = testbed.tools().raw("produce", server.address(), TOPIC)?;
     fill.args(["--requests", &records.div_ceil(BATCH).to_string()]);
     fill.args(["--records", &BATCH.to_string(), "--depth", "5"]);
     run_client(fill)?;
     server.kill()?;
-    let mut figures = Figures::new();
+    let mut figures = Metrics::new();
     put(&mut figures, "crash_s", start(&mut server, TOPIC)?);
     describe(&server, &mut figures)?;
     server.kill()?;
@@ -223,7 +227,7 @@ fn unflushed(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Resul
 }
 
 /// Adds the process's CPU time since its last start, and its footprint, to `figures`.
-fn describe(server: &Server, figures: &mut Figures) -> anyhow::Result<()> {
-    crate::arena::describe(server.footprint()?, server.cpu()?, figures);
+fn describe(server: &Server, figures: &mut Metrics) -> anyhow::Result<()> {
+    crate::testbed::describe(server.footprint()?, server.cpu()?, figures);
     Ok(())
 }

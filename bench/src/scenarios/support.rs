@@ -9,23 +9,23 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use rustix::fs::{Advice, fadvise};
 
-use crate::arena::{Arena, last_object, run_client};
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::server::now;
 use crate::subject::Subject;
+use crate::testbed::{Testbed, last_object, run_client};
 
 /// The number of 1 KiB records in a batch just below 64 KiB.
 pub(super) const BATCH: u64 = 63;
 
 /// Writes `records` 1 KiB records with the raw driver, without measuring.
 pub(super) fn fill(
-    arena: &mut Arena,
+    testbed: &mut Testbed,
     subject: Subject,
     topic: &str,
     records: u64,
 ) -> anyhow::Result<()> {
-    let address = arena.address(subject)?;
-    let mut client = arena.tools().raw("produce", address, topic)?;
+    let address = testbed.address(subject)?;
+    let mut client = testbed.tools().raw("produce", address, topic)?;
     client.args(["--requests", &records.div_ceil(BATCH).to_string()]);
     client.args(["--records", &BATCH.to_string(), "--depth", "5"]);
     run_client(client).map(drop)
@@ -33,11 +33,11 @@ pub(super) fn fill(
 
 /// A client that runs in the background during a measurement.
 #[derive(Debug)]
-pub(crate) struct Beside {
+pub(crate) struct BackgroundClient {
     child: Option<Child>,
 }
 
-impl Beside {
+impl BackgroundClient {
     pub(crate) fn start(mut command: Command) -> anyhow::Result<Self> {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit());
         let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
@@ -49,17 +49,17 @@ impl Beside {
     }
 
     /// Waits for the client to exit and returns its metrics.
-    pub(crate) fn finish(mut self) -> anyhow::Result<Figures> {
+    pub(crate) fn finish(mut self) -> anyhow::Result<Metrics> {
         let output = self.child.take().context("ended already")?.wait_with_output()?;
         let text = String::from_utf8_lossy(&output.stdout);
         if !output.status.success() {
-            bail!("a client beside ended with {}: {text}", output.status);
+            bail!("a background client ended with {}: {text}", output.status);
         }
-        last_object(&text).context("a client beside printed no figures")
+        last_object(&text).context("a background client printed no results")
     }
 }
 
-impl Drop for Beside {
+impl Drop for BackgroundClient {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
             // The child is not reaped yet, so its PID cannot have been reused.
@@ -115,15 +115,15 @@ pub(super) fn disk_mb_s(paths: &[PathBuf]) -> anyhow::Result<f64> {
 }
 
 /// The time left of a timeout that started at `began`. Fails once it has expired.
-pub(super) fn left(began: Instant, patience: Duration) -> anyhow::Result<Duration> {
-    let left = patience.saturating_sub(began.elapsed());
+pub(super) fn left(began: Instant, timeout: Duration) -> anyhow::Result<Duration> {
+    let left = timeout.saturating_sub(began.elapsed());
     if left.is_zero() {
-        bail!("not done within {patience:?}");
+        bail!("not done within {timeout:?}");
     }
     Ok(left)
 }
 
 /// Inserts a duration in seconds.
-pub(super) fn put(figures: &mut Figures, key: &str, time: Duration) {
+pub(super) fn put(figures: &mut Metrics, key: &str, time: Duration) {
     figures.insert(key.to_owned(), time.as_secs_f64());
 }

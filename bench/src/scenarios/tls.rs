@@ -2,10 +2,10 @@
 
 use super::producers::{Java, METRICS};
 use super::support::fill;
-use crate::arena::Arena;
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::subject::Subject;
+use crate::testbed::Testbed;
 use anyhow::Context;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,39 +21,46 @@ fn cases(plan: Plan) -> Vec<Case> {
     let records = plan.amount(600_000);
     let bytes = records * 1024;
     let write = move |nagle: &'static str| {
-        move |arena: &mut Arena, subject| {
+        move |testbed: &mut Testbed, subject| {
             let properties = ["acks=1", "linger.ms=5", "batch.size=65536", nagle];
-            run(arena, subject, "produce", 0, &["--records", &records.to_string()], &properties)
+            run(testbed, subject, "produce", 0, &["--records", &records.to_string()], &properties)
         }
     };
     let (as_it_is, joined) =
         (write("socket.nagle.disable=true"), write("socket.nagle.disable=false"));
-    let read = move |arena: &mut Arena, subject| {
-        run(arena, subject, "consume", records, &["--records", &records.to_string()], &[])
+    let read = move |testbed: &mut Testbed, subject| {
+        run(testbed, subject, "consume", records, &["--records", &records.to_string()], &[])
     };
-    let follow = move |arena: &mut Arena, subject| {
-        let seconds = arena.plan().seconds(8).to_string();
+    let follow = move |testbed: &mut Testbed, subject| {
+        let seconds = testbed.plan().seconds(8).to_string();
         let properties = ["acks=1", "linger.ms=0"];
-        run(arena, subject, "latency", 0, &["--rate", "10000", "--seconds", &seconds], &properties)
+        run(
+            testbed,
+            subject,
+            "latency",
+            0,
+            &["--rate", "10000", "--seconds", &seconds],
+            &properties,
+        )
     };
     let java = Java { records: plan.amount(1_800_000) };
-    let by_java = move |arena: &mut Arena, subject| {
-        let (address, authority) = protected(arena, subject)?;
+    let by_java = move |testbed: &mut Testbed, subject| {
+        let (address, authority) = protected(testbed, subject)?;
         let properties = format!(
             "acks=1 linger.ms=5 batch.size=65536 security.protocol=SSL ssl.truststore.type=PEM \
              ssl.truststore.location={}",
             authority.display()
         );
         let properties: Vec<String> = properties.splitn(6, ' ').map(str::to_owned).collect();
-        java.run(arena, subject, address, &properties)
+        java.run(testbed, subject, address, &properties)
     };
     let requests = plan.amount(16_000);
-    let prepared = move |arena: &mut Arena, subject| {
-        let topic = arena.fresh_topic(subject, 1, &[])?;
-        let (address, authority) = protected(arena, subject)?;
-        let mut client = arena.tools().raw("protected", address, &topic)?;
+    let prepared = move |testbed: &mut Testbed, subject| {
+        let topic = testbed.fresh_topic(subject, 1, &[])?;
+        let (address, authority) = protected(testbed, subject)?;
+        let mut client = testbed.tools().raw("protected", address, &topic)?;
         client.args(["--requests", &requests.to_string(), "--authority"]).arg(authority);
-        arena.measure(subject, client)
+        testbed.measure(subject, client)
     };
     vec![
         case("produce, prepared batches", false, &DEFAULTS, METRICS, prepared)
@@ -79,25 +86,25 @@ fn cases(plan: Plan) -> Vec<Case> {
 }
 
 /// The server's TLS address and CA certificate.
-fn protected(arena: &mut Arena, subject: Subject) -> anyhow::Result<(SocketAddr, PathBuf)> {
-    arena.server(subject)?.seat().protected().context("the server does not speak TLS")
+fn protected(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<(SocketAddr, PathBuf)> {
+    testbed.server(subject)?.identity().protected().context("the server does not speak TLS")
 }
 
 /// Runs a client job over TLS, on a topic prefilled with `filled` records.
 fn run(
-    arena: &mut Arena,
+    testbed: &mut Testbed,
     subject: Subject,
     job: &str,
     filled: u64,
     arguments: &[&str],
     properties: &[&str],
-) -> anyhow::Result<Figures> {
-    let topic = arena.fresh_topic(subject, 1, &[])?;
+) -> anyhow::Result<Metrics> {
+    let topic = testbed.fresh_topic(subject, 1, &[])?;
     if filled > 0 {
-        fill(arena, subject, &topic, filled)?;
+        fill(testbed, subject, &topic, filled)?;
     }
-    let (address, authority) = protected(arena, subject)?;
-    let mut client = arena.tools().client(job, address, &topic);
+    let (address, authority) = protected(testbed, subject)?;
+    let mut client = testbed.tools().client(job, address, &topic);
     client.args(arguments);
     let authority = format!("ssl.ca.location={}", authority.display());
     for flag in ["-X", "-C"] {
@@ -106,5 +113,5 @@ fn run(
     for property in properties {
         client.args(["-X", property]);
     }
-    arena.measure(subject, client)
+    testbed.measure(subject, client)
 }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::idempotence::loss;
-use crate::arena::{Arena, derive};
-use crate::metric::Figures;
+use crate::metric::Metrics;
 use crate::raw::{Client, Coordinated};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::stats::median;
 use crate::subject::Subject;
+use crate::testbed::{Testbed, derive};
 
 /// The transactions scenario.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "transactions", title: "Transactions", cases };
@@ -20,8 +20,8 @@ const FAST: &[&str] =
     &["loss_percent", "mb_s", "plain_mb_s", "operations_s", "commit_p50_ms", "cpu_s_gb"];
 
 /// Records per small transaction, and the interval between transactions.
-const EACH: u64 = 10;
-const EACH_MS: u64 = 10;
+const RECORDS_PER_TXN: u64 = 10;
+const TXN_INTERVAL_MS: u64 = 10;
 
 /// Transaction duration in the maximum throughput case.
 const EVERY_MS: u64 = 100;
@@ -30,13 +30,17 @@ const SIZE: u64 = 1024;
 
 fn cases(plan: Plan) -> Vec<Case> {
     let transactions = plan.amount(700);
-    let paced = move |arena: &mut Arena, subject| {
-        keep_transactions_as(arena, subject)?;
-        let load = Load { records: transactions * EACH, every_ms: EACH_MS, each: EACH };
-        load.run(arena, subject)
+    let paced = move |testbed: &mut Testbed, subject| {
+        set_transaction_log_durability(testbed, subject)?;
+        let load = Load {
+            records: transactions * RECORDS_PER_TXN,
+            every_ms: TXN_INTERVAL_MS,
+            each: RECORDS_PER_TXN,
+        };
+        load.run(testbed, subject)
     };
     let records = plan.amount(400_000);
-    let fast = move |arena: &mut Arena, subject| with_and_without(arena, subject, records);
+    let fast = move |testbed: &mut Testbed, subject| with_and_without(testbed, subject, records);
     vec![
         case("ten records per transaction", false, &DEFAULTS, PACED, paced)
             .goal("commit_p50_ms", 0.5)
@@ -57,10 +61,10 @@ struct Load {
 }
 
 impl Load {
-    fn run(self, arena: &mut Arena, subject: Subject) -> anyhow::Result<Figures> {
-        let topic = arena.fresh_topic(subject, 1, &[])?;
-        let address = arena.address(subject)?;
-        let mut client = arena.tools().client("transactions", address, &topic);
+    fn run(self, testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
+        let topic = testbed.fresh_topic(subject, 1, &[])?;
+        let address = testbed.address(subject)?;
+        let mut client = testbed.tools().client("transactions", address, &topic);
         client.args(["--records", &self.records.to_string(), "--size", &SIZE.to_string()]);
         client.args(["--every", &self.every_ms.to_string(), "--each", &self.each.to_string()]);
         for property in [
@@ -74,20 +78,24 @@ impl Load {
         if self.every_ms > 0 {
             client.args(["-X", &format!("transactional.id={topic}")]);
         }
-        arena.measure(subject, client)
+        testbed.measure(subject, client)
     }
 }
 
 /// Sends the same records without, with, with and without transactions, so that drift in the
 /// machine's speed favours neither.
-fn with_and_without(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
-    keep_transactions_as(arena, subject)?;
+fn with_and_without(
+    testbed: &mut Testbed,
+    subject: Subject,
+    records: u64,
+) -> anyhow::Result<Metrics> {
+    set_transaction_log_durability(testbed, subject)?;
     let (mut with, mut without) = (Vec::new(), Vec::new());
     for (at, every_ms) in [0, EVERY_MS, EVERY_MS, 0].into_iter().enumerate() {
         if at > 0 {
-            arena.clean()?;
+            testbed.clean()?;
         }
-        let figures = Load { records, every_ms, each: 0 }.run(arena, subject)?;
+        let figures = Load { records, every_ms, each: 0 }.run(testbed, subject)?;
         if every_ms > 0 { with.push(figures) } else { without.push(figures) }
     }
     let (mut figures, plain) = (joined(&with), joined(&without));
@@ -97,10 +105,10 @@ fn with_and_without(arena: &mut Arena, subject: Subject, records: u64) -> anyhow
 }
 
 /// Combines runs: sums their totals, derives the rates, and takes the median commit p50.
-fn joined(runs: &[Figures]) -> Figures {
+fn joined(runs: &[Metrics]) -> Metrics {
     let column =
         |key: &str| -> Vec<f64> { runs.iter().filter_map(|run| run.get(key).copied()).collect() };
-    let mut figures = Figures::new();
+    let mut figures = Metrics::new();
     for key in [
         "bytes",
         "records",
@@ -120,8 +128,8 @@ fn joined(runs: &[Figures]) -> Figures {
 
 /// Gives `__transaction_state` the subject's durability. Kafka does not fsync it, but Keld does by
 /// default.
-fn keep_transactions_as(arena: &mut Arena, subject: Subject) -> anyhow::Result<()> {
-    let mut client = Client::connect(arena.address(subject)?)?;
+fn set_transaction_log_durability(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<()> {
+    let mut client = Client::connect(testbed.address(subject)?)?;
     client.wait_for_coordinator(Coordinated::Producer("bench"), Duration::from_mins(1))?;
     match subject.topic_options() {
         [] => Ok(()),
@@ -136,7 +144,7 @@ mod tests {
     #[test]
     fn runs_are_joined_by_their_sums() {
         let run = |seconds: f64, commit: f64| {
-            Figures::from([
+            Metrics::from([
                 ("bytes".to_owned(), 3e8),
                 ("seconds".to_owned(), seconds),
                 ("commit_p50_ms".to_owned(), commit),

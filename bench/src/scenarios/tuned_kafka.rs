@@ -31,7 +31,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             true,
             &COMPARISONS,
             METRICS,
-            move |arena, subject| load.run(arena, subject),
+            move |testbed, subject| load.run(testbed, subject),
         )
         .half_the_rounds(plan)
         .memory(load.bytes()),
@@ -40,7 +40,7 @@ fn cases(plan: Plan) -> Vec<Case> {
             true,
             &COMPARISONS,
             RAW_METRICS,
-            move |arena, subject| raw.run(arena, subject),
+            move |testbed, subject| raw.run(testbed, subject),
         )
         .half_the_rounds(plan)
         .memory(raw.bytes()),

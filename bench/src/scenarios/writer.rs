@@ -6,9 +6,9 @@ use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 
 use anyhow::{Context, bail};
 
-use crate::arena::last_object;
 use crate::cluster::Cluster;
-use crate::metric::Figures;
+use crate::metric::Metrics;
+use crate::testbed::last_object;
 use crate::timeline::Timeline;
 use crate::tools::Tools;
 
@@ -58,7 +58,7 @@ impl Writer {
     }
 
     /// Stops the client and returns its metrics, including the ack timeline.
-    pub(super) fn finish(mut self) -> anyhow::Result<Figures> {
+    pub(super) fn finish(mut self) -> anyhow::Result<Metrics> {
         drop(self.input.take());
         let lines: Vec<String> = self.output.by_ref().lines().collect::<Result<_, _>>()?;
         let status = self.child.wait()?;
@@ -66,7 +66,7 @@ impl Writer {
             bail!("the writer ended with {status}");
         }
         let text = lines.join("\n");
-        let mut figures = last_object(&text).context("the writer printed no figures")?;
+        let mut figures = last_object(&text).context("the writer printed no results")?;
         let mark = figures.remove("mark_us").context("no mark")?;
         // The client's clock starts at 0, and `u32` microseconds last over an hour.
         Timeline::read(&self.times, mark as u32)?.describe(&mut figures)?;

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::cargo::cargo;
 use crate::package::{self, BINARY as KELD};
-use crate::test::say;
+use crate::test::print_line;
 
 const DIRECTORY: &str = "target/bench/tools";
 const RESULTS: &str = "docs/benchmarks/data/tools.jsonl";
@@ -21,7 +21,7 @@ const RESULTS: &str = "docs/benchmarks/data/tools.jsonl";
 const GIGABYTES: u64 = 5;
 
 /// The disk's idle time before each command that writes.
-const REST: Duration = Duration::from_secs(30);
+const DISK_IDLE_TIME: Duration = Duration::from_secs(30);
 
 /// A dedicated broker, killed on drop.
 struct Broker {
@@ -124,13 +124,13 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
     ] {
         let (_, seconds) = if what.starts_with("topic") {
             #[expect(clippy::disallowed_methods, reason = "a real disk takes real time")]
-            std::thread::sleep(REST);
+            std::thread::sleep(DISK_IDLE_TIME);
             with_memory(gigabytes, || broker.run(&line))?
         } else {
             broker.run(&line)?
         };
         let rate = bytes as f64 / 1e6 / seconds;
-        say(&format!("{what:<26} {seconds:>7.2} s {rate:>8.0} MB/s"));
+        print_line(&format!("{what:<26} {seconds:>7.2} s {rate:>8.0} MB/s"));
         let topic_gb = bytes as f64 / 1e9;
         let run = json!({"command": what, "seconds": seconds, "mb_s": rate, "topic_gb": topic_gb});
         results += &format!("{run}\n");
@@ -139,7 +139,7 @@ pub(super) fn run(arguments: &[String]) -> Result<()> {
         let same = broker.sum("records", partition)? == broker.sum("copy", partition)?;
         ensure!(same, "partition {partition} differs after save and load");
     }
-    say("the loaded copy has every record, with its offset and timestamp");
+    print_line("the loaded copy has every record, with its offset and timestamp");
     fs::write(RESULTS, results).context(RESULTS)?;
     drop(broker);
     Ok(fs::remove_dir_all(DIRECTORY)?)

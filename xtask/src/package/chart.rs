@@ -9,13 +9,13 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, ensure};
 use serde_json::Value;
 
-use super::{Content, FOLDER, VERSION, finish, output};
-use crate::test::say;
+use super::{Content, DIRECTORY, VERSION, finish, output};
+use crate::test::print_line;
 
 const CHART: &str = "packaging/chart";
 
 /// The `--set` values to test. Each changes which objects the chart renders.
-const TRIALS: [&str; 6] = [
+const TEST_VALUES: [&str; 6] = [
     "nodes=3",
     "nodes=1,storage.className=fast,config.log\\.retention\\.ms=86400000",
     "brokers=2,listeners.external.enabled=true,listeners.external.host=n{index}.example.com",
@@ -30,8 +30,8 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     for line in [format!("version: {VERSION}\n"), format!("appVersion: \"{VERSION}\"\n")] {
         ensure!(about.contains(&line), "{CHART}/Chart.yaml has no line `{}`", line.trim_end());
     }
-    fs::create_dir_all(FOLDER)?;
-    let package = Path::new(FOLDER).join(format!("keld-{version}.tgz"));
+    fs::create_dir_all(DIRECTORY)?;
+    let package = Path::new(DIRECTORY).join(format!("keld-{version}.tgz"));
     let mut tar = Command::new("tar");
     tar.args(["--create", "--gzip", "--sort=name", "--mtime=@0", "--owner=0", "--group=0"]);
     tar.args(["--transform", "s,^chart,keld,", "--directory", "packaging", "--file"]);
@@ -44,11 +44,11 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
 pub(super) fn test(content: &Content<'_>) -> anyhow::Result<()> {
     let package = pack(content)?;
     let Some(helm) = crate::setup::helm()? else {
-        say("NOT RUN: neither helm nor micromamba, which installs it, is on the path");
+        print_line("NOT RUN: neither helm nor micromamba, which installs it, is on the path");
         return Ok(());
     };
     output(Command::new(&helm).args(["lint", "--strict", CHART]))?;
-    for values in TRIALS {
+    for values in TEST_VALUES {
         let mut template = Command::new(&helm);
         template.args(["template", "trial", "--namespace", "stream", "--set", values]);
         let objects =
@@ -61,7 +61,7 @@ pub(super) fn test(content: &Content<'_>) -> anyhow::Result<()> {
         for set in of_kind("StatefulSet") {
             format_as(content.binary, shared, set).with_context(|| values.to_owned())?;
         }
-        say(&format!("{values}: {} objects", objects.as_array().map_or(0, Vec::len)));
+        print_line(&format!("{values}: {} objects", objects.as_array().map_or(0, Vec::len)));
     }
     Ok(())
 }
@@ -91,7 +91,7 @@ fn format_as(binary: &Path, shared: &str, set: &Value) -> anyhow::Result<()> {
             (variable, value.replace("$(POD_NAME)", &format!("{name}-0")))
         })
         .collect();
-    let folder = Path::new(FOLDER).join("chart-node");
+    let folder = Path::new(DIRECTORY).join("chart-node");
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
     }

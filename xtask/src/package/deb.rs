@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::tree::{Completions, Tree};
-use super::{Content, FOLDER, finish, output};
+use super::{Content, DIRECTORY, finish, output};
 
 const COMPLETIONS: Completions = Completions { zsh: "usr/share/zsh/vendor-completions/_keld" };
 
@@ -26,7 +26,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
          One binary: broker, controller, schema registry, and the tools for them.\n"
     );
     tree.file("DEBIAN/control", control.as_bytes(), 0o644)?;
-    let package = Path::new(FOLDER).join(format!("keld_{version}_{architecture}.deb"));
+    let package = Path::new(DIRECTORY).join(format!("keld_{version}_{architecture}.deb"));
     let level = if content.is_quick { "-z1" } else { "-z9" };
     let mut pack = Command::new("dpkg-deb");
     pack.args(["--build", "--root-owner-group", "-Zgzip", level]).arg(&tree.root).arg(&package);

@@ -13,13 +13,13 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use super::tree::{Tree, scripts};
-use super::{Content, FOLDER, finish, output};
+use super::{Content, DIRECTORY, finish, output};
 
 /// The node's user and group. Other Kafka images use the same IDs, so their volumes stay writable.
 const USER: &str = "1000:1000";
 
 /// Where the images of Apache and Bitnami keep their scripts.
-const SCRIPT_FOLDERS: [&str; 2] = ["opt/kafka/bin", "opt/bitnami/kafka/bin"];
+const SCRIPT_DIRECTORIES: [&str; 2] = ["opt/kafka/bin", "opt/bitnami/kafka/bin"];
 
 /// The data directories of the Apache and Bitnami images, owned by `USER`.
 const DATA: [&str; 3] = ["var/lib/kafka/data", "bitnami/kafka", "bitnami/kafka/data"];
@@ -30,7 +30,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     fill(&system, content.binary)?;
     let program = Tree::new("image-program")?;
     program.program(content.binary)?;
-    for folder in SCRIPT_FOLDERS {
+    for folder in SCRIPT_DIRECTORIES {
         for script in scripts(content.binary)? {
             program.link(&format!("{folder}/{script}.sh"), "/usr/bin/keld")?;
         }
@@ -71,7 +71,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     {
         layout.file(name, &serde_json::to_vec(&value)?, 0o644)?;
     }
-    let package = Path::new(FOLDER).join(format!("keld_{version}_{}.oci.tar", architecture()));
+    let package = Path::new(DIRECTORY).join(format!("keld_{version}_{}.oci.tar", architecture()));
     tar(&package, &layout.root, &["--owner=0", "--group=0", "."])?;
     Ok(package)
 }

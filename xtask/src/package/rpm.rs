@@ -8,12 +8,12 @@ use std::process::Command;
 use anyhow::Context;
 
 use super::tree::{Completions, Tree};
-use super::{Content, FOLDER, output};
+use super::{Content, DIRECTORY, output};
 
 const COMPLETIONS: Completions = Completions { zsh: "usr/share/zsh/site-functions/_keld" };
 
 /// Disables the post-processing of files by `rpmbuild`.
-const AS_IT_IS: &str = "\
+const NO_POST_PROCESSING: &str = "\
 %global __os_install_post %{nil}
 %global debug_package %{nil}
 %global _build_id_links none
@@ -26,7 +26,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     let rpmbuild = crate::setup::rpmbuild()?;
     let version = content.version;
     let tree = Tree::of_packages(&format!("keld-{version}-rpm"), content, COMPLETIONS)?;
-    let folder = Path::new(FOLDER).canonicalize()?;
+    let folder = Path::new(DIRECTORY).canonicalize()?;
     let spec = folder.join(format!("keld-{version}.spec"));
     fs::write(&spec, specification(content, &tree)?)?;
     let name = format!("keld-{version}-1.{}.rpm", std::env::consts::ARCH);
@@ -37,13 +37,13 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
     build.args(define("_rpmdir", &folder.display().to_string()));
     build.args(define("_rpmfilename", &name));
     output(build.arg(&spec))?;
-    Ok(Path::new(FOLDER).join(name))
+    Ok(Path::new(DIRECTORY).join(name))
 }
 
 fn specification(content: &Content<'_>, tree: &Tree) -> anyhow::Result<String> {
     let level = if content.is_quick { 1 } else { 9 };
     let mut text = format!(
-        "{AS_IT_IS}%global _binary_payload w{level}.gzdio\n\
+        "{NO_POST_PROCESSING}%global _binary_payload w{level}.gzdio\n\
          Name: keld\nVersion: {}\nRelease: 1\nLicense: Apache-2.0\n\
          Summary: Event streaming platform that speaks Apache Kafka's protocol\n\
          Requires(post): shadow-utils\n\n%description\n\

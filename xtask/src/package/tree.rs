@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-use super::{Content, FOLDER, finish, output};
+use super::{Content, DIRECTORY, finish, output};
 
 /// The install paths of shell completions that differ between distributions.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +24,7 @@ pub(super) struct Tree {
 impl Tree {
     /// Creates an empty tree under `target/package`.
     pub(super) fn new(name: &str) -> anyhow::Result<Self> {
-        let root = Path::new(FOLDER).join(name);
+        let root = Path::new(DIRECTORY).join(name);
         if root.exists() {
             fs::remove_dir_all(&root).with_context(|| format!("remove {}", root.display()))?;
         }

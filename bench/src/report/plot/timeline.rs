@@ -17,7 +17,7 @@ const HEIGHT: u32 = 200;
 
 /// Upper limit of the y axis. The backlog is acknowledged in one burst, which would flatten the
 /// rest of the curve.
-const MOST: f64 = 3000.0;
+const ACKS_MAX: f64 = 3000.0;
 
 /// A curve's name, its colour and its points.
 type Curve = (&'static str, RGBColor, Vec<(f64, f64)>);
@@ -59,17 +59,17 @@ fn draw(
             .margin(8)
             .x_label_area_size(34)
             .y_label_area_size(64)
-            .build_cartesian_2d(-BEFORE.as_secs_f64()..last.fold(0.0, f64::max), 0.0..MOST)?;
+            .build_cartesian_2d(-BEFORE.as_secs_f64()..last.fold(0.0, f64::max), 0.0..ACKS_MAX)?;
         axes.configure_mesh()
             .x_desc("seconds from the event")
             .light_line_style(WHITE)
             .bold_line_style(BLACK.mix(0.08))
             .draw()?;
-        axes.draw_series([PathElement::new([(0.0, 0.0), (0.0, MOST)], BLACK.stroke_width(1))])?;
+        axes.draw_series([PathElement::new([(0.0, 0.0), (0.0, ACKS_MAX)], BLACK.stroke_width(1))])?;
         for (name, colour, points) in curves {
             let colour = *colour;
             let shown: Vec<(f64, f64)> =
-                points.iter().map(|(at, count)| (*at, count.min(MOST))).collect();
+                points.iter().map(|(at, count)| (*at, count.min(ACKS_MAX))).collect();
             axes.draw_series([PathElement::new(shown, colour.stroke_width(2))])?
                 .label(*name)
                 .legend(move |(x, y)| {

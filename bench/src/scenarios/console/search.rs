@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
-use super::super::support::{BATCH, Beside};
+use super::super::support::{BATCH, BackgroundClient};
 use crate::admin::Admin;
-use crate::arena::{Arena, run_client};
-use crate::console::Visitor;
-use crate::metric::Figures;
+use crate::console::BrowserSession;
+use crate::metric::Metrics;
 use crate::server::{Server, now};
+use crate::testbed::{Testbed, run_client};
 
 const SEARCHED: &str = "searched";
 const WRITTEN: &str = "written";
@@ -22,21 +22,21 @@ const NEEDLE: &str = "needle-in-the-hay";
 const WINDOWS: usize = 21;
 
 /// The distance between hits, and from the last hit to the end.
-const APART_BYTES: u64 = 100_000_000;
+const MATCH_INTERVAL_BYTES: u64 = 100_000_000;
 
-pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
-    let (server, http) = super::node(arena, true)?;
-    let hits = bytes / APART_BYTES;
-    fill(arena, &server, hits)?;
-    let visitor = Visitor::enter(http)?;
+pub(super) fn run(testbed: &mut Testbed, bytes: u64) -> anyhow::Result<Metrics> {
+    let (server, http) = super::node(testbed, true)?;
+    let hits = bytes / MATCH_INTERVAL_BYTES;
+    fill(testbed, &server, hits)?;
+    let visitor = BrowserSession::enter(http)?;
     let (mut quiet, mut beside) = (Vec::new(), Vec::new());
     let (mut searches, mut searching, mut first_hit) = (0, Duration::ZERO, Duration::ZERO);
     // Warm the page cache, which may have lost pages while the topic was written.
     (0..2).try_for_each(|_| visitor.search(SEARCHED, NEEDLE, |_| ()))?;
     for is_searched in [true, false].repeat(WINDOWS) {
-        let mut producer = arena.tools().raw("produce", server.address(), WRITTEN)?;
+        let mut producer = testbed.tools().raw("produce", server.address(), WRITTEN)?;
         producer.args(["--rate", "1000", "--seconds", "2", "--depth", "5", "--acks", "-1"]);
-        let mut producer = Beside::start(producer)?;
+        let mut producer = BackgroundClient::start(producer)?;
         while is_searched && producer.is_running()? {
             let (began, mut found) = (now(), 0);
             visitor.search(SEARCHED, NEEDLE, |told| {
@@ -70,19 +70,19 @@ pub(super) fn run(arena: &mut Arena, bytes: u64) -> anyhow::Result<Figures> {
 }
 
 /// Writes a topic with `hits` matches and flushes it to disk.
-fn fill(arena: &Arena, server: &Server, hits: u64) -> anyhow::Result<()> {
+fn fill(testbed: &Testbed, server: &Server, hits: u64) -> anyhow::Result<()> {
     let mut admin = Admin::connect(server.address())?;
     admin.create_topic(SEARCHED, 4, 1, &[])?;
     admin.create_topic(WRITTEN, 1, 1, &[])?;
-    let needle = tempfile::NamedTempFile::new_in(&arena.tools().scratch)?;
+    let needle = tempfile::NamedTempFile::new_in(&testbed.tools().scratch)?;
     fs::write(&needle, NEEDLE)?;
     for _ in 0..hits {
-        let mut hit = Command::new(&arena.tools().keld);
+        let mut hit = Command::new(&testbed.tools().keld);
         hit.args(["produce", SEARCHED, "-b", &server.address().to_string()]);
         let output = hit.stdin(File::open(&needle)?).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let mut hay = arena.tools().raw("produce", server.address(), SEARCHED)?;
-        hay.args(["--requests", &APART_BYTES.div_ceil(BATCH * 1024).to_string()]);
+        let mut hay = testbed.tools().raw("produce", server.address(), SEARCHED)?;
+        hay.args(["--requests", &MATCH_INTERVAL_BYTES.div_ceil(BATCH * 1024).to_string()]);
         hay.args(["--records", &BATCH.to_string(), "--depth", "5", "--partitions", "4"]);
         run_client(hay)?;
     }

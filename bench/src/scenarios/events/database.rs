@@ -10,19 +10,19 @@ use keld_env::os::free_port;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::Beside;
+use super::ChildProcess;
 use crate::process::complete;
 use crate::server::{now, pause};
 
 const PASSWORD: &str = "measured";
 
 /// Startup timeout.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running PostgreSQL server and its data directory.
 pub(super) struct Database {
     /// Declared first, so that the server stops before its directory is deleted.
-    server: Option<Beside>,
+    server: Option<ChildProcess>,
     programs: PathBuf,
     folder: TempDir,
     port: u16,
@@ -32,7 +32,7 @@ impl Drop for Database {
     /// On SIGQUIT the server reaps its children, so their CPU time is not counted as noise from
     /// other processes.
     fn drop(&mut self) {
-        if let Some(Beside(server)) = &mut self.server
+        if let Some(ChildProcess(server)) = &mut self.server
             && kill_process(Pid::from_child(server), Signal::QUIT).is_ok()
         {
             let _reaped = server.wait();
@@ -63,10 +63,10 @@ impl Database {
         server.args(["-p", &database.port.to_string(), "-c", "listen_addresses=127.0.0.1"]);
         server.args(["-c", "wal_level=logical", "-c", "max_wal_size=4GB", "-c"]);
         server.arg(format!("unix_socket_directories={}", database.folder().display()));
-        database.server = Some(Beside::start(server)?);
+        database.server = Some(ChildProcess::start(server)?);
         let began = now();
         while let Err(error) = database.ask("SELECT 1") {
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 return Err(error.context("PostgreSQL does not answer"));
             }
             pause(Duration::from_millis(20));

@@ -24,11 +24,11 @@ const RECORDS: usize = 63;
 const RECORD_BYTES: usize = 1024;
 
 /// Unacknowledged batches to queue. This exceeds the five in flight, so the next is always ready.
-const AHEAD: usize = 16;
+const QUEUED_BATCHES: usize = 16;
 
 /// `keld-bench raw protected`.
 #[derive(Clone, Debug, Args)]
-pub(super) struct Protected {
+pub(super) struct TlsProduce {
     /// The broker, HOST:PORT.
     #[arg(long)]
     bootstrap: String,
@@ -42,7 +42,7 @@ pub(super) struct Protected {
     requests: usize,
 }
 
-impl Protected {
+impl TlsProduce {
     pub(super) fn run(&self) -> anyhow::Result<Map<String, Value>> {
         let mut properties = Properties::new();
         properties.set("security.protocol", "SSL");
@@ -64,7 +64,7 @@ impl Protected {
             let (began, mut ahead) = (now(), VecDeque::new());
             for _ in 0..requests {
                 ahead.push_back(producer.send_batch(&partition, &batch).await?);
-                if ahead.len() > AHEAD
+                if ahead.len() > QUEUED_BATCHES
                     && let Some(oldest) = ahead.pop_front()
                 {
                     oldest.await?;

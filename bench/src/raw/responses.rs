@@ -16,7 +16,7 @@ impl<'a> Reply<'a> {
     }
 
     fn take(&mut self, length: usize) -> anyhow::Result<&'a [u8]> {
-        let (head, rest) = self.bytes.split_at_checked(length).context("a short answer")?;
+        let (head, rest) = self.bytes.split_at_checked(length).context("a short response")?;
         self.bytes = rest;
         Ok(head)
     }
@@ -45,7 +45,7 @@ impl<'a> Reply<'a> {
     fn one(&mut self, what: &str) -> anyhow::Result<()> {
         match self.i32()? {
             1 => Ok(()),
-            count => bail!("{count} {what} in the answer, one was asked for"),
+            count => bail!("{count} {what} in the response, one was asked for"),
         }
     }
 }

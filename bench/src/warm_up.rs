@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use crate::admin::Admin;
-use crate::arena::run_client;
 use crate::cluster::Cluster;
 use crate::scenario::Plan;
 use crate::server::now;
 use crate::subject::Program;
+use crate::testbed::run_client;
 use crate::tools::Tools;
 
 /// Kafka's warm-up time. The other programs have no JIT.
@@ -24,7 +24,7 @@ const TOPIC: &str = "warming";
 /// once.
 pub(crate) fn up(cluster: &Cluster, tools: &Tools, plan: Plan) -> anyhow::Result<()> {
     let time = match cluster.program() {
-        Program::Ceiling => return Ok(()),
+        Program::NullBroker => return Ok(()),
         Program::Keld | Program::KeldGuarded => Duration::ZERO,
         Program::Kafka | Program::KafkaTuned if plan.quick => KAFKA_QUICK,
         Program::Kafka | Program::KafkaTuned if cluster.nodes().len() > 1 => KAFKA_CLUSTER,

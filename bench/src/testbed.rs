@@ -11,32 +11,32 @@ use serde_json::Value;
 
 use crate::admin::Admin;
 use crate::cluster::Cluster;
-use crate::metric::Figures;
-use crate::probe::{Probe, Reserve};
-use crate::proc::{Cpu, Footprint};
+use crate::metric::Metrics;
+use crate::prefault::{MemoryReserve, Probe};
+use crate::procfs::{Cpu, Footprint};
 use crate::raw::{NewTopic, Replicas};
 use crate::scenario::Plan;
 use crate::server::{Server, now, pause};
 use crate::subject::{Program, Subject};
 use crate::tools::Tools;
-use crate::warm;
+use crate::warm_up;
 
 /// Timeout for a deleted topic's files to disappear.
 const DELETION: Duration = Duration::from_secs(90);
 
 /// Timeout for a new topic's partitions to be served.
-const SERVED: Duration = Duration::from_secs(60);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The longest wait for a server to become idle before a measurement.
 const SETTLING: Duration = Duration::from_secs(9);
 const SETTLING_STEP: Duration = Duration::from_millis(250);
 
 /// The fraction of a core below which a server counts as idle.
-const RESTING: f64 = 0.12;
+const IDLE_CPU_MAX: f64 = 0.12;
 
 /// The shared servers: one node or cluster per program, started on demand.
 #[derive(Debug)]
-pub(crate) struct Arena {
+pub(crate) struct Testbed {
     plan: Plan,
     tools: Tools,
     /// The number of nodes per program.
@@ -48,12 +48,12 @@ pub(crate) struct Arena {
     /// Topics that live as long as a case, by subject and number of partitions.
     kept: BTreeMap<(Subject, u32), String>,
     /// Held between runs; see `probe`.
-    reserve: Reserve,
+    reserve: MemoryReserve,
     /// The shared servers' CPU time at the start of the run.
     at_start: BTreeMap<Program, Cpu>,
 }
 
-impl Arena {
+impl Testbed {
     pub(crate) fn new(plan: Plan, tools: Tools) -> Self {
         Self {
             plan,
@@ -63,7 +63,7 @@ impl Arena {
             topics: Vec::new(),
             topics_made: 0,
             kept: BTreeMap::new(),
-            reserve: Reserve::default(),
+            reserve: MemoryReserve::default(),
             at_start: BTreeMap::new(),
         }
     }
@@ -77,7 +77,7 @@ impl Arena {
     }
 
     /// Sets the number of nodes per program. Stops the servers if it changes.
-    pub(crate) fn seat(&mut self, nodes: usize) {
+    pub(crate) fn identity(&mut self, nodes: usize) {
         if self.nodes != nodes {
             self.clear();
             self.nodes = nodes;
@@ -89,7 +89,7 @@ impl Arena {
         let program = subject.program();
         if !self.servers.contains_key(&program) {
             let cluster = Cluster::start(program, &self.tools, self.nodes, &[])?;
-            warm::up(&cluster, &self.tools, self.plan)?;
+            warm_up::up(&cluster, &self.tools, self.plan)?;
             self.servers.insert(program, cluster);
         }
         self.servers.get_mut(&program).context("just started")
@@ -128,8 +128,8 @@ impl Arena {
         options: &[(&str, &str)],
     ) -> anyhow::Result<String> {
         let name = self.new_topic(subject, partitions, options)?;
-        if subject != Subject::Ceiling {
-            self.cluster(subject)?.wait_until_served(&name, partitions, SERVED)?;
+        if subject != Subject::NullBroker {
+            self.cluster(subject)?.wait_until_served(&name, partitions, LEADER_TIMEOUT)?;
         }
         Ok(name)
     }
@@ -153,7 +153,7 @@ impl Arena {
 
     /// Creates a topic with the durability of `subject` and an explicit replica assignment. It is
     /// deleted after the run.
-    pub(crate) fn placed_topic(
+    pub(crate) fn topic_with_assignment(
         &mut self,
         subject: Subject,
         places: Vec<Vec<i32>>,
@@ -171,13 +171,13 @@ impl Arena {
             configs: options.iter().map(own).collect(),
         };
         cluster.client()?.create_topics(&[topic])?.none()?;
-        cluster.wait_until_served(&name, partitions, SERVED)?;
+        cluster.wait_until_served(&name, partitions, LEADER_TIMEOUT)?;
         self.topics.push((subject.program(), name.clone()));
         Ok(name)
     }
 
     /// The topic that all rounds of the current case share, and whether this call created it.
-    pub(crate) fn kept_topic(
+    pub(crate) fn shared_topic(
         &mut self,
         subject: Subject,
         partitions: u32,
@@ -206,11 +206,11 @@ impl Arena {
 
     /// Runs `client` and returns the metrics from its last JSON line, plus the server's resource
     /// usage and the values from [`derive`].
-    pub(crate) fn measure(&mut self, subject: Subject, client: Command) -> anyhow::Result<Figures> {
+    pub(crate) fn measure(&mut self, subject: Subject, client: Command) -> anyhow::Result<Metrics> {
         let cluster = self.cluster(subject)?;
         let (before, children) = (cluster.cpu()?, Cpu::children()?);
         let mut figures = run_client(client)
-            .with_context(|| format!("the server's last words: {}", cluster.last_words()))?;
+            .with_context(|| format!("the server's last output: {}", cluster.output_tail()))?;
         let used = cluster.cpu()? - before;
         // The client is the only child that ended meanwhile.
         let client = Cpu::children()? - children;
@@ -291,7 +291,7 @@ impl Arena {
 
 /// Whether any directory of the topic's partitions is still there, renamed for deletion or not.
 fn holds(server: &Server, topic: &str) -> anyhow::Result<bool> {
-    if server.program() == Program::Ceiling {
+    if server.program() == Program::NullBroker {
         return Ok(false);
     }
     let prefix = format!("{topic}-");
@@ -305,7 +305,7 @@ fn rest(most: Duration, cpu: &dyn Fn() -> anyhow::Result<Cpu>) -> anyhow::Result
     while began.elapsed() < most {
         let before = cpu()?;
         pause(SETTLING_STEP);
-        if (cpu()? - before).total() < RESTING * SETTLING_STEP.as_secs_f64() {
+        if (cpu()? - before).total() < IDLE_CPU_MAX * SETTLING_STEP.as_secs_f64() {
             break;
         }
     }
@@ -313,7 +313,7 @@ fn rest(most: Duration, cpu: &dyn Fn() -> anyhow::Result<Cpu>) -> anyhow::Result
 }
 
 /// Runs a client and returns the numbers of the last JSON object on its standard output.
-pub(crate) fn run_client(mut command: Command) -> anyhow::Result<Figures> {
+pub(crate) fn run_client(mut command: Command) -> anyhow::Result<Metrics> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
@@ -321,10 +321,10 @@ pub(crate) fn run_client(mut command: Command) -> anyhow::Result<Figures> {
         let errors = String::from_utf8_lossy(&output.stderr);
         bail!("{command:?} ended with {}: {text}{errors}", output.status);
     }
-    last_object(&text).with_context(|| format!("{command:?} printed no figures: {text}"))
+    last_object(&text).with_context(|| format!("{command:?} printed no results: {text}"))
 }
 
-pub(crate) fn last_object(text: &str) -> Option<Figures> {
+pub(crate) fn last_object(text: &str) -> Option<Metrics> {
     let line = text.lines().rev().find(|line| line.starts_with('{'))?;
     let value: Value = serde_json::from_str(line).ok()?;
     let object = value.as_object()?;
@@ -333,7 +333,7 @@ pub(crate) fn last_object(text: &str) -> Option<Figures> {
 
 /// Adds the server's resource usage: `user_s`, `sys_s`, `rss_mb`, `threads`, `descriptors` and
 /// more.
-pub(crate) fn describe(footprint: Footprint, used: Cpu, figures: &mut Figures) {
+pub(crate) fn describe(footprint: Footprint, used: Cpu, figures: &mut Metrics) {
     let mut put = |key: &str, value: f64| figures.insert(key.to_owned(), value);
     put("user_s", used.user);
     put("sys_s", used.system);
@@ -344,19 +344,19 @@ pub(crate) fn describe(footprint: Footprint, used: Cpu, figures: &mut Figures) {
     put("descriptors", footprint.descriptors as f64);
 }
 
-fn client_cpu(figures: &Figures) -> Cpu {
+fn client_cpu(figures: &Metrics) -> Cpu {
     let get = |key: &str| figures.get(key).copied().unwrap_or(0.0);
     Cpu { user: get("client_user_s"), system: get("client_sys_s") }
 }
 
 /// Adds derived metrics: rates from the client's `bytes`, `records`, `requests` and `seconds`, and
 /// CPU cost per GB, record and request. Existing values are kept.
-pub(crate) fn derive(figures: &mut Figures) {
-    let get = |figures: &Figures, key: &str| figures.get(key).copied().filter(|value| *value > 0.0);
+pub(crate) fn derive(figures: &mut Metrics) {
+    let get = |figures: &Metrics, key: &str| figures.get(key).copied().filter(|value| *value > 0.0);
     let cpu = get(figures, "user_s").unwrap_or(0.0) + get(figures, "sys_s").unwrap_or(0.0);
     let client = client_cpu(figures).total();
     let seconds = get(figures, "seconds");
-    let put = |figures: &mut Figures, key: &str, value: f64| {
+    let put = |figures: &mut Metrics, key: &str, value: f64| {
         figures.entry(key.to_owned()).or_insert(value);
     };
     if let Some(bytes) = get(figures, "bytes") {
@@ -389,11 +389,11 @@ pub(crate) fn derive(figures: &mut Figures) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Figures, derive, last_object};
+    use super::{Metrics, derive, last_object};
 
     #[test]
     fn rates_and_costs_follow_from_counts() {
-        let mut figures = Figures::new();
+        let mut figures = Metrics::new();
         for (key, value) in [
             ("bytes", 2e9),
             ("records", 1e6),
@@ -419,7 +419,7 @@ mod tests {
     #[test]
     fn the_last_object_counts() {
         let figures = last_object("{\"a\":1}\nword\n{\"a\":2,\"b\":\"text\"}\n").unwrap();
-        assert_eq!(figures, Figures::from([("a".to_owned(), 2.0)]));
+        assert_eq!(figures, Metrics::from([("a".to_owned(), 2.0)]));
         assert!(last_object("nothing").is_none());
     }
 }

@@ -10,8 +10,8 @@ use keld_record::{BatchBuilder, Compression};
 use serde_json::{Map, Value, json};
 
 use super::engine::{self, Plan};
-use super::loads::Made;
 use super::requests::{self, Payload, Random};
+use super::workloads::Generated;
 
 /// Number of distinct values, which records use in turn.
 const VALUES: usize = 4096;
@@ -40,7 +40,7 @@ pub(super) struct Keyed {
 
 impl Keyed {
     pub(super) fn run(&self) -> anyhow::Result<Map<String, Value>> {
-        let mut maker = Maker::new(self);
+        let mut maker = BatchGenerator::new(self);
         maker.batch()?;
         let requests = self.count.div_ceil(self.records as u64);
         let plan = Plan {
@@ -57,7 +57,7 @@ impl Keyed {
             Ok(made) => *frame = made,
             Err(error) => failure = Some(error),
         };
-        let mut load = Made { frames: vec![Vec::new(); plan.connections], make };
+        let mut load = Generated { frames: vec![Vec::new(); plan.connections], make };
         let outcome = engine::run(plan, &mut load)?;
         if let Some(error) = failure {
             return Err(error).context("cannot make a batch");
@@ -74,14 +74,14 @@ impl Keyed {
     }
 }
 
-struct Maker<'a> {
+struct BatchGenerator<'a> {
     keyed: &'a Keyed,
     random: Random,
     values: Vec<Vec<u8>>,
     turn: usize,
 }
 
-impl<'a> Maker<'a> {
+impl<'a> BatchGenerator<'a> {
     fn new(keyed: &'a Keyed) -> Self {
         let mut random = Random::new();
         let values = (0..VALUES).map(|_| random.value(Payload::Words, keyed.record_size)).collect();

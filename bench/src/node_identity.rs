@@ -22,7 +22,7 @@ const HEAP_SHARED: &str = "512m";
 
 /// A node's ID, ports and cluster membership.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat {
+pub(crate) struct NodeIdentity {
     id: i32,
     port: u16,
     /// The controller port. `None` for a broker-only node.
@@ -36,7 +36,7 @@ pub(crate) struct Seat {
     cluster_id: &'static str,
 }
 
-impl Seat {
+impl NodeIdentity {
     /// Allocates `nodes` combined broker and controller nodes, with IDs starting at 1.
     pub(crate) fn of_cluster(nodes: usize) -> anyhow::Result<Vec<Self>> {
         let ports = free_ports(2 * nodes)?;
@@ -47,7 +47,7 @@ impl Seat {
             .map(|(id, port)| format!("{id}@127.0.0.1:{port}"))
             .collect();
         let voters = voters.join(",");
-        let seat = |((id, port), controller_port): ((i32, &u16), &u16)| Self {
+        let identity = |((id, port), controller_port): ((i32, &u16), &u16)| Self {
             id,
             port: *port,
             controller_port: Some(*controller_port),
@@ -56,11 +56,11 @@ impl Seat {
             protected: None,
             cluster_id: CLUSTER_ID,
         };
-        Ok(ids.zip(&ports).zip(ports.iter().skip(nodes)).map(seat).collect())
+        Ok(ids.zip(&ports).zip(ports.iter().skip(nodes)).map(identity).collect())
     }
 
     /// Allocates a broker-only node that joins this cluster later.
-    pub(crate) fn of_newcomer(&self, id: i32) -> anyhow::Result<Self> {
+    pub(crate) fn new_broker(&self, id: i32) -> anyhow::Result<Self> {
         let port = free_port()?;
         Ok(Self { id, port, controller_port: None, protected: None, ..self.clone() })
     }
@@ -80,8 +80,8 @@ impl Seat {
 
     /// Allocates a single node with a different cluster ID.
     pub(crate) fn of_another_cluster() -> anyhow::Result<Self> {
-        let seat = Self::of_cluster(1)?.pop().context("one seat was asked for")?;
-        Ok(Self { cluster_id: "b3RoZXItb3RoZXItb3RoZQ", ..seat })
+        let identity = Self::of_cluster(1)?.pop().context("one node was requested")?;
+        Ok(Self { cluster_id: "b3RoZXItb3RoZXItb3RoZQ", ..identity })
     }
 
     pub(crate) fn id(&self) -> i32 {
@@ -158,27 +158,28 @@ fn free_ports(count: usize) -> io::Result<Vec<u16>> {
 mod tests {
     use std::path::Path;
 
-    use super::{Program, Seat};
+    use super::{NodeIdentity, Program};
 
-    fn value(seat: &Seat, name: &str) -> String {
-        let text = seat.properties(Program::Kafka, Path::new("/log"));
+    fn value(identity: &NodeIdentity, name: &str) -> String {
+        let text = identity.properties(Program::Kafka, Path::new("/log"));
         let line = text.lines().find_map(|line| line.strip_prefix(&format!("{name}=")));
         line.unwrap_or_else(|| panic!("no {name}")).to_owned()
     }
 
     #[test]
     fn the_nodes_of_a_cluster_name_the_same_voters_and_listen_apart() {
-        let seats = Seat::of_cluster(3).unwrap();
-        let voters = value(&seats[0], "controller.quorum.voters");
+        let identities = NodeIdentity::of_cluster(3).unwrap();
+        let voters = value(&identities[0], "controller.quorum.voters");
         assert_eq!(voters.split(',').count(), 3);
-        for (seat, voter) in seats.iter().zip(voters.split(',')) {
-            assert_eq!(value(seat, "controller.quorum.voters"), voters);
+        for (identity, voter) in identities.iter().zip(voters.split(',')) {
+            assert_eq!(value(identity, "controller.quorum.voters"), voters);
             let (id, address) = voter.split_once('@').unwrap();
-            assert_eq!(value(seat, "node.id"), id);
-            assert!(value(seat, "listeners").ends_with(&format!("CONTROLLER://{address}")));
-            assert_eq!(value(seat, "transaction.state.log.min.isr"), "2");
+            assert_eq!(value(identity, "node.id"), id);
+            assert!(value(identity, "listeners").ends_with(&format!("CONTROLLER://{address}")));
+            assert_eq!(value(identity, "transaction.state.log.min.isr"), "2");
         }
-        let mut ports: Vec<u16> = seats.iter().map(|seat| seat.address().port()).collect();
+        let mut ports: Vec<u16> =
+            identities.iter().map(|identity| identity.address().port()).collect();
         ports.sort_unstable();
         ports.dedup();
         assert_eq!(ports.len(), 3);
@@ -186,10 +187,10 @@ mod tests {
 
     #[test]
     fn one_node_keeps_one_replica_and_a_newcomer_does_not_vote() {
-        let alone = Seat::of_cluster(1).unwrap().remove(0);
+        let alone = NodeIdentity::of_cluster(1).unwrap().remove(0);
         assert_eq!(value(&alone, "offsets.topic.replication.factor"), "1");
         assert_eq!(value(&alone, "transaction.state.log.min.isr"), "1");
-        let newcomer = alone.of_newcomer(4).unwrap();
+        let newcomer = alone.new_broker(4).unwrap();
         assert_eq!(value(&newcomer, "process.roles"), "broker");
         assert!(!value(&newcomer, "listeners").contains("CONTROLLER"));
     }

@@ -41,7 +41,7 @@ impl Lookups {
             idle.push(Connection::open(address)?);
         }
         let duration = Duration::from_secs_f64(self.seconds);
-        let (mut latencies, mut under_way, began) = (Latencies::new(), VecDeque::new(), now());
+        let (mut latencies, mut in_flight, began) = (Latencies::new(), VecDeque::new(), now());
         loop {
             if let Some(mut connection) = idle.pop()
                 && began.elapsed() < duration
@@ -49,12 +49,12 @@ impl Lookups {
             {
                 let asked = now();
                 connection.send(request)?;
-                under_way.push_back((connection, asked));
+                in_flight.push_back((connection, asked));
                 continue;
             }
-            let Some((mut connection, asked)) = under_way.pop_front() else { break };
+            let Some((mut connection, asked)) = in_flight.pop_front() else { break };
             let answer = connection.answer()?;
-            ensure!(answer.status == 200, "a look-up was answered with {}", answer.status);
+            ensure!(answer.status == 200, "a lookup was answered with {}", answer.status);
             latencies.record(asked.elapsed());
             idle.push(connection);
         }

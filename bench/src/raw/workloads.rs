@@ -8,8 +8,8 @@ use anyhow::Context;
 
 use super::engine::Load;
 use super::latency::Latencies;
-use super::replies;
 use super::requests::Template;
+use super::responses;
 use crate::server::now;
 
 /// Cycles through pre-encoded frames: Produce for each partition, Metadata or ApiVersions.
@@ -42,20 +42,20 @@ impl Load for Prepared {
 
     fn answer(&mut self, _connection: usize, body: &[u8], _due: Instant) -> anyhow::Result<i16> {
         match self.kind {
-            Kind::Produce => Ok(replies::produce(body)?.0),
+            Kind::Produce => Ok(responses::produce(body)?.0),
             Kind::Unread => Ok(0),
         }
     }
 }
 
 /// Builds each frame while sending, for workloads in which every request is different.
-pub(super) struct Made<F> {
+pub(super) struct Generated<F> {
     /// One frame per connection, rebuilt for each request, so only one request can be in flight.
     pub(super) frames: Vec<Vec<u8>>,
     pub(super) make: F,
 }
 
-impl<F: FnMut(&mut Vec<u8>)> Load for Made<F> {
+impl<F: FnMut(&mut Vec<u8>)> Load for Generated<F> {
     fn next(&mut self, connection: usize, _due: Instant) -> Option<usize> {
         (self.make)(&mut self.frames[connection]);
         Some(connection)
@@ -66,7 +66,7 @@ impl<F: FnMut(&mut Vec<u8>)> Load for Made<F> {
     }
 
     fn answer(&mut self, _connection: usize, body: &[u8], _due: Instant) -> anyhow::Result<i16> {
-        Ok(replies::produce(body)?.0)
+        Ok(responses::produce(body)?.0)
     }
 }
 
@@ -74,7 +74,7 @@ impl<F: FnMut(&mut Vec<u8>)> Load for Made<F> {
 #[derive(Debug)]
 pub(super) struct Fetches {
     pub(super) waiting: VecDeque<Template>,
-    pub(super) reading: Vec<Option<Reading>>,
+    pub(super) reading: Vec<Option<FetchCursor>>,
     pub(super) bytes: u64,
     pub(super) records: u64,
     /// Restarts at offset 0 after reaching the end, so that reading never finishes.
@@ -83,10 +83,10 @@ pub(super) struct Fetches {
 
 /// A partition being read.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct FetchCursor {
     template: Template,
     offset: i64,
-    under_way: bool,
+    in_flight: bool,
 }
 
 impl Fetches {
@@ -106,14 +106,14 @@ impl Load for Fetches {
         let reading = &mut self.reading[connection];
         if reading.is_none() {
             let template = self.waiting.pop_front()?;
-            *reading = Some(Reading { template, offset: 0, under_way: false });
+            *reading = Some(FetchCursor { template, offset: 0, in_flight: false });
         }
         let reading = reading.as_mut()?;
-        if reading.under_way {
+        if reading.in_flight {
             return None;
         }
         reading.template.set_offset(reading.offset);
-        reading.under_way = true;
+        reading.in_flight = true;
         Some(connection)
     }
 
@@ -122,11 +122,11 @@ impl Load for Fetches {
     }
 
     fn answer(&mut self, connection: usize, body: &[u8], _due: Instant) -> anyhow::Result<i16> {
-        let fetched = replies::fetch(body)?;
+        let fetched = responses::fetch(body)?;
         let Some(reading) = &mut self.reading[connection] else { return Ok(fetched.error) };
-        reading.under_way = false;
+        reading.in_flight = false;
         self.bytes += fetched.records.len() as u64;
-        for batch in replies::batches(fetched.records) {
+        for batch in responses::batches(fetched.records) {
             reading.offset = batch.next_offset;
             self.records += batch.records;
         }
@@ -161,7 +161,7 @@ impl Load for Commits {
     }
 
     fn answer(&mut self, _connection: usize, body: &[u8], _due: Instant) -> anyhow::Result<i16> {
-        replies::offset_commit(body)
+        responses::offset_commit(body)
     }
 }
 
@@ -240,12 +240,12 @@ impl Load for EndToEnd {
 
     fn answer(&mut self, connection: usize, body: &[u8], _due: Instant) -> anyhow::Result<i16> {
         if connection != READER {
-            return Ok(replies::produce(body)?.0);
+            return Ok(responses::produce(body)?.0);
         }
         self.fetching = false;
-        let fetched = replies::fetch(body)?;
+        let fetched = responses::fetch(body)?;
         let now = now();
-        for batch in replies::batches(fetched.records) {
+        for batch in responses::batches(fetched.records) {
             while self.next_offset < batch.next_offset {
                 let due = self.due.get(self.read()).context("a record that was never sent")?;
                 if *due >= self.warm_until {
@@ -261,7 +261,7 @@ impl Load for EndToEnd {
         self.mirror.filter(|_| connection == READER)
     }
 
-    fn is_aside(&self, connection: usize) -> bool {
+    fn is_background(&self, connection: usize) -> bool {
         connection == READER
     }
 
@@ -333,7 +333,7 @@ mod tests {
             warm_until: began,
             mirror: None,
         });
-        assert!(load.is_aside(1) && !load.is_aside(0));
+        assert!(load.is_background(1) && !load.is_background(0));
         load.next(0, began);
         assert!(!load.is_complete());
         assert_eq!(load.next(1, began), Some(1));

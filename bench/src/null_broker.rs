@@ -100,7 +100,7 @@ fn connection(mut stream: TcpStream, shared: &Shared) -> anyhow::Result<()> {
     stream.set_nodelay(true)?;
     let mut buffer = vec![0; SMALL];
     let (mut from, mut to) = (0, 0);
-    let mut answers = Answers::default();
+    let mut answers = Responses::default();
     let mut nowhere = Vec::new();
     let mut at_once = SMALL;
     loop {
@@ -159,13 +159,13 @@ fn drop_bytes(stream: &TcpStream, nowhere: &mut Vec<u8>, mut count: usize) -> an
 
 /// Pending responses, and the records that follow the last one.
 #[derive(Default)]
-struct Answers {
+struct Responses {
     bytes: Vec<u8>,
     /// Bytes of records to send after `bytes`.
     records: usize,
 }
 
-impl Answers {
+impl Responses {
     fn send(&mut self, stream: &mut TcpStream, shared: &Shared) -> anyhow::Result<()> {
         if self.records == 0 {
             if !self.bytes.is_empty() {
@@ -228,7 +228,7 @@ fn put_string(out: &mut Vec<u8>, text: &[u8]) {
     out.extend(text);
 }
 
-fn answer(request: &[u8], shared: &Shared, answers: &mut Answers) -> anyhow::Result<()> {
+fn answer(request: &[u8], shared: &Shared, answers: &mut Responses) -> anyhow::Result<()> {
     let mut cursor = Cursor(request);
     let (api, version, correlation) = (cursor.i16()?, cursor.i16()?, cursor.i32()?);
     cursor.string()?;
@@ -264,7 +264,7 @@ fn answer(request: &[u8], shared: &Shared, answers: &mut Answers) -> anyhow::Res
         }
         CREATE_TOPICS => topics_changed(&mut cursor, true, shared, out)?,
         DELETE_TOPICS => topics_changed(&mut cursor, false, shared, out)?,
-        _ => anyhow::bail!("API {api} is not spoken here"),
+        _ => anyhow::bail!("API {api} is not supported"),
     }
     let length = i32::try_from(out.len() - start - 4 + records)?;
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
@@ -473,10 +473,10 @@ mod tests {
     fn topics_have_the_partitions_they_were_made_with() {
         let (_, mut admin) = broker();
         admin.create_topic("some", 16, 1, &[("retention.ms", "1")]).unwrap();
-        assert_eq!(admin.led("some").unwrap(), 16);
-        assert_eq!(admin.led("other").unwrap(), 1);
+        assert_eq!(admin.partitions_with_leader("some").unwrap(), 16);
+        assert_eq!(admin.partitions_with_leader("other").unwrap(), 1);
         admin.delete_topic("some").unwrap();
-        assert_eq!(admin.led("some").unwrap(), 1);
+        assert_eq!(admin.partitions_with_leader("some").unwrap(), 1);
     }
 
     #[test]
@@ -488,7 +488,7 @@ mod tests {
             let arguments = crate::Arguments::parse_from(common.iter().chain(&words[1..]));
             let crate::Verb::Raw(arguments) = arguments.verb else { panic!("not raw") };
             let line = crate::raw::line(arguments).unwrap();
-            crate::arena::last_object(&serde_json::Value::Object(line).to_string()).unwrap()
+            crate::testbed::last_object(&serde_json::Value::Object(line).to_string()).unwrap()
         };
         let produced = run(&["produce", "--records", "63", "--requests", "40", "--depth", "5"]);
         assert_eq!(produced["records"], 40.0 * 63.0);

@@ -15,7 +15,7 @@ impl Client {
     /// A topic's partitions according to this node. Empty if it does not know the topic.
     fn partitions(&mut self, topic: &str) -> anyhow::Result<Vec<MetadataResponsePartition>> {
         let metadata = self.metadata(&[topic.to_owned()], false)?;
-        let found = metadata.topics.into_iter().next().context("no topic in an answer")?;
+        let found = metadata.topics.into_iter().next().context("no topic in a response")?;
         Ok(if found.error_code.is_none() { found.partitions } else { Vec::new() })
     }
 
@@ -31,16 +31,16 @@ impl Client {
     /// The partitions of a topic that a node leads.
     pub(crate) fn led_by(&mut self, topic: &str, node: i32) -> anyhow::Result<Vec<i32>> {
         let found = self.partitions(topic)?;
-        let led = found.iter().filter(|one| one.leader_id == node);
-        Ok(led.map(|one| one.partition_index).collect())
+        let partitions_with_leader = found.iter().filter(|one| one.leader_id == node);
+        Ok(partitions_with_leader.map(|one| one.partition_index).collect())
     }
 
     /// Counts a node's replicas and in-sync replicas over all topics.
-    pub(crate) fn replicas_of(&mut self, node: i32) -> anyhow::Result<ReplicasOf> {
+    pub(crate) fn replicas_of(&mut self, node: i32) -> anyhow::Result<NodeReplicas> {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         match self.call(request, METADATA_VERSION)? {
-            Response::Metadata(response) => Ok(ReplicasOf::node(&response, node)),
-            other => bail!("not an answer to Metadata: {other:?}"),
+            Response::Metadata(response) => Ok(NodeReplicas::node(&response, node)),
+            other => bail!("unexpected response to Metadata: {other:?}"),
         }
     }
 
@@ -56,7 +56,7 @@ impl Client {
             DescribeQuorumRequest { topics: vec![topic], ..DescribeQuorumRequest::default() };
         let answer = match self.call(request, DESCRIBE_QUORUM_VERSION)? {
             Response::DescribeQuorum(answer) => answer,
-            other => bail!("not an answer to DescribeQuorum: {other:?}"),
+            other => bail!("unexpected response to DescribeQuorum: {other:?}"),
         };
         let quorum = answer
             .topics
@@ -71,12 +71,12 @@ impl Client {
 
 /// A node's replica counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ReplicasOf {
+pub(crate) struct NodeReplicas {
     pub(crate) all: usize,
     pub(crate) in_sync: usize,
 }
 
-impl ReplicasOf {
+impl NodeReplicas {
     fn node(metadata: &MetadataResponse, node: i32) -> Self {
         let partitions = || metadata.topics.iter().flat_map(|topic| &topic.partitions);
         Self {
@@ -108,7 +108,7 @@ mod tests {
             ],
             ..MetadataResponse::default()
         };
-        assert_eq!(ReplicasOf::node(&metadata, 2), ReplicasOf { all: 3, in_sync: 2 });
-        assert_eq!(ReplicasOf::node(&metadata, 4), ReplicasOf { all: 0, in_sync: 0 });
+        assert_eq!(NodeReplicas::node(&metadata, 2), NodeReplicas { all: 3, in_sync: 2 });
+        assert_eq!(NodeReplicas::node(&metadata, 4), NodeReplicas { all: 0, in_sync: 0 });
     }
 }

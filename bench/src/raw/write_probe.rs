@@ -14,17 +14,17 @@ use super::requests::{self, PRODUCE_VERSION};
 use crate::server::pause;
 
 /// A node's ID and address.
-pub(crate) type Place = (i32, SocketAddr);
+pub(crate) type NodeAddress = (i32, SocketAddr);
 
 /// Retries one record per partition until each is acknowledged with `acks=all`.
 #[derive(Debug)]
-pub(crate) struct Acceptance {
+pub(crate) struct WriteProbe {
     topic: String,
     batch: Bytes,
     pending: BTreeSet<i32>,
 }
 
-impl Acceptance {
+impl WriteProbe {
     pub(crate) fn of(topic: &str, partitions: i32) -> anyhow::Result<Self> {
         Ok(Self {
             topic: topic.to_owned(),
@@ -37,9 +37,9 @@ impl Acceptance {
     /// Unreachable nodes are retried.
     pub(crate) fn wait(
         mut self,
-        nodes: &[Place],
+        nodes: &[NodeAddress],
         began: Instant,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<Duration> {
         loop {
             let mut refusal = None;
@@ -53,8 +53,8 @@ impl Acceptance {
                 return Ok(began.elapsed());
             }
             ensure!(
-                began.elapsed() < patience,
-                "{} partitions of {} accept nothing after {patience:?}: {refusal:?}",
+                began.elapsed() < timeout,
+                "{} partitions of {} accept nothing after {timeout:?}: {refusal:?}",
                 self.pending.len(),
                 self.topic
             );
@@ -63,7 +63,7 @@ impl Acceptance {
     }
 
     /// Produces to the pending partitions that a node leads, and returns those that acknowledged.
-    fn ask(&self, (id, address): Place) -> anyhow::Result<BTreeSet<i32>> {
+    fn ask(&self, (id, address): NodeAddress) -> anyhow::Result<BTreeSet<i32>> {
         let mut client = Client::connect(address)?;
         let mut partitions = client.led_by(&self.topic, id)?;
         partitions.retain(|one| self.pending.contains(one));
@@ -73,7 +73,7 @@ impl Acceptance {
         let request = requests::produce_each(&self.topic, &partitions, &self.batch);
         match client.call(request, PRODUCE_VERSION)? {
             Response::Produce(response) => Ok(accepted(&response)),
-            other => bail!("not an answer to Produce: {other:?}"),
+            other => bail!("unexpected response to Produce: {other:?}"),
         }
     }
 }

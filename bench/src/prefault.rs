@@ -35,7 +35,7 @@ const MARGIN: u64 = 3 << 29;
 
 /// The pinned pages that keep their blocks resident.
 #[derive(Debug, Default)]
-pub(crate) struct Reserve(Vec<File>);
+pub(crate) struct MemoryReserve(Vec<File>);
 
 /// The measured page cache write throughput, in GB/s.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -49,7 +49,7 @@ impl Probe {
     }
 }
 
-impl Reserve {
+impl MemoryReserve {
     /// Ensures that `bytes` plus a margin are free and resident, then probes with a file in
     /// `folder`.
     pub(crate) fn take(&mut self, bytes: u64, folder: &Path) -> anyhow::Result<Probe> {
@@ -87,7 +87,7 @@ impl Reserve {
 
 /// Reserves memory for another program. Prints `ready` and exits when standard input closes.
 pub(crate) fn hold(bytes: u64) -> anyhow::Result<()> {
-    let mut reserve = Reserve::default();
+    let mut reserve = MemoryReserve::default();
     reserve.keep(bytes + MARGIN)?;
     println!("ready");
     std::io::stdin().read_to_end(&mut Vec::new())?;

@@ -8,14 +8,14 @@ use anyhow::Context;
 use serde_json::Value;
 
 use super::tree::Tree;
-use super::{Content, FOLDER, Pack, chart, deb, finish, image, output, rpm};
-use crate::test::say;
+use super::{Content, DIRECTORY, Pack, chart, deb, finish, image, output, rpm};
+use crate::test::print_line;
 
 /// The version that packages are upgraded to.
 const NEXT: &str = "999.0.0";
 
 /// Runs a script in its own mount, network and PID namespaces.
-fn alone(script: &str) -> Command {
+fn in_namespaces(script: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--mount", "--net", "--pid", "--fork", "sh", script]);
     command
@@ -24,13 +24,13 @@ fn alone(script: &str) -> Command {
 pub(super) fn run(content: &Content<'_>) -> anyhow::Result<()> {
     let next = Content { version: NEXT, ..*content };
     for (kind, pack) in [("deb", deb::pack as Pack), ("rpm", rpm::pack)] {
-        say(&format!("-- {kind}"));
+        print_line(&format!("-- {kind}"));
         let (package, next) = (pack(content)?, pack(&next)?);
-        finish(alone("packaging/test.sh").arg(kind).args([package, next]))?;
+        finish(in_namespaces("packaging/test.sh").arg(kind).args([package, next]))?;
     }
-    say("-- chart");
+    print_line("-- chart");
     chart::test(content)?;
-    say("-- image");
+    print_line("-- image");
     let client = crate::setup::kcat()?;
     let (root, config) = unpacked(&image::pack(content)?)?;
     let words = |value: &Value| -> Vec<String> {
@@ -43,11 +43,11 @@ pub(super) fn run(content: &Content<'_>) -> anyhow::Result<()> {
             .collect()
     };
     let user = config["User"].as_str().context("the image has a user")?;
-    let mut trial = alone("packaging/test-image.sh");
+    let mut trial = in_namespaces("packaging/test-image.sh");
     trial.arg(&root.root).arg(user).arg(client).args(words(&config["Env"])).arg("--");
     finish(trial.args(words(&config["Cmd"])))?;
     // Free the space of several copies of a large test binary.
-    fs::remove_dir_all(FOLDER).with_context(|| format!("remove {FOLDER}"))
+    fs::remove_dir_all(DIRECTORY).with_context(|| format!("remove {DIRECTORY}"))
 }
 
 /// Unpacks an image's root file system and returns it with the image's config.
