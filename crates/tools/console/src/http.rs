@@ -25,11 +25,12 @@ use crate::assets::ASSETS;
 use crate::broker_access::BrokerAccess;
 use crate::calls::{Call, Command, MOVES_START, MOVES_STOP, find, quoted};
 use crate::csrf::{AllowedHosts, TOKEN_HEADER, cookie, refusal};
+use crate::endpoint::{self, Endpoint};
 use crate::http_error::HttpError;
 use crate::pagination::Pagination;
 use crate::runtime::ConsoleRuntime;
 use crate::sessions::{Session, is_same, secret};
-use crate::{records, users};
+use crate::{endpoints, records, users};
 
 /// Large enough to produce a record of several megabytes again.
 const BODY_BYTES_MAX: usize = 48 << 20;
@@ -202,7 +203,8 @@ async fn read_params(at: &str, head: &Parts, body: Body) -> Result<Map<String, V
         Err(_) if bytes.is_empty() => Map::new(),
         Err(error) => return Err(HttpError::bad_request(format!("the body is not JSON: {error}"))),
     };
-    let has_dry_run = find(at, true).is_some_and(|call| call.takes(DRY_RUN));
+    let has_dry_run = find(at, true).is_some_and(|call| call.takes(DRY_RUN))
+        || endpoints::find(at, true).is_some_and(|endpoint| endpoint.takes(DRY_RUN));
     // Like every switch of a call, `dry_run` may also be the string "true" or "false".
     let is_switch = params.get(DRY_RUN).is_some_and(|value| value == "true" || value == "false");
     let body: &[u8] = if has_dry_run && is_switch { &[] } else { &bytes };
@@ -263,9 +265,10 @@ async fn api(
         }
         ("record", true) => caller.write(params).await,
         ("moves/run", false) => Ok(json!({ "answer": runtime.rebalances.status() })),
-        _ => match users::UserOperation::find(at, is_change) {
-            Some(request) => caller.ask(request, params).await,
-            None => match find(at, is_change) {
+        _ => match (endpoints::find(at, is_change), users::UserOperation::find(at, is_change)) {
+            (Some(endpoint), _) => caller.handle(endpoint, params).await,
+            (None, Some(request)) => caller.ask(request, params).await,
+            (None, None) => match find(at, is_change) {
                 Some(call) if at == MOVES_START => caller.begin(call, &params),
                 Some(call) => {
                     if at == MOVES_STOP {
@@ -406,6 +409,30 @@ impl Caller<'_> {
         let work = async move { begun.end(answer(&env, &line, Vec::new(), lent, stop).await) };
         own.spawn.spawn_on(0, "moves", Box::pin(work));
         Ok(json!({ "command": command.shown, "answer": { "done": "it has begun" } }))
+    }
+
+    /// Runs the endpoint's handler and paginates its report.
+    async fn handle(
+        &self,
+        endpoint: &Endpoint,
+        mut params: Map<String, Value>,
+    ) -> Result<Value, HttpError> {
+        let page = Pagination::of(&mut params).map_err(HttpError::bad_request)?;
+        let params = endpoint.parse(&params)?;
+        let command = endpoint.command(&params, self.broker_access.advertised.as_deref())?;
+        let mut config = self.client().config().clone();
+        config.api_timeout = if endpoint.is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
+        let admin = Admin::new(Client::lazy(self.session.env.clone(), config));
+        let handler = endpoint.handler;
+        // Lists can be long, so they are paginated on the console's thread too.
+        let work = async move {
+            // An operation must not install signal handlers in the node's process.
+            let (_stopper, stop) = Stop::by_wish();
+            let reply = stop.ending(handler(endpoint::Call { admin, params })).await;
+            reply.map(|reply| (page.take(reply.report), reply.notes.join("\n")))
+        };
+        let ((report, total), notes) = self.runtime.run(work).await??;
+        Ok(json!({ "command": command, "answer": report, "total": total, "said": notes }))
     }
 
     /// Runs a command and returns its output.

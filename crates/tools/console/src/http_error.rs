@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use keld_cli::Refused;
 use keld_client::{ApiError, ClientError};
+use keld_ops::failure::Failure;
 use serde_json::{Value, json};
 
 /// An HTTP status with a message and an optional hint.
@@ -38,6 +39,12 @@ impl From<Refused> for HttpError {
         let status =
             if is_misuse { StatusCode::BAD_REQUEST } else { StatusCode::UNPROCESSABLE_ENTITY };
         Self { status, error: message, hint }
+    }
+}
+
+impl From<Failure> for HttpError {
+    fn from(failure: Failure) -> Self {
+        Refused::from(failure).into()
     }
 }
 

@@ -12,6 +12,8 @@ mod assets;
 mod broker_access;
 mod calls;
 mod csrf;
+mod endpoint;
+mod endpoints;
 mod http;
 mod http_error;
 mod pagination;

@@ -1,6 +1,7 @@
 //! Cluster operations that the command line and the console share, with typed reports.
 
 pub mod archive;
+pub mod cluster;
 pub mod diagnostics;
 pub mod failure;
 pub mod files;
@@ -11,9 +12,11 @@ pub mod measure;
 pub mod moment;
 pub mod pipes;
 pub mod registry;
+pub mod report;
 pub mod schemas;
 pub mod search;
 pub mod shared;
 pub mod slow;
 pub mod stop;
+pub mod text;
 pub mod throttle;

@@ -175,6 +175,14 @@ impl Terminal {
         }
     }
 
+    /// Outputs a report of `keld-ops` as JSON.
+    pub fn report(&mut self, report: &impl serde::Serialize) {
+        match serde_json::to_value(report) {
+            Ok(value) => self.json(value),
+            Err(error) => self.with_output(|out| out.failure = Some(error.into())),
+        }
+    }
+
     /// Collects later JSON results as values instead of printing them.
     pub fn keep_values(&mut self) {
         self.values = Some(Vec::new());

@@ -79,6 +79,25 @@ impl Rows {
     }
 }
 
+/// Prints a list of reports: as they are in JSON, or as a table of the fields named in `columns`.
+pub fn print_list<T: serde::Serialize>(
+    console: &mut Terminal,
+    form: Form,
+    columns: &[&'static str],
+    reports: &[T],
+) {
+    if form == Form::Json {
+        return console.report(&reports);
+    }
+    let mut rows = Rows::new(columns);
+    for report in reports {
+        let fields = serde_json::to_value(report).unwrap_or_default();
+        debug_assert!(columns.iter().all(|name| fields.get(name).is_some()), "{columns:?}");
+        rows.push(columns.iter().map(|name| fields[name].clone()).collect());
+    }
+    rows.print(console, form);
+}
+
 /// Prints `text` after `first` with a hanging indent, wrapped at `columns`. `None` disables
 /// wrapping.
 pub fn beside(first: &str, text: &str, columns: Option<usize>) -> String {

@@ -19,9 +19,10 @@ use serde_json::json;
 use super::watch::Watch;
 use super::{Connect, Shown};
 use keld_kafka_tools::scripts::{of_all_brokers, usable};
+use keld_ops::cluster::info;
 use keld_ops::failure::Outcome;
 use keld_terminal::console::Terminal;
-use keld_terminal::output::{Form, Rows};
+use keld_terminal::output::{Form, Rows, print_list};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -125,7 +126,7 @@ pub(super) enum Cluster {
 }
 
 pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Outcome {
-    let (rows, shown) = match verb {
+    match verb {
         Cluster::Health { free_min, connect, shown, watch } => {
             let admin = connect.admin_with(env, &HEALTH_TIMEOUTS)?;
             let form = shown.form();
@@ -157,57 +158,22 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
         Cluster::Drain(verb) => return drain::run(console, env, verb).await,
         Cluster::Rebalance(verb) => return rebalance::run(console, env, verb).await,
         Cluster::Info { connect, shown } => {
-            let cluster = connect.admin(env)?.describe_cluster(true).await?;
-            let mut rows = Rows::new(&["broker", "host", "port", "rack", "fenced", "controller"]);
-            for broker in &cluster.brokers {
-                rows.push(vec![
-                    json!(broker.broker_id),
-                    json!(&*broker.host),
-                    json!(broker.port),
-                    json!(broker.rack.as_deref()),
-                    json!(broker.is_fenced),
-                    json!(broker.broker_id == cluster.controller_id),
-                ]);
-            }
+            let cluster = info::brokers(&connect.admin(env)?).await?;
             if shown.form() == Form::Table {
-                console.line(format!("cluster {}", &*cluster.cluster_id));
+                console.line(format!("cluster {}", cluster.cluster_id));
             }
-            (rows, shown)
+            let columns = ["broker", "host", "port", "rack", "fenced", "controller"];
+            print_list(console, shown.form(), &columns, &cluster.brokers);
         }
         Cluster::Quorum { connect, shown } => {
-            let quorum = connect.admin(env)?.describe_quorum().await?;
-            let mut rows =
-                Rows::new(&["node", "role", "leader", "epoch", "end_offset", "high_watermark"]);
-            for partition in quorum.topics.iter().flat_map(|topic| &topic.partitions) {
-                let voters = partition.current_voters.iter().map(|state| (state, "voter"));
-                let observers = partition.observers.iter().map(|state| (state, "observer"));
-                for (state, role) in voters.chain(observers) {
-                    rows.push(vec![
-                        json!(state.replica_id),
-                        json!(role),
-                        json!(state.replica_id == partition.leader_id),
-                        json!(partition.leader_epoch),
-                        json!(state.log_end_offset),
-                        json!(partition.high_watermark),
-                    ]);
-                }
-            }
-            (rows, shown)
+            let members = info::quorum(&connect.admin(env)?).await?;
+            let columns = ["node", "role", "leader", "epoch", "end_offset", "high_watermark"];
+            print_list(console, shown.form(), &columns, &members);
         }
         Cluster::Features { connect, shown } => {
-            let versions = connect.admin(env)?.describe_features(None).await?;
-            let mut rows = Rows::new(&["feature", "supported_min", "supported_max", "finalized"]);
-            for feature in &versions.supported_features {
-                let finalized =
-                    versions.finalized_features.iter().find(|found| found.name == feature.name);
-                rows.push(vec![
-                    json!(&*feature.name),
-                    json!(feature.min_version),
-                    json!(feature.max_version),
-                    json!(finalized.map_or(0, |found| found.max_version_level)),
-                ]);
-            }
-            (rows, shown)
+            let features = info::features(&connect.admin(env)?).await?;
+            let columns = ["feature", "supported_min", "supported_max", "finalized"];
+            print_list(console, shown.form(), &columns, &features);
         }
         Cluster::Apis { connect, shown } => {
             let mut rows = Rows::new(&["broker", "api", "key", "min", "max", "usable"]);
@@ -223,38 +189,13 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
                     ]);
                 }
             }
-            (rows, shown)
+            rows.print(console, shown.form());
         }
         Cluster::Dirs { connect, shown } => {
-            let brokers = connect.admin(env)?.describe_log_dirs(&[], None).await?;
-            let mut rows = Rows::new(&[
-                "broker",
-                "directory",
-                "error",
-                "replicas",
-                "bytes",
-                "usable",
-                "total",
-            ]);
-            for (broker, dirs) in brokers {
-                for dir in dirs {
-                    let replicas = || dir.topics.iter().flat_map(|topic| &topic.partitions);
-                    let bytes: i64 = replicas()
-                        .fold(0, |sum, replica| sum.saturating_add(replica.partition_size));
-                    rows.push(vec![
-                        json!(broker.get()),
-                        json!(&*dir.log_dir),
-                        json!((!dir.error_code.is_none()).then(|| dir.error_code.to_string())),
-                        json!(replicas().count()),
-                        json!(bytes),
-                        json!(dir.usable_bytes),
-                        json!(dir.total_bytes),
-                    ]);
-                }
-            }
-            (rows, shown)
+            let dirs = info::log_dirs(&connect.admin(env)?).await?;
+            let columns = ["broker", "directory", "error", "replicas", "bytes", "usable", "total"];
+            print_list(console, shown.form(), &columns, &dirs);
         }
-    };
-    rows.print(console, shown.form());
+    }
     Ok(())
 }

@@ -1,0 +1,318 @@
+//! The definition of an API endpoint: its parameters, its handler and the equivalent `keld` command.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::str::FromStr;
+
+use futures_util::future::BoxFuture;
+use keld_client::Admin;
+use keld_ops::failure::Failure;
+use keld_ops::text::shell_quote;
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+/// The result of a handler. `Failure::Usage` becomes status 400 and any other failure 422.
+pub(crate) type Handled = Result<Reply, Failure>;
+
+/// Runs on the console's thread.
+type Handler = fn(Call) -> BoxFuture<'static, Handled>;
+
+/// The input of a handler.
+#[derive(Debug)]
+pub(crate) struct Call {
+    /// Connects as the requesting user, on first use.
+    pub(crate) admin: Admin,
+    pub(crate) params: Params,
+}
+
+/// A report, before pagination.
+#[derive(Debug)]
+pub(crate) struct Reply {
+    /// The response's `answer`.
+    pub(crate) report: Value,
+    /// The response's `said`: the lines that the command prints to standard error.
+    pub(crate) notes: Vec<String>,
+}
+
+/// Serializes a report.
+pub(crate) fn reply(report: impl Serialize) -> Handled {
+    reply_with_notes(report, Vec::new())
+}
+
+/// Serializes a report that comes with warnings or notes.
+pub(crate) fn reply_with_notes(report: impl Serialize, notes: Vec<String>) -> Handled {
+    let report = serde_json::to_value(report)
+        .map_err(|error| Failure::failed(format!("cannot serialize the report: {error}")))?;
+    Ok(Reply { report, notes })
+}
+
+/// An API endpoint.
+#[derive(Debug)]
+pub(crate) struct Endpoint {
+    /// The path below `api/`.
+    pub(crate) path: &'static str,
+    /// Whether it changes state and therefore requires POST.
+    pub(crate) is_change: bool,
+    /// The equivalent subcommand, with its constant options.
+    command: &'static str,
+    params: &'static [Param],
+    /// Whether the equivalent command connects to the cluster and so takes `-b`.
+    connects: bool,
+    pub(crate) handler: Handler,
+}
+
+/// Defines a GET endpoint. `command` is the equivalent subcommand, such as `topic list`.
+pub(crate) const fn get(
+    path: &'static str,
+    command: &'static str,
+    params: &'static [Param],
+    handler: Handler,
+) -> Endpoint {
+    Endpoint { path, is_change: false, command, params, connects: true, handler }
+}
+
+/// Defines a POST endpoint.
+pub(crate) const fn post(
+    path: &'static str,
+    command: &'static str,
+    params: &'static [Param],
+    handler: Handler,
+) -> Endpoint {
+    Endpoint { path, is_change: true, command, params, connects: true, handler }
+}
+
+/// A parameter of an endpoint, and how it appears in the equivalent command.
+#[derive(Debug)]
+pub(crate) struct Param {
+    name: &'static str,
+    syntax: Syntax,
+}
+
+#[derive(Debug)]
+enum Syntax {
+    Positional,
+    Stdin,
+    Option(&'static str),
+    Flag(&'static str),
+}
+
+/// A parameter shown as positional arguments.
+pub(crate) const fn positional(name: &'static str) -> Param {
+    Param { name, syntax: Syntax::Positional }
+}
+
+/// A parameter that the command reads from standard input, shown as the argument `-`.
+pub(crate) const fn stdin(name: &'static str) -> Param {
+    Param { name, syntax: Syntax::Stdin }
+}
+
+/// A parameter shown as `option=value`, once for each value.
+pub(crate) const fn option(name: &'static str, option: &'static str) -> Param {
+    Param { name, syntax: Syntax::Option(option) }
+}
+
+/// A boolean parameter, shown as `option` if it is true.
+pub(crate) const fn flag(name: &'static str, option: &'static str) -> Param {
+    Param { name, syntax: Syntax::Flag(option) }
+}
+
+impl Endpoint {
+    /// Marks an endpoint whose command does not connect to the cluster.
+    pub(crate) const fn offline(mut self) -> Self {
+        self.connects = false;
+        self
+    }
+
+    /// Whether the endpoint has a parameter of this name.
+    pub(crate) fn takes(&self, name: &str) -> bool {
+        self.params.iter().any(|param| param.name == name)
+    }
+
+    /// Validates the names and JSON types of a request's parameters.
+    pub(crate) fn parse(&self, given: &Map<String, Value>) -> Result<Params, Failure> {
+        let names: Vec<&'static str> = self.params.iter().map(|param| param.name).collect();
+        Params::parse(self.path, &names, given)
+    }
+
+    /// The equivalent shell command. `bootstrap` is the address to show after `-b`.
+    pub(crate) fn command(
+        &self,
+        params: &Params,
+        bootstrap: Option<&str>,
+    ) -> Result<String, Failure> {
+        let (mut arguments, mut options) = (Vec::new(), Vec::new());
+        for Param { name, syntax } in self.params {
+            let values = params.texts(name).iter();
+            match syntax {
+                Syntax::Positional => arguments.extend(values.map(String::as_str)),
+                Syntax::Stdin => arguments.push("-"),
+                Syntax::Option(option) => {
+                    options.extend(values.map(|value| format!("{option}={}", shell_quote(value))));
+                }
+                Syntax::Flag(option) => {
+                    options.extend(params.flag(name)?.then(|| (*option).to_owned()));
+                }
+            }
+        }
+        let bootstrap = bootstrap.filter(|_| self.connects);
+        options.extend(bootstrap.map(|bootstrap| format!("-b {}", shell_quote(bootstrap))));
+        let mut words = vec![format!("keld {}", self.command)];
+        // Positional arguments come first, unless one looks like an option.
+        if arguments.iter().any(|word| word.starts_with('-') && *word != "-") {
+            words.append(&mut options);
+            words.push("--".to_owned());
+        }
+        words.extend(arguments.into_iter().map(shell_quote));
+        words.append(&mut options);
+        Ok(words.join(" "))
+    }
+}
+
+/// The parameters of a request. Each is a list of strings, parsed by the accessor that reads it.
+#[derive(Clone, Debug)]
+pub(crate) struct Params(BTreeMap<&'static str, Vec<String>>);
+
+impl Params {
+    /// Reads the parameters `names` of the endpoint at `path`. Any other parameter is an error.
+    pub(crate) fn parse(
+        path: &str,
+        names: &[&'static str],
+        given: &Map<String, Value>,
+    ) -> Result<Self, Failure> {
+        if let Some(name) = given.keys().find(|name| !names.contains(&name.as_str())) {
+            let expected = match names {
+                [] => "it has none".to_owned(),
+                names => format!("expected {}", names.join(", ")),
+            };
+            return Err(Failure::usage(format!("{path} has no parameter `{name}`; {expected}")));
+        }
+        let values = names.iter().map(|name| Ok((*name, strings(name, given.get(*name))?)));
+        values.collect::<Result<_, _>>().map(Self)
+    }
+
+    /// All values of a parameter, possibly none.
+    pub(crate) fn texts(&self, name: &str) -> &[String] {
+        debug_assert!(self.0.contains_key(name), "the endpoint does not declare `{name}`");
+        self.0.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// All values of a parameter, parsed.
+    pub(crate) fn list<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Vec<T>, Failure> {
+        let parse = |text: &String| {
+            text.parse().map_err(|error| {
+                Failure::usage(format!("invalid value `{text}` for `{name}`: {error}"))
+            })
+        };
+        self.texts(name).iter().map(parse).collect()
+    }
+
+    /// Like `list`, but at least one value is required.
+    pub(crate) fn non_empty<T: FromStr<Err: Display>>(
+        &self,
+        name: &str,
+    ) -> Result<Vec<T>, Failure> {
+        Some(self.list(name)?).filter(|values| !values.is_empty()).ok_or_else(|| missing(name))
+    }
+
+    /// The value of a parameter that may be given at most once.
+    pub(crate) fn optional<T: FromStr<Err: Display>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, Failure> {
+        let mut values = self.list(name)?;
+        if values.len() > 1 {
+            return Err(Failure::usage(format!("`{name}` takes only one value")));
+        }
+        Ok(values.pop())
+    }
+
+    /// The value of a parameter that must be given exactly once.
+    pub(crate) fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Failure> {
+        self.optional(name)?.ok_or_else(|| missing(name))
+    }
+
+    /// A boolean parameter. The default is false.
+    pub(crate) fn flag(&self, name: &str) -> Result<bool, Failure> {
+        match self.texts(name).first().map(String::as_str) {
+            Some("true") => Ok(true),
+            None | Some("false" | "") => Ok(false),
+            Some(_) => Err(Failure::usage(format!("`{name}` must be true or false"))),
+        }
+    }
+}
+
+fn missing(name: &str) -> Failure {
+    Failure::usage(format!("`{name}` is missing"))
+}
+
+/// Reads a JSON value as a list of strings. A scalar is a list of one.
+fn strings(name: &str, value: Option<&Value>) -> Result<Vec<String>, Failure> {
+    let string = |value: &Value| match value {
+        Value::String(text) if text.contains('\0') => {
+            Err(Failure::usage(format!("`{name}` contains a NUL character")))
+        }
+        Value::String(text) => Ok(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
+        _ => Err(Failure::usage(format!("`{name}` must be a string or a list of strings"))),
+    };
+    match value {
+        None | Some(Value::Null) => Ok(Vec::new()),
+        Some(Value::Array(values)) => values.iter().map(string).collect(),
+        Some(value) => Ok(vec![string(value)?]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const PARAMS: &[Param] = &[positional("topic"), option("over", "--over"), flag("all", "--all")];
+    const USAGE: Endpoint = get("usage", "topic usage", PARAMS, |_| Box::pin(async { reply(()) }));
+
+    fn parse(params: &Value) -> Result<Params, String> {
+        USAGE.parse(params.as_object().expect("an object")).map_err(|it| it.message().to_owned())
+    }
+
+    #[test]
+    fn the_displayed_command_can_be_pasted_into_a_shell() {
+        for (params, shown) in [
+            (json!({ "topic": ["a", "b c"] }), "a 'b c' -b kafka:9093"),
+            (json!({ "topic": "it's", "all": true }), r"'it'\''s' --all -b kafka:9093"),
+            (json!({ "topic": "-X a=b", "over": 0 }), "--over=0 -b kafka:9093 -- '-X a=b'"),
+        ] {
+            let command = USAGE.command(&parse(&params).expect("valid"), Some("kafka:9093"));
+            assert_eq!(command.expect("valid"), format!("keld topic usage {shown}"));
+        }
+    }
+
+    #[test]
+    fn invalid_parameters_are_named() {
+        for (params, reason) in [
+            (
+                json!({ "topics": "a" }),
+                "usage has no parameter `topics`; expected topic, over, all",
+            ),
+            (json!({ "topic": { "a": 1 } }), "`topic` must be a string or a list of strings"),
+            (json!({ "topic": "a\0" }), "`topic` contains a NUL character"),
+        ] {
+            assert_eq!(parse(&params).expect_err("invalid"), reason);
+        }
+        let params =
+            parse(&json!({ "topic": ["a", "b"], "over": "x", "all": "yes" })).expect("valid");
+        let errors = [
+            params.required::<String>("topic").expect_err("two values"),
+            params.optional::<u32>("over").expect_err("no number"),
+            params.flag("all").expect_err("no boolean"),
+        ];
+        assert_eq!(
+            errors.each_ref().map(Failure::message),
+            [
+                "`topic` takes only one value",
+                "invalid value `x` for `over`: invalid digit found in string",
+                "`all` must be true or false",
+            ]
+        );
+    }
+}

@@ -1,0 +1,16 @@
+//! The endpoints of the console API. Each calls an operation of `keld-ops` and returns its report,
+//! which equals the `-o json` output of the `keld` command that the response names.
+//!
+//! To add one, list it in the `ENDPOINTS` of its area with its parameters and its handler.
+
+mod cluster;
+
+use crate::endpoint::Endpoint;
+
+const AREAS: &[&[Endpoint]] = &[cluster::ENDPOINTS];
+
+/// Looks up the endpoint at a path below `api/`.
+pub(crate) fn find(path: &str, is_change: bool) -> Option<&'static Endpoint> {
+    let mut all = AREAS.iter().copied().flatten();
+    all.find(|endpoint| endpoint.path == path && endpoint.is_change == is_change)
+}

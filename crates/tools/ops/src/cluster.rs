@@ -1,0 +1,3 @@
+//! Cluster operations: brokers, quorum, features and log directories.
+
+pub mod info;

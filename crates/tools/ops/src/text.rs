@@ -1,0 +1,77 @@
+//! Text helpers for messages: shell quoting, plurals and byte sizes.
+
+use std::fmt::{Display, Write as _};
+
+/// Quotes a word for a POSIX shell. Use it for every name in a suggested command.
+///
+/// Control characters are written as `$'\x1b'` escapes, so the result is safe to print and still
+/// names the same object when pasted.
+pub fn shell_quote(word: &str) -> String {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
+    }
+    if !word.contains(char::is_control) {
+        return format!("'{}'", word.replace('\'', r"'\''"));
+    }
+    let mut quoted = String::from("$'");
+    for letter in word.chars() {
+        match letter {
+            '\'' | '\\' => quoted.extend(['\\', letter]),
+            _ if letter.is_control() => {
+                for byte in letter.encode_utf8(&mut [0; 4]).bytes() {
+                    // Writing to a `String` cannot fail.
+                    write!(quoted, "\\x{byte:02x}").ok();
+                }
+            }
+            _ => quoted.push(letter),
+        }
+    }
+    quoted + "'"
+}
+
+/// Formats a count with a noun that has a regular plural: `1 topic`, `2 topics`.
+pub fn plural(count: impl Display, noun: &str) -> String {
+    let count = count.to_string();
+    let suffix = if count == "1" { "" } else { "s" };
+    format!("{count} {noun}{suffix}")
+}
+
+/// Formats a size with a binary prefix, such as `4.77 MiB`.
+pub fn human_bytes(bytes: u64) -> String {
+    const PREFIXES: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
+    match (bytes.checked_ilog(1024).unwrap_or_default() as usize).checked_sub(1) {
+        None => format!("{bytes} B"),
+        Some(at) => {
+            format!("{:.2} {}B", bytes as f64 / (1024_u64 << (10 * at)) as f64, PREFIXES[at])
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quoted_word_is_one_shell_argument() {
+        for (word, quoted) in [
+            ("orders.eu", "orders.eu"),
+            ("", "''"),
+            ("a; rm $HOME", "'a; rm $HOME'"),
+            ("it's", r"'it'\''s'"),
+            ("a\x1b[2J'\\\n\u{9b}", r"$'a\x1b[2J\'\\\x0a\xc2\x9b'"),
+        ] {
+            assert_eq!(shell_quote(word), quoted);
+        }
+    }
+
+    #[test]
+    fn counts_and_sizes_are_formatted() {
+        assert_eq!(
+            [0, 1, 2].map(|count| plural(count, "topic")),
+            ["0 topics", "1 topic", "2 topics"]
+        );
+        let sizes = [0, 1023, 1024, 5_000_000, u64::MAX].map(human_bytes);
+        assert_eq!(sizes, ["0 B", "1023 B", "1.00 KiB", "4.77 MiB", "16.00 EiB"]);
+    }
+}
