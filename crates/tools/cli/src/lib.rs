@@ -32,7 +32,6 @@ pub use keld_ops::registry::{OpenRegistry, RegistryCall, RegistryRefusal, Schema
 pub use keld_ops::stop::{Stop, StopSignals, Stopper};
 pub use keld_terminal::console::{Buffer, Terminal};
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
-pub use verbs::{RecordChunk, RecordQuery, Records, Tail, write_record};
 
 use keld_kafka_tools::scripts::Script;
 

@@ -31,7 +31,6 @@ use keld_config::Scope;
 use keld_env::Env;
 use keld_types::TopicName;
 
-pub use self::consume::{RecordChunk, RecordQuery, Records, Tail, write_record};
 use crate::CliBackends;
 use crate::profiles;
 use keld_ops::failure::{Failure, Outcome};

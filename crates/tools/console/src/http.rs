@@ -15,10 +15,11 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use keld_cli::{CliBackends, CommandOutput, Stop, answer, write_record};
+use keld_cli::{CliBackends, CommandOutput, Stop, answer};
 use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
+use keld_ops::records::{SchemaEncoding, write_record};
 use serde_json::{Map, Value, json};
 
 use crate::assets::ASSETS;
@@ -485,11 +486,9 @@ impl Caller<'_> {
         let command =
             format!("keld produce {} -J{bootstrap} <<< {}", quoted(&topic), quoted(&line));
         let is_asked = |name: &str| params.get(name) == Some(&json!(true));
-        let by_schema = [("key", is_asked("key_by_schema")), ("value", is_asked("by_schema"))];
-        let by_schema: Vec<&str> =
-            by_schema.into_iter().filter_map(|(part, is)| is.then_some(part)).collect();
+        let encoding = SchemaEncoding { key: is_asked("key_by_schema"), value: is_asked("by_schema") };
         let client = self.client();
-        let work = async move { write_record(&client, &topic, line.as_bytes(), &by_schema).await };
+        let work = async move { write_record(&client, &topic, line.as_bytes(), encoding).await };
         Ok(json!({ "command": command, "answer": self.runtime.run(work).await?? }))
     }
 }

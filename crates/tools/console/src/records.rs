@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `begin` | the equivalent command, and the partitions that are unavailable |
 //! | `records` | records and progress; the event id is the position to resume from |
-//! | `http_error` | an error; a live tail keeps retrying |
+//! | `trouble` | an error; a live tail keeps retrying |
 //! | `end` | the page is complete |
 
 use std::convert::Infallible;
@@ -15,12 +15,14 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
-use keld_cli::{RecordChunk, RecordQuery, Records, Refused, Tail};
 use keld_client::Client;
+use keld_ops::failure::Failure;
+use keld_ops::records::{RecordChunk, RecordQuery, Records, Tail};
+use keld_ops::text::shell_quote;
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::calls::{quoted, takes_all};
+use crate::endpoint::Params;
 use crate::http_error::HttpError;
 use crate::runtime::ConsoleRuntime;
 use crate::search_pool::SearchPool;
@@ -45,7 +47,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// A parsed `api/records` request.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordsRequest {
-    wanted: RecordQuery,
+    query: RecordQuery,
     is_live: bool,
     shown: String,
 }
@@ -69,30 +71,22 @@ impl RecordsRequest {
             "bytes",
             "live",
         ];
-        takes_all("records", &NAMES, params).map_err(HttpError::bad_request)?;
+        let params = Params::parse("records", &NAMES, params)?;
         let texts = |name: &str| -> Vec<String> {
-            let all = match params.get(name) {
-                Some(Value::Array(all)) => all.clone(),
-                other => other.cloned().into_iter().collect(),
-            };
-            let text = |value: Value| match value {
-                Value::String(text) => text,
-                other => other.to_string(),
-            };
-            all.into_iter().map(text).filter(|text| !text.is_empty()).collect()
+            params.texts(name).iter().filter(|text| !text.is_empty()).cloned().collect()
         };
         let text = |name: &str| texts(name).pop();
         let is = |name: &str| text(name).is_some_and(|text| text == "true");
         let number = |name: &str| {
             let read = |text: String| text.parse::<usize>();
             let number = text(name).map(read).transpose();
-            number.map_err(|_| HttpError::bad_request(format!("`{name}` is a number")))
+            number.map_err(|_| HttpError::bad_request(format!("`{name}` must be a number")))
         };
         let partition = number("partition")?.map(i32::try_from).transpose();
-        let wanted = RecordQuery {
+        let query = RecordQuery {
             topic: text("topic").ok_or_else(|| HttpError::bad_request("`topic` is missing"))?,
             partition: partition
-                .map_err(|_| HttpError::bad_request("there is no such partition"))?,
+                .map_err(|_| HttpError::bad_request("`partition` is out of range"))?,
             from: text("from").unwrap_or_else(|| "newest".to_owned()),
             after: text("after").or_else(|| last_event.map(str::to_owned)),
             patterns: texts("find"),
@@ -103,8 +97,8 @@ impl RecordsRequest {
             bytes_max: number("bytes")?.unwrap_or(BYTES).min(BYTES_MAX),
         };
         let is_live = is("live");
-        let shown = shown(&wanted, is_live, bootstrap);
-        Ok(Self { wanted, is_live, shown })
+        let shown = shown(&query, is_live, bootstrap);
+        Ok(Self { query, is_live, shown })
     }
 
     /// Starts the search or tail and returns the streaming response.
@@ -165,22 +159,22 @@ impl RecordsRequest {
         };
         let last = match ended {
             Ok(()) => event("end", None, &json!({})),
-            Err(refused) => event("trouble", None, &HttpError::from(refused).json()),
+            Err(failure) => event("trouble", None, &HttpError::from(failure).json()),
         };
         // Sending fails only if the client has disconnected.
         events.send(last).await.ok();
     }
 
     /// Sends one page of records. Runs on the search's own threads.
-    async fn page(self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Refused> {
-        let is_search = is_search(&self.wanted);
-        let mut records = Records::open(client, &self.wanted).await?;
+    async fn page(self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Failure> {
+        let is_search = is_search(&self.query);
+        let mut records = Records::open(client, &self.query).await?;
         let missing: Vec<String> = records.missing().collect();
         let begin = json!({ "command": self.shown, "missing": missing });
         let mut is_connected = events.send(event("begin", None, &begin)).await.is_ok();
-        while is_connected && let Some(piece) = records.next().await? {
-            is_connected = events.send(records_event(&piece)).await.is_ok();
-            if is_search && piece.bytes > SHORT_BYTES_MAX {
+        while is_connected && let Some(chunk) = records.next().await? {
+            is_connected = events.send(records_event(&chunk)).await.is_ok();
+            if is_search && chunk.bytes > SHORT_BYTES_MAX {
                 SearchPool::lower_priority(client.env()).await;
             }
         }
@@ -192,14 +186,14 @@ impl RecordsRequest {
         mut self,
         client: &Client,
         events: &mpsc::Sender<Bytes>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Failure> {
         let begin = json!({ "command": self.shown, "missing": [] });
         let mut is_connected = events.send(event("begin", None, &begin)).await.is_ok();
         let clock = &client.env().clock;
         while is_connected {
             let error = match self.tail(client, events).await {
                 Ok(()) => return Ok(()),
-                Err(error) if error.is_misuse => return Err(error),
+                Err(error @ Failure::Usage(_)) => return Err(error),
                 Err(error) => error,
             };
             is_connected =
@@ -209,28 +203,24 @@ impl RecordsRequest {
         Ok(())
     }
 
-    async fn tail(&mut self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Refused> {
-        let mut tail = Tail::open(client, &self.wanted).await?;
+    async fn tail(&mut self, client: &Client, events: &mpsc::Sender<Bytes>) -> Result<(), Failure> {
+        let mut tail = Tail::open(client, &self.query).await?;
         loop {
-            let piece = tail.next().await?;
-            self.wanted.after.clone_from(&piece.next);
-            if events.send(records_event(&piece)).await.is_err() {
+            let chunk = tail.next().await?;
+            self.query.after.clone_from(&chunk.next);
+            if events.send(records_event(&chunk)).await.is_err() {
                 return Ok(());
             }
         }
     }
 }
 
-fn is_search(wanted: &RecordQuery) -> bool {
-    !wanted.patterns.is_empty() || !wanted.conditions.is_empty()
+fn is_search(query: &RecordQuery) -> bool {
+    !query.patterns.is_empty() || !query.conditions.is_empty()
 }
 
-fn records_event(piece: &RecordChunk) -> Bytes {
-    let data = json!({
-        "records": piece.records, "looked": piece.looked, "bytes": piece.bytes, "left": piece.left,
-        "all": piece.all, "skipped": piece.skipped, "next": piece.next,
-    });
-    event("records", piece.next.as_deref(), &data)
+fn records_event(chunk: &RecordChunk) -> Bytes {
+    event("records", chunk.next.as_deref(), &json!(chunk))
 }
 
 /// Formats an event. Compact JSON has no line breaks, which would end the event.
@@ -240,21 +230,21 @@ fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
 }
 
 /// The command that prints the same records.
-fn shown(wanted: &RecordQuery, is_live: bool, bootstrap: Option<&str>) -> String {
-    let mut words = vec!["keld consume".to_owned(), quoted(&wanted.topic)];
-    words.extend(wanted.partition.map(|partition| format!("-p {partition}")));
-    let is_search = is_search(wanted);
-    match (is_live, &*wanted.from) {
+fn shown(query: &RecordQuery, is_live: bool, bootstrap: Option<&str>) -> String {
+    let mut words = vec!["keld consume".to_owned(), shell_quote(&query.topic)];
+    words.extend(query.partition.map(|partition| format!("-p {partition}")));
+    let is_search = is_search(query);
+    match (is_live, &*query.from) {
         (true, _) => words.extend(is_search.then(|| "-F -o end".to_owned())),
-        (false, "newest") => words.push(format!("--last {}", wanted.count)),
-        (false, "beginning" | "oldest") => words.push(format!("-o beginning -c {}", wanted.count)),
-        (false, from) => words.push(format!("-o {} -c {}", quoted(from), wanted.count)),
+        (false, "newest") => words.push(format!("--last {}", query.count)),
+        (false, "beginning" | "oldest") => words.push(format!("-o beginning -c {}", query.count)),
+        (false, from) => words.push(format!("-o {} -c {}", shell_quote(from), query.count)),
     }
-    words.extend(wanted.patterns.iter().map(|it| format!("--grep={}", quoted(it))));
-    words.extend(wanted.conditions.iter().map(|it| format!("--where={}", quoted(it))));
-    words.extend((is_search && wanted.ignore_case).then(|| "-i".to_owned()));
-    words.extend((!wanted.is_raw).then(|| "--value-format auto".to_owned()));
-    words.extend(bootstrap.map(|bootstrap| format!("-b {}", quoted(bootstrap))));
+    words.extend(query.patterns.iter().map(|it| format!("--grep={}", shell_quote(it))));
+    words.extend(query.conditions.iter().map(|it| format!("--where={}", shell_quote(it))));
+    words.extend((is_search && query.ignore_case).then(|| "-i".to_owned()));
+    words.extend((!query.is_raw).then(|| "--value-format auto".to_owned()));
+    words.extend(bootstrap.map(|bootstrap| format!("-b {}", shell_quote(bootstrap))));
     words.join(" ")
 }
 
@@ -288,7 +278,7 @@ mod tests {
         }
         assert_eq!(request(json!({})).expect_err("refused"), "`topic` is missing");
         let unknown = request(json!({ "topic": "t", "grep": "x" })).expect_err("refused");
-        assert!(unknown.starts_with("records takes no `grep`"), "{unknown}");
+        assert!(unknown.starts_with("records has no parameter `grep`"), "{unknown}");
     }
 
     #[test]

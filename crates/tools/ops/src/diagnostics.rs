@@ -7,6 +7,14 @@ use keld_diagnostics::DiagnosticsQuery;
 use keld_types::BrokerId;
 use serde_json::Value;
 
+use crate::failure::Failure;
+
+/// The error for a user who may not query the diagnostics.
+pub(crate) fn unauthorized() -> Failure {
+    Failure::failed("broker diagnostics require the DESCRIBE_CONFIGS permission on the cluster")
+        .with_hint("have a super user run `keld acl add NAME describe-configs --cluster`")
+}
+
 /// Sends the query to every broker. Apache Kafka brokers return no data.
 pub async fn ask(
     admin: &Admin,

@@ -1,6 +1,9 @@
 //! Command errors and the hints shown with them.
 
+use std::fmt::Display;
+
 use keld_client::{ApiError, ClientError, TransactionError};
+use keld_types::ErrorCode;
 
 /// The error of a failed command.
 #[derive(Debug)]
@@ -22,12 +25,35 @@ pub enum Failure {
 pub type Outcome = Result<(), Failure>;
 
 impl Failure {
+    /// An error of an operation that was requested correctly.
     pub fn failed(message: impl Into<String>) -> Self {
         Self::Failed { message: message.into(), hint: None }
     }
 
+    /// An error in the request itself.
     pub fn usage(message: impl Into<String>) -> Self {
         Self::Usage(message.into())
+    }
+
+    /// The error for a topic that does not exist.
+    pub fn unknown_topic(topic: impl Display) -> Self {
+        Self::failed(format!("topic {topic} does not exist"))
+            .with_hint("check the name with `keld topic list`")
+    }
+
+    /// A broker's error about a topic, with the topic's name.
+    pub fn of_topic(topic: impl Display, error: &ApiError) -> Self {
+        if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+            return Self::unknown_topic(topic);
+        }
+        let reason = error.message.clone().unwrap_or_else(|| error.code.to_string());
+        let hint = error.advice().map(str::to_owned);
+        Self::Failed { message: format!("topic {topic}: {reason}"), hint }
+    }
+
+    /// The error for a blocking task that ended without a result.
+    pub(crate) fn task_lost() -> Self {
+        Self::failed("a background task ended unexpectedly")
     }
 
     /// Adds a suggested fix to a `Failed` error.
@@ -64,8 +90,8 @@ impl From<TransactionError> for Failure {
         let hint = match &error {
             // Either another producer has the same transactional ID, or the transaction timed out.
             TransactionError::Fenced(_) => Some(
-                "give each producer a transactional id of its own; one that takes longer than \
-                 transaction.timeout.ms is fenced, too",
+                "give each producer its own transactional ID, and finish each transaction within \
+                 transaction.timeout.ms",
             ),
             error => error.cause().and_then(ClientError::advice),
         };
@@ -97,7 +123,7 @@ impl From<Failure> for Refused {
             Failure::Failed { message, hint } => Self { message, hint, is_misuse },
             Failure::Usage(message) => Self { message, hint: None, is_misuse },
             Failure::Silent => {
-                Self { message: "it was not done".to_owned(), hint: None, is_misuse }
+                Self { message: "the operation failed".to_owned(), hint: None, is_misuse }
             }
         }
     }

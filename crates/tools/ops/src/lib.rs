@@ -1,6 +1,8 @@
 //! Cluster operations that the command line and the console share, with typed reports.
 
 pub mod archive;
+pub mod apply;
+pub mod backup;
 pub mod cluster;
 pub mod diagnostics;
 pub mod failure;
@@ -10,7 +12,10 @@ pub mod hanging;
 pub mod json_record;
 pub mod measure;
 pub mod moment;
+pub mod monitor;
 pub mod pipes;
+pub mod positions;
+pub mod records;
 pub mod registry;
 pub mod report;
 pub mod schemas;
@@ -20,3 +25,5 @@ pub mod slow;
 pub mod stop;
 pub mod text;
 pub mod throttle;
+pub mod topics;
+pub mod why;

@@ -55,7 +55,7 @@ impl Moment {
             .map(|time| Self { ms: time.timestamp().as_millisecond(), is_local: true })
             .ok_or_else(|| {
                 Failure::usage(format!(
-                    "`{text}` is no time: write how long ago (10m, 2h30m, 3d), a time of day (14:30), \
+                    "invalid time `{text}`: expected a duration (10m, 2h30m, 3d), a time of day (14:30), \
                      yesterday, or a date (2026-05-01, 2026-05-01T14:30, with Z for UTC)"
                 ))
             })
@@ -77,6 +77,13 @@ fn civil(text: &str, now: &Zoned) -> Option<DateTime> {
         return Some(day.to_datetime(time));
     }
     text.parse().ok()
+}
+
+/// Parses an ISO 8601 date and time to epoch milliseconds. Without an offset it is in UTC.
+pub fn utc_ms(text: &str) -> Option<i64> {
+    let in_utc = || Some(text.parse::<DateTime>().ok()?.to_zoned(TimeZone::UTC).ok()?.timestamp());
+    let time = text.parse::<Timestamp>().ok().or_else(in_utc);
+    time.filter(|_| text.contains('T')).map(Timestamp::as_millisecond)
 }
 
 /// Parses a duration such as `1h30m`, `2 days` or ISO 8601. The largest unit is weeks.
@@ -108,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn relative_and_absolute_times_are_parsed() {
         for (text, time, is_local) in [
             ("10m", "2026-05-02T09:50:00Z", false),
             ("2h30m", "2026-05-02T07:30:00Z", false),
@@ -132,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_refused_with_examples() {
+    fn an_invalid_time_is_rejected_with_examples() {
         for text in ["soon", "", "1x", "25:00", "2026-13-01"] {
             let failure = Moment::parse(text, &noon()).expect_err(text);
             assert!(failure.message().contains("a date (2026-05-01"), "{}", failure.message());

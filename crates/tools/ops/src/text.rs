@@ -37,6 +37,19 @@ pub fn plural(count: impl Display, noun: &str) -> String {
     format!("{count} {noun}{suffix}")
 }
 
+/// Like [`plural`], with thousands separators: `12,000 records`.
+pub fn grouped_plural(count: u64, noun: &str) -> String {
+    let digits = count.to_string();
+    let mut grouped = String::new();
+    for (at, digit) in digits.chars().enumerate() {
+        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+            grouped.push(',');
+        }
+        grouped.push(digit);
+    }
+    plural(grouped, noun)
+}
+
 /// Formats a size with a binary prefix, such as `4.77 MiB`.
 pub fn human_bytes(bytes: u64) -> String {
     const PREFIXES: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
@@ -71,6 +84,8 @@ mod tests {
             [0, 1, 2].map(|count| plural(count, "topic")),
             ["0 topics", "1 topic", "2 topics"]
         );
+        let grouped = [1, 999, 1_234_567].map(|count| grouped_plural(count, "record"));
+        assert_eq!(grouped, ["1 record", "999 records", "1,234,567 records"]);
         let sizes = [0, 1023, 1024, 5_000_000, u64::MAX].map(human_bytes);
         assert_eq!(sizes, ["0 B", "1023 B", "1.00 KiB", "4.77 MiB", "16.00 EiB"]);
     }

@@ -4,7 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use keld_env::{Clock, Monotonic};
+use keld_env::{Clock, Env, Monotonic};
+use keld_ops::failure::Failure;
+use keld_ops::monitor::{Monitor, PhaseProgress};
+use keld_ops::stop::Stop;
 
 use crate::console::Terminal;
 
@@ -49,6 +52,43 @@ impl Progress {
     }
 }
 
+/// Shows an operation's progress and notes on standard error, and stops it on Ctrl-C.
+#[derive(Debug)]
+pub struct TerminalMonitor<'a> {
+    console: &'a mut Terminal,
+    env: &'a Env,
+    progress: Progress,
+}
+
+impl<'a> TerminalMonitor<'a> {
+    /// Creates a monitor. The next write to `console` after its last use erases the status line.
+    pub fn new(console: &'a mut Terminal, env: &'a Env) -> Self {
+        Self { console, env, progress: Progress::new(&env.clock) }
+    }
+}
+
+impl Monitor for TerminalMonitor<'_> {
+    fn start_phase(&mut self) {
+        self.console.clear_status();
+        self.progress = Progress::new(&self.env.clock);
+    }
+
+    fn progress(&mut self, PhaseProgress { label, done, total, bytes }: PhaseProgress<'_>) {
+        self.progress.tell(self.console, |elapsed| {
+            let rate = bytes.map(|bytes| format!(", {}", rate(bytes, elapsed)));
+            format!("{label}: {}{}", part(done, total, elapsed), rate.unwrap_or_default())
+        });
+    }
+
+    fn note(&mut self, text: &str) {
+        self.console.error(text);
+    }
+
+    fn stop_handle(&mut self) -> Result<Stop, Failure> {
+        Ok(Stop::on_signals(self.env)?)
+    }
+}
+
 /// Formats a throughput in bytes per second.
 pub fn rate(bytes: u64, elapsed: Duration) -> String {
     let a_second = (bytes as f64 / elapsed.as_secs_f64().max(0.001)) as u64;
@@ -73,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_and_rates_are_for_people() {
+    fn percentages_and_rates_are_formatted() {
         let seconds = Duration::from_secs;
         assert_eq!(part(25, 100, seconds(10)), "25 %, about 30 seconds left");
         assert_eq!(part(0, 100, seconds(10)), "0 %");

@@ -1,17 +1,12 @@
 //! `keld cluster`: brokers, quorum, features and log directories; health checks; draining and
 //! rebalancing.
 
-mod drain;
-mod execute;
 mod health;
-mod moves;
-mod plan;
-mod rebalance;
-mod report;
+mod reassign;
 mod slow;
-mod survey;
 
 use clap::Subcommand;
+use keld_client::Admin;
 use keld_env::Env;
 use keld_wire::ApiKey;
 use serde_json::json;
@@ -19,7 +14,8 @@ use serde_json::json;
 use super::watch::Watch;
 use super::{Connect, Shown};
 use keld_kafka_tools::scripts::{of_all_brokers, usable};
-use keld_ops::cluster::info;
+use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
+use keld_ops::cluster::{info, reassignments};
 use keld_ops::failure::Outcome;
 use keld_terminal::console::Terminal;
 use keld_terminal::output::{Form, Rows, print_list};
@@ -54,7 +50,7 @@ pub(super) enum Cluster {
     #[command(after_help = HEALTH_EXAMPLES)]
     Health {
         /// Warn when a volume has less than this percentage free.
-        #[arg(long, value_name = "PERCENT", env = "KELD_FREE_MIN", default_value_t = 10)]
+        #[arg(long, value_name = "PERCENT", env = FREE_PERCENT_VARIABLE, default_value_t = FREE_PERCENT_MIN)]
         #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
         free_min: u8,
         #[command(flatten)]
@@ -65,9 +61,9 @@ pub(super) enum Cluster {
         watch: Watch,
     },
     /// Move all leaders, then all replicas, off a broker.
-    Drain(drain::Drain),
+    Drain(reassign::Drain),
     /// Balance replicas and leaders across brokers.
-    Rebalance(rebalance::Rebalance),
+    Rebalance(reassign::Rebalance),
     /// Show the progress of partition reassignments, or cancel them.
     Moves {
         /// Cancel the reassignments of these partitions (TOPIC-PARTITION), or of all if none is
@@ -141,12 +137,13 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
         Cluster::Moves { cancel, connect, shown, watch } => {
             let admin = connect.admin(env)?;
             if let Some(wanted) = cancel {
-                connect.confirm(console, "stop moving partitions")?;
-                return moves::cancel(console, &admin, &wanted, &shown).await;
+                connect.confirm(console, "cancel partition reassignments")?;
+                shown.done(console, &reassignments::cancel(&admin, &wanted).await?.done);
+                return Ok(());
             }
             let mut watching = watch.start(console, env)?;
             loop {
-                let answer = moves::run(console, &admin, shown.form()).await;
+                let answer = print_moves(console, &admin, shown.form()).await;
                 if let Some(outcome) = watching.end(console, answer).await {
                     return outcome;
                 }
@@ -155,8 +152,8 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
         Cluster::Slow { connect, shown } => {
             return slow::run(console, &connect.admin(env)?, shown.form()).await;
         }
-        Cluster::Drain(verb) => return drain::run(console, env, verb).await,
-        Cluster::Rebalance(verb) => return rebalance::run(console, env, verb).await,
+        Cluster::Drain(verb) => return reassign::drain(console, env, verb).await,
+        Cluster::Rebalance(verb) => return reassign::rebalance(console, env, verb).await,
         Cluster::Info { connect, shown } => {
             let cluster = info::brokers(&connect.admin(env)?).await?;
             if shown.form() == Form::Table {
@@ -196,6 +193,17 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
             let columns = ["broker", "directory", "error", "replicas", "bytes", "usable", "total"];
             print_list(console, shown.form(), &columns, &dirs);
         }
+    }
+    Ok(())
+}
+
+async fn print_moves(console: &mut Terminal, admin: &Admin, form: Form) -> Outcome {
+    let moves = reassignments::list(admin).await?;
+    if moves.is_empty() && form == Form::Table {
+        console.line(reassignments::NONE_IN_PROGRESS);
+    } else {
+        let columns = ["partition", "adding", "removing", "bytes", "copied_percent"];
+        print_list(console, form, &columns, &moves);
     }
     Ok(())
 }

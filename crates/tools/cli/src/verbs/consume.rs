@@ -2,13 +2,8 @@
 //! or filter.
 
 mod latest;
-mod pages;
-mod positions;
-mod query;
 mod scan;
 mod share;
-mod tail;
-mod write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +18,8 @@ use keld_config::Properties;
 use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel, TopicPartition};
 
-pub use self::pages::Records;
-pub(super) use self::positions::{Start, bounds, within};
-use self::positions::{at_time, offsets, partitions, position};
-pub use self::query::{RecordChunk, RecordQuery};
-pub use self::tail::Tail;
-pub use self::write::write_record;
+pub(super) use keld_ops::positions::{Start, bounds, within};
+use keld_ops::positions::{at_time, offsets, partitions, position};
 use super::{Connect, Topics};
 use keld_kafka_tools::scripts::{apply_settings, isolation_level};
 use keld_ops::failure::{Failure, Outcome};

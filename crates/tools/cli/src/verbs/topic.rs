@@ -1,25 +1,21 @@
 //! `keld topic`: create, list, describe, alter, delete, save and load topics.
 
-mod load;
-mod readers;
-mod rename;
-mod save;
-mod trim;
+mod backup;
 mod usage;
 
-use std::collections::BTreeMap;
-
-use clap::Subcommand;
-use keld_client::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpec};
+use clap::{Args, Subcommand};
+use keld_client::Admin;
 use keld_env::Env;
-use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition};
-use serde_json::{Value, json};
+use keld_ops::failure::Outcome;
+use keld_ops::shared::topic_name;
+use keld_ops::text::plural;
+use keld_ops::topics::trim::{TrimPlan, TrimRequest};
+use keld_ops::topics::{self, CreateRequest, copy, readers};
+use keld_terminal::console::Terminal;
+use keld_terminal::output::{Form, print_list};
+use keld_terminal::progress::TerminalMonitor;
 
 use super::{Connect, Shown};
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{meant, topic_name, words};
-use keld_terminal::console::Terminal;
-use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -27,13 +23,17 @@ Examples:
   keld topic list -o json
   keld topic describe orders
   keld topic grow orders -p 12
-  keld topic usage --watch                # disk use and rates, the largest first
-  keld topic readers orders               # who reads it
+  keld topic usage --watch                # disk usage and rates, largest first
+  keld topic readers orders               # its consumer groups and their lag
   keld topic rename orders purchases
   keld topic copy orders orders-before
-  keld topic trim orders --to 7d          # shows which records would go
+  keld topic trim orders --to 7d          # preview the records to delete
   keld topic delete orders
-  keld topic save orders                  # into orders.keld; `keld topic load` brings it back";
+  keld topic save orders                  # back up to orders.keld; restore with `keld topic load`";
+
+const RENAME_HELP: &str = "\
+The records are copied, so this takes as long as `keld topic save` and temporarily doubles the
+topic's disk usage. Stop its producers and consumers first. Committed offsets are preserved.";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Topic {
@@ -107,200 +107,166 @@ pub(super) enum Topic {
     /// Show disk usage and growth rates per topic.
     Usage(usage::Usage),
     /// Show the groups that consume a topic and their lag.
-    Readers(readers::Readers),
+    Readers {
+        /// Topic name.
+        topic: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: Shown,
+    },
     /// Rename a topic that has no active producers or consumers.
-    Rename(rename::Rename),
+    #[command(after_help = RENAME_HELP)]
+    Rename {
+        /// Topic to rename.
+        topic: String,
+        /// New topic name.
+        to: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: Shown,
+    },
     /// Copy a topic's records and configs to a new topic.
-    Copy(rename::Copy),
+    Copy {
+        /// Topic to copy.
+        topic: String,
+        /// Name of the new topic.
+        to: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: Shown,
+    },
     /// Delete a topic's oldest records. Only a preview without `--execute`.
-    Trim(trim::Trim),
+    Trim(Trim),
     /// Save a topic to a file: configs and records with their offsets, timestamps and headers.
-    Save(save::Save),
+    Save(backup::Save),
     /// Restore a topic from a saved file.
-    Load(load::Load),
+    Load(backup::Load),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Trim {
+    /// Topic name.
+    topic: String,
+    /// Trim only this partition (repeatable).
+    #[arg(short, long)]
+    partition: Vec<i32>,
+    /// First record to keep: an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), a
+    /// duration ago (2h, 3d), or latest to keep none.
+    #[arg(long, allow_hyphen_values = true)]
+    to: String,
+    /// Delete the records.
+    #[arg(long)]
+    execute: bool,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: Shown,
 }
 
 pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Topic) -> Outcome {
     match verb {
-        Topic::Save(save) => save::run(console, env, save).await,
-        Topic::Load(load) => load::run(console, env, load).await,
-        Topic::Usage(usage) => usage::run(console, env, usage).await,
-        Topic::Readers(readers) => readers::run(console, env, readers).await,
-        Topic::Rename(rename) => rename::run(console, env, rename).await,
-        Topic::Copy(copy) => rename::run_copy(console, env, copy).await,
-        Topic::Trim(trim) => trim::run(console, env, trim).await,
+        Topic::Save(save) => backup::save(console, env, save).await?,
+        Topic::Load(load) => backup::load(console, env, load).await?,
+        Topic::Usage(usage) => usage::run(console, env, usage).await?,
+        Topic::Trim(verb) => trim(console, env, verb).await?,
         Topic::Create { names, partitions, replicas, config, if_not_exists, connect, shown } => {
-            let mut topics = Vec::new();
-            for name in &names {
-                let mut topic = NewTopic::new(topic_name(name)?);
-                topic.partitions = partitions;
-                topic.replication_factor = replicas;
-                for setting in &config {
-                    let (key, value) = setting
-                        .split_once('=')
-                        .ok_or_else(|| Failure::usage(format!("`{setting}` is not KEY=VALUE")))?;
-                    topic = topic.with_config(key.trim(), value.trim());
-                }
-                topics.push(topic);
-            }
-            create(console, &connect.admin(env)?, (&topics, if_not_exists), shown.form()).await
+            let names = topics::names(&names)?;
+            let request = CreateRequest { names, partitions, replicas, configs: config, if_not_exists };
+            let created = topics::create(&connect.admin(env)?, &request).await?;
+            print_lines(console, shown.form(), &created.report, |it| {
+                let (partitions, replicas) = (plural(it.partitions, "partition"), plural(it.replicas, "replica"));
+                format!("created topic {} with {partitions}, {replicas}", it.topic)
+            });
+            created.outcome?;
         }
         Topic::List { all, connect, shown } => {
-            let mut rows = Rows::new(&["topic", "partitions", "internal", "id"]);
-            for topic in connect.admin(env)?.list_topics(all).await? {
-                rows.push(vec![
-                    json!(topic.name.as_str()),
-                    json!(topic.partitions),
-                    json!(topic.is_internal),
-                    json!(topic.id.to_string()),
-                ]);
-            }
-            rows.print(console, shown.form());
-            Ok(())
+            let topics = topics::list(&connect.admin(env)?, all).await?;
+            print_list(console, shown.form(), &["topic", "partitions", "internal", "id"], &topics);
         }
         Topic::Describe { names, connect, shown } => {
-            describe(console, &connect.admin(env)?, &parse(&names)?, &shown).await
+            describe(console, &connect.admin(env)?, &names, shown.form()).await?;
         }
         Topic::Grow { name, partitions, connect, shown } => {
             let topic = topic_name(&name)?;
-            let result =
-                connect.admin(env)?.create_partitions(&topic, partitions, None, false).await?;
-            result?;
-            shown.done(console, &format!("topic {name} has {partitions} partitions"));
-            Ok(())
+            shown.done(console, &topics::grow(&connect.admin(env)?, &topic, partitions).await?.done);
         }
         Topic::Delete { names, if_exists, connect, shown } => {
             connect.confirm(console, &format!("delete {}", names.join(", ")))?;
-            let deleted = connect.admin(env)?.delete_topics(&parse(&names)?).await?;
-            let mut outcome = Ok(());
-            let mut rows = Rows::new(&["topic", "result"]);
-            for (name, result) in deleted {
-                match result {
-                    Ok(()) if shown.form() == Form::Json => {
-                        rows.push(vec![json!(name.as_str()), json!("deleted")]);
-                    }
-                    Ok(()) => console.line(format!("deleted topic {name}")),
-                    Err(error)
-                        if if_exists && error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {}
-                    Err(error) => {
-                        outcome = Err(Failure::failed(format!("topic {name}: {}", words(&error)))
-                            .with_hint(error.advice().unwrap_or("see the broker's log")));
-                    }
-                }
+            let deleted = topics::delete(&connect.admin(env)?, &topics::names(&names)?, if_exists).await?;
+            print_lines(console, shown.form(), &deleted.report, |it| format!("deleted topic {}", it.topic));
+            deleted.outcome?;
+        }
+        Topic::Readers { topic, connect, shown } => {
+            let topic = topic_name(&topic)?;
+            let groups = readers::list(&connect.admin(env)?, &topic).await?;
+            if groups.is_empty() {
+                console.error(readers::none_found(&topic));
             }
-            if shown.form() == Form::Json {
-                rows.print(console, Form::Json);
-            }
-            outcome
+            let columns = ["group", "type", "state", "members", "partitions", "lag"];
+            print_list(console, shown.form(), &columns, &groups);
         }
-    }
-}
-
-fn parse(names: &[String]) -> Result<Vec<TopicName>, Failure> {
-    names.iter().map(|name| topic_name(name)).collect()
-}
-
-async fn create(
-    console: &mut Terminal,
-    admin: &Admin,
-    (topics, if_not_exists): (&[NewTopic], bool),
-    form: Form,
-) -> Outcome {
-    let mut outcome = Ok(());
-    let mut rows = Rows::new(&["topic", "partitions", "replicas", "result"]);
-    for (name, result) in admin.create_topics(topics, false).await? {
-        match result {
-            Ok(made) if form == Form::Json => rows.push(vec![
-                json!(name.as_str()),
-                json!(made.partitions),
-                json!(made.replication_factor),
-                json!("created"),
-            ]),
-            Ok(made) => console.line(format!(
-                "created topic {name} with {} partitions, {} replicas",
-                made.partitions, made.replication_factor
-            )),
-            Err(error) if if_not_exists && error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
-            Err(error) => {
-                let failure = Failure::failed(words(&error));
-                let configs = topics.iter().flat_map(|topic| &topic.configs);
-                let configs = configs.map(|(name, value)| (name.as_str(), value.as_str()));
-                let hint = meant(ConfigResourceType::Topic, configs)
-                    .filter(|_| error.code == ErrorCode::INVALID_CONFIG);
-                outcome = Err(match hint.as_deref().or(error.advice()) {
-                    Some(advice) => failure.with_hint(advice),
-                    None => failure,
-                });
-            }
+        Topic::Rename { topic, to, connect, shown } => {
+            let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
+            connect.confirm(console, &format!("rename {from} to {to}"))?;
+            let monitor = &mut TerminalMonitor::new(console, env);
+            let report = copy::rename(&connect.admin(env)?, &from, &to, monitor).await?;
+            shown.done(console, &report.done);
         }
-    }
-    if form == Form::Json {
-        rows.print(console, form);
-    }
-    outcome
-}
-
-async fn describe(
-    console: &mut Terminal,
-    admin: &Admin,
-    topics: &[TopicName],
-    shown: &Shown,
-) -> Outcome {
-    let described = admin.describe_topics(topics).await?;
-    let mut wanted = (BTreeMap::new(), BTreeMap::new());
-    for topic in described.values().flatten() {
-        for partition in &topic.partitions {
-            let partition = TopicPartition::new(topic.name.clone(), partition.index);
-            wanted.0.insert(partition.clone(), OffsetSpec::Earliest);
-            wanted.1.insert(partition, OffsetSpec::Latest);
+        Topic::Copy { topic, to, connect, shown } => {
+            let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
+            let monitor = &mut TerminalMonitor::new(console, env);
+            let report = copy::copy(&connect.admin(env)?, &from, &to, monitor).await?;
+            shown.done(console, &report.done);
         }
-    }
-    let starts = admin.list_offsets(&wanted.0, IsolationLevel::ReadUncommitted).await?;
-    let ends = admin.list_offsets(&wanted.1, IsolationLevel::ReadUncommitted).await?;
-    let mut rows =
-        Rows::new(&["topic", "partition", "leader", "epoch", "replicas", "isr", "start", "end"]);
-    for (name, result) in described {
-        let topic = result.map_err(|error| {
-            Failure::failed(format!("topic {name}: {}", words(&error)))
-                .with_hint(error.advice().unwrap_or("check the name with `keld topic list`"))
-        })?;
-        for partition in &topic.partitions {
-            let id = TopicPartition::new(name.clone(), partition.index);
-            let ids =
-                |brokers: &[BrokerId]| -> Value { brokers.iter().map(|id| id.get()).collect() };
-            let offset = |listed: &BTreeMap<_, Result<keld_client::ListedOffset, _>>| {
-                json!(listed.get(&id).and_then(|found| found.as_ref().ok()).map(|f| f.offset.get()))
-            };
-            rows.push(vec![
-                json!(name.as_str()),
-                json!(partition.index.get()),
-                json!(partition.leader.map(BrokerId::get)),
-                json!(partition.leader_epoch.get()),
-                ids(&partition.replicas),
-                ids(&partition.isr),
-                offset(&starts),
-                offset(&ends),
-            ]);
-        }
-    }
-    rows.print(console, shown.form());
-    if shown.form() == Form::Table {
-        print_settings(console, admin, topics).await?;
     }
     Ok(())
 }
 
-/// Prints the topic-level config overrides below the table.
-async fn print_settings(console: &mut Terminal, admin: &Admin, topics: &[TopicName]) -> Outcome {
-    let resources: Vec<ConfigResource> = topics
-        .iter()
-        .map(|topic| ConfigResource::new(ConfigResourceType::Topic, topic.as_str()))
-        .collect();
-    for (resource, entries) in admin.describe_configs(&resources, false, false).await? {
-        for entry in entries?.iter().filter(|entry| entry.source == 1) {
-            let value = entry.value.as_deref().unwrap_or("null");
-            console.line(format!("{}: {}={value}", resource.name, entry.name));
+/// Prints reports as JSON, or as one sentence each.
+fn print_lines<T: serde::Serialize>(
+    console: &mut Terminal,
+    form: Form,
+    reports: &[T],
+    line: impl Fn(&T) -> String,
+) {
+    match form {
+        Form::Json => console.report(&reports),
+        Form::Table => reports.iter().for_each(|report| console.line(line(report))),
+    }
+}
+
+async fn describe(console: &mut Terminal, admin: &Admin, names: &[String], form: Form) -> Outcome {
+    let mut names = topics::names(names)?;
+    names.sort();
+    names.dedup();
+    let columns = ["topic", "partition", "leader", "epoch", "replicas", "isr", "start", "end"];
+    print_list(console, form, &columns, &topics::describe(admin, &names).await?);
+    if form == Form::Table {
+        for topic in &names {
+            for (name, value) in topics::overrides(admin, topic).await? {
+                console.line(format!("{topic}: {name}={}", value.as_deref().unwrap_or("null")));
+            }
         }
+    }
+    Ok(())
+}
+
+async fn trim(console: &mut Terminal, env: &Env, verb: Trim) -> Outcome {
+    let admin = verb.connect.admin(env)?;
+    let request = TrimRequest { topic: topic_name(&verb.topic)?, partitions: verb.partition, to: verb.to };
+    let plan = TrimPlan::new(&admin, &request).await?;
+    if verb.execute {
+        let TrimRequest { topic, to, .. } = &request;
+        verb.connect.confirm(console, &format!("delete records of {topic} up to {to}"))?;
+        plan.execute(&admin).await?;
+    }
+    let columns = ["topic", "partition", "first", "first_then", "deleted"];
+    print_list(console, verb.shown.form(), &columns, plan.partitions());
+    if !verb.execute {
+        console.error(TrimPlan::PREVIEW_NOTE);
     }
     Ok(())
 }

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicPartition};
 
 use super::Reading;
 use keld_ops::failure::{Failure, Outcome};
+use keld_ops::records::detached;
 
 /// The growth factor between successive ranges.
 const GROWTH: i64 = 8;
@@ -115,16 +115,4 @@ fn keep_newest(kept: &mut Vec<ConsumerRecord>, count: usize) {
         order(one).cmp(&order(two)).then_with(|| one.partition.cmp(&two.partition))
     });
     kept.drain(..kept.len().saturating_sub(count));
-}
-
-/// Copies a record's bytes, so that it does not keep the whole fetch response alive.
-pub(super) fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
-    let copy = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
-    record.key.iter_mut().for_each(copy);
-    record.value.iter_mut().for_each(copy);
-    for header in &mut record.headers {
-        copy(&mut header.key);
-        header.value.iter_mut().for_each(copy);
-    }
-    record
 }

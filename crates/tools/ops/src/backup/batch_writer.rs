@@ -1,0 +1,215 @@
+//! Produces batches into a topic and verifies the offsets that they receive.
+//!
+//! Each partition's last batch uses `acks=all`, which also covers the earlier ones. The others use
+//! `acks=1`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use keld_client::{Admin, Delivery, Producer, ProducerConfig};
+use keld_env::Env;
+use keld_record::RecordBatch;
+use keld_types::{PartitionIndex, RequiredAcks, TopicName, TopicPartition};
+use tokio::sync::mpsc;
+
+use super::coalesce::{bytes_max, joined};
+use crate::archive::{Entry, Reader};
+use crate::failure::{Failure, Outcome};
+use crate::monitor::{Monitor, PhaseProgress};
+
+/// The producer's buffer size in bytes.
+const BUFFER_BYTES: usize = 64 << 20;
+
+/// Maximum request size in bytes. A request has one batch per partition.
+const REQUEST_BYTES_MAX: usize = 8 << 20;
+
+/// Maximum number of frames read ahead of the producer.
+const ENTRIES_AHEAD_MAX: usize = 64;
+
+/// A partition's next offset, and the number of archived records to skip because they are already
+/// loaded.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PartitionCursor {
+    pub(super) next: i64,
+    pub(super) skipped: i64,
+}
+
+/// An in-flight batch.
+struct InFlight {
+    partition: i32,
+    delivery: Delivery,
+    expected: i64,
+}
+
+/// Writes batches to a topic and checks their offsets.
+pub(crate) struct BatchWriter {
+    topic: TopicName,
+    /// The `acks=1` producer, for all but the last batch of each partition.
+    fast: Producer,
+    /// The `acks=all` producer, for the last batches.
+    safe: Producer,
+    cursors: BTreeMap<i32, PartitionCursor>,
+    /// The size limit for merged batches.
+    bytes_max: usize,
+    /// Each partition's latest batch, held back because it may be the last.
+    held: BTreeMap<i32, RecordBatch>,
+    in_flight: VecDeque<InFlight>,
+    pub(crate) records: u64,
+    pub(super) bytes: u64,
+    /// The first changed offset of each partition, as an (old, new) pair.
+    pub(super) moved: BTreeMap<i32, (i64, i64)>,
+}
+
+impl BatchWriter {
+    pub(crate) async fn new(
+        admin: &Admin,
+        topic: TopicName,
+        cursors: BTreeMap<i32, PartitionCursor>,
+    ) -> Result<Self, Failure> {
+        let with = |acks| {
+            let linger = Duration::ZERO;
+            let buffer_bytes = BUFFER_BYTES;
+            let request_bytes_max = REQUEST_BYTES_MAX;
+            let config = ProducerConfig {
+                acks,
+                linger,
+                buffer_bytes,
+                request_bytes_max,
+                ..ProducerConfig::default()
+            };
+            Producer::of_batches(admin.client(), config)
+        };
+        Ok(Self {
+            bytes_max: bytes_max(admin, &topic).await,
+            topic,
+            fast: with(RequiredAcks::Leader)?,
+            safe: with(RequiredAcks::AllInSync)?,
+            cursors,
+            held: BTreeMap::new(),
+            in_flight: VecDeque::new(),
+            records: 0,
+            bytes: 0,
+            moved: BTreeMap::new(),
+        })
+    }
+
+    /// Sends all records of an archive.
+    pub(super) async fn send_all(
+        &mut self,
+        monitor: &mut dyn Monitor,
+        env: &Env,
+        path: &Path,
+    ) -> Outcome {
+        let (entries, mut waiting) =
+            mpsc::channel::<io::Result<(Entry, u64, u64)>>(ENTRIES_AHEAD_MAX);
+        let path = path.to_owned();
+        let work = move || {
+            let read = Reader::open(&path).and_then(|mut reader| {
+                while let Some(entry) = reader.next()? {
+                    if entries.blocking_send(Ok((entry, reader.at, reader.length))).is_err() {
+                        break;
+                    }
+                }
+                Ok(())
+            });
+            if let Err(error) = read {
+                // A send fails only if the receiver is gone.
+                entries.blocking_send(Err(error)).ok();
+            }
+        };
+        drop(env.spawn.blocking("read the file", Box::new(work)));
+        while let Some(entry) = waiting.recv().await {
+            let (entry, at, length) = entry?;
+            // Damage was already reported during verification.
+            if let Entry::Records { partition, batches } = entry {
+                self.take(partition, &batches).await?;
+            }
+            let bytes = Some(self.bytes);
+            monitor.progress(PhaseProgress { label: "loading", done: at, total: length, bytes });
+        }
+        self.finish().await
+    }
+
+    /// Sends a partition's batches, holding back the last one.
+    pub(crate) async fn take(
+        &mut self,
+        partition: i32,
+        mut batches: &[RecordBatch],
+    ) -> Outcome {
+        while let Some(cursor) = self.cursors.get_mut(&partition).filter(|cursor| cursor.skipped > 0)
+            && let Some((batch, rest)) = batches.split_first()
+        {
+            cursor.skipped -= i64::from(batch.header().record_count);
+            if cursor.skipped < 0 {
+                return Err(Failure::failed(format!(
+                    "partition {partition} contains records that are not from this file"
+                )));
+            }
+            batches = rest;
+        }
+        for batch in joined(batches, self.bytes_max) {
+            if let Some(before) = self.held.insert(partition, batch) {
+                let producer = self.fast.clone();
+                self.send(&producer, partition, &before).await?;
+            }
+        }
+        while let Some(first) = self.in_flight.front_mut() {
+            let Some(answer) = (&mut first.delivery).now_or_never() else { break };
+            let (partition, expected) = (first.partition, first.expected);
+            self.in_flight.pop_front();
+            check(partition, expected, answer?.offset.get())?;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, producer: &Producer, partition: i32, batch: &RecordBatch) -> Outcome {
+        let name = TopicPartition::new(self.topic.clone(), PartitionIndex::new(partition));
+        let delivery = producer.send_batch(&name, batch).await?;
+        let header = batch.header();
+        let count = i64::from(header.record_count);
+        let cursor = self.cursors.entry(partition).or_insert(PartitionCursor { next: 0, skipped: 0 });
+        let expected = cursor.next;
+        cursor.next += count;
+        if header.base_offset.get() != expected {
+            self.moved.entry(partition).or_insert((header.base_offset.get(), expected));
+        }
+        self.records += u64::try_from(count).unwrap_or(0);
+        self.bytes += batch.bytes().len() as u64;
+        self.in_flight.push_back(InFlight { partition, delivery, expected });
+        Ok(())
+    }
+
+    /// Sends the last batches once everything before them is written.
+    pub(crate) async fn finish(&mut self) -> Outcome {
+        self.fast.flush().await;
+        self.settle().await?;
+        let producer = self.safe.clone();
+        for (partition, batch) in std::mem::take(&mut self.held) {
+            self.send(&producer, partition, &batch).await?;
+        }
+        self.safe.flush().await;
+        self.settle().await
+    }
+
+    async fn settle(&mut self) -> Outcome {
+        while let Some(InFlight { partition, delivery, expected }) = self.in_flight.pop_front() {
+            check(partition, expected, delivery.await?.offset.get())?;
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a batch got the expected offset. A deduplicated retry has no offset; the next batch
+/// verifies it.
+fn check(partition: i32, expected: i64, offset: i64) -> Outcome {
+    match offset {
+        _ if offset == expected || offset < 0 => Ok(()),
+        _ if offset < expected => Err(Failure::failed(format!(
+            "partition {partition} lost its records from offset {offset} in a leader change"
+        ))),
+        _ => Err(Failure::failed(format!("another producer is writing to partition {partition}"))),
+    }
+}

@@ -1,0 +1,344 @@
+//! Writes a topic's configs and records, with offsets, timestamps and headers,
+//! to a file.
+//!
+//! Batches are written in log format without recompression. The file is the only state: a save
+//! resumes after the last intact frame, both after an interruption and as an incremental backup.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures_util::future::join;
+use futures_util::stream::{self, StreamExt};
+use keld_client::{
+    Admin, ConfigEntry, ConfigResource, ConfigResourceType, OffsetSpec, SharedLog, TopicDescription,
+};
+use keld_env::Env;
+use keld_links::is_link_option;
+use keld_record::RecordBatch;
+use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
+use serde::Serialize;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::archive::{Contents, SavedTopic, Writer};
+use crate::failure::{Failure, Outcome};
+use crate::monitor::{Monitor, PhaseProgress};
+use crate::text::grouped_plural;
+use crate::stop::Stop;
+
+/// Maximum number of partitions read concurrently.
+const READERS_MAX: usize = 4;
+
+/// Target frame size in bytes. Each frame has one checksum, so a corrupt byte loses one frame.
+const FRAME_BYTES: usize = 256 * 1024;
+
+/// Maximum number of frames queued for the writer thread.
+const FRAMES_AHEAD_MAX: usize = 64;
+
+/// The result of a save.
+#[derive(Clone, Debug, Serialize)]
+pub struct SaveReport {
+    /// The path of the file.
+    pub file: String,
+    /// The number of records that this run added.
+    pub added: u64,
+    /// The number of records in the file.
+    pub records: u64,
+    /// The size of the added records.
+    pub bytes: u64,
+    /// The duration of the copy, or `None` if the file was already up to date.
+    #[serde(skip)]
+    pub took: Option<Duration>,
+}
+
+/// A frame for the file.
+struct Frame {
+    partition: i32,
+    batches: Vec<RecordBatch>,
+    next: i64,
+}
+
+/// An offset range of a partition that is not in the file yet.
+#[derive(Clone, Debug)]
+struct MissingRange {
+    partition: TopicPartition,
+    from: i64,
+    to: i64,
+}
+
+/// Appends the topic's committed records that the file at `path` does not have yet.
+pub async fn save(
+    admin: &Admin,
+    name: &TopicName,
+    path: &Path,
+    monitor: &mut dyn Monitor,
+) -> Result<SaveReport, Failure> {
+    let (env, file) = (admin.client().env(), path.display().to_string());
+    let (topic, description) = describe(admin, name).await?;
+    let in_file = |error: io::Error| Failure::failed(format!("{file}: {error}"));
+    let owned = path.to_owned();
+    let opened = env.block("open the file", move || Writer::open(&owned)).await;
+    let (mut writer, known) = opened.ok_or_else(Failure::task_lost)?.map_err(in_file)?;
+    check_same(&known, &topic, path)?;
+    let wanted = missing_ranges(monitor, admin, &description, &known).await?;
+    let total: u64 = wanted.iter().map(|range| range.to.abs_diff(range.from)).sum();
+    let is_same_topic = known.topic.as_ref() == Some(&topic);
+    if total == 0 && known.is_complete && is_same_topic {
+        return Ok(SaveReport { file, added: 0, records: known.records(), bytes: 0, took: None });
+    }
+    if !is_same_topic {
+        writer.topic(&topic).map_err(in_file)?;
+    }
+    monitor.start_phase();
+    let began = env.clock.monotonic();
+    let mut copying = Copying { env, admin, done: Arc::default() };
+    let mut stop = monitor.stop_handle()?;
+    let (is_stopped, written) = copying.copy(monitor, writer, (wanted, total), &mut stop).await;
+    let Written { records, bytes, outcome } = written;
+    let resume = format!("run the same command again to resume after the records in {file}");
+    outcome.map_err(|failure| match failure {
+        Failure::Failed { message, hint: None } => {
+            Failure::failed(format!("{file}: {message}")).with_hint(&resume)
+        }
+        other => other,
+    })?;
+    if is_stopped {
+        let message = format!("interrupted after {}", grouped_plural(records, "record"));
+        return Err(Failure::failed(message).with_hint(resume));
+    }
+    let took = Some(env.clock.monotonic() - began);
+    Ok(SaveReport { file, added: records, records: known.records() + records, bytes, took })
+}
+
+/// Describes a topic with its config overrides.
+pub(crate) async fn describe(
+    admin: &Admin,
+    name: &TopicName,
+) -> Result<(SavedTopic, TopicDescription), Failure> {
+    let described = admin.describe_topics(std::slice::from_ref(name)).await?.remove(name);
+    let topic = match described {
+        Some(Ok(topic)) => topic,
+        Some(Err(error)) => return Err(Failure::of_topic(name, &error)),
+        None => return Err(Failure::failed(format!("no broker described topic {name}"))),
+    };
+    let resource = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
+    let mut configs = BTreeMap::new();
+    for entries in admin.describe_configs(&[resource], false, false).await?.into_values() {
+        // Config source 1 is a topic override.
+        let is_own = |entry: &ConfigEntry| entry.source == 1 && !is_link_option(&entry.name);
+        let own = entries?.into_iter().filter(is_own);
+        configs.extend(own.filter_map(|entry| Some((entry.name, entry.value?))));
+    }
+    let saved = SavedTopic {
+        name: name.as_str().to_owned(),
+        id: topic.id.to_string(),
+        partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
+        replicas: topic.partitions.first().map_or(1, |partition| partition.replicas.len()),
+        configs,
+    };
+    Ok((saved, topic))
+}
+
+fn check_same(known: &Contents, topic: &SavedTopic, path: &Path) -> Outcome {
+    let Some(saved) = &known.topic else { return Ok(()) };
+    let file = path.display();
+    let reason = if saved.name != topic.name {
+        format!("{file} contains topic {}, not {}", saved.name, topic.name)
+    } else if saved.id != topic.id {
+        format!("{file} contains an earlier topic {} that has since been deleted", topic.name)
+    } else {
+        return Ok(());
+    };
+    Err(Failure::failed(reason).with_hint("save to another file: `keld topic save TOPIC FILE`"))
+}
+
+/// Computes the offset ranges missing from the file.
+async fn missing_ranges(
+    monitor: &mut dyn Monitor,
+    admin: &Admin,
+    topic: &TopicDescription,
+    known: &Contents,
+) -> Result<Vec<MissingRange>, Failure> {
+    let names = || {
+        let indexes = topic.partitions.iter().map(|partition| partition.index);
+        indexes.map(|index| TopicPartition::new(topic.name.clone(), index))
+    };
+    let all = |spec| names().map(|name| (name, spec)).collect();
+    let level = IsolationLevel::ReadCommitted;
+    let mut starts = admin.list_offsets(&all(OffsetSpec::Earliest), level).await?;
+    let mut ends = admin.list_offsets(&all(OffsetSpec::Latest), level).await?;
+    let mut wanted = Vec::new();
+    for partition in names() {
+        let (Some(start), Some(end)) = (starts.remove(&partition), ends.remove(&partition)) else {
+            return Err(Failure::failed(format!("cannot list the offsets of {partition}"))
+                .with_hint("it may have no leader: see `keld cluster health`"));
+        };
+        let (start, end) = (start?.offset.get(), end?.offset.get());
+        let saved = known.partitions.get(&partition.partition.get()).map(|stretch| stretch.next);
+        if let Some(saved) = saved.filter(|saved| *saved < start) {
+            monitor.note(&format!(
+                "warning: offsets {saved} to {} of {partition} were deleted before they were saved",
+                start - 1
+            ));
+        }
+        let from = saved.unwrap_or(start).max(start);
+        wanted.push(MissingRange { partition, from, to: end.max(from) });
+    }
+    Ok(wanted)
+}
+
+/// The totals and outcome of the writer thread.
+struct Written {
+    records: u64,
+    bytes: u64,
+    outcome: Outcome,
+}
+
+struct Copying<'a> {
+    env: &'a Env,
+    admin: &'a Admin,
+    /// Offsets and bytes so far.
+    done: Arc<(AtomicU64, AtomicU64)>,
+}
+
+impl Copying<'_> {
+    /// Copies until completion, an error or a stop request. The file ends on a frame boundary in
+    /// every case.
+    async fn copy(
+        &mut self,
+        monitor: &mut dyn Monitor,
+        mut writer: Writer,
+        (wanted, all): (Vec<MissingRange>, u64),
+        stop: &mut Stop,
+    ) -> (bool, Written) {
+        let (frames, mut waiting) = mpsc::channel::<Frame>(FRAMES_AHEAD_MAX);
+        let (over, end) = oneshot::channel();
+        let work = move || {
+            let (mut records, mut bytes) = (0, 0);
+            let mut written = Ok(());
+            while let Some(frame) = waiting.blocking_recv() {
+                let counts = frame.batches.iter().map(|batch| batch.header().record_count);
+                let count: u64 = counts.filter_map(|count| u64::try_from(count).ok()).sum();
+                let sizes = frame.batches.iter().map(|batch| batch.bytes().len() as u64);
+                let size: u64 = sizes.sum();
+                written = writer.records(frame.partition, &frame.batches, frame.next);
+                if written.is_err() {
+                    break;
+                }
+                records += count;
+                bytes += size;
+            }
+            // Dropping the receiver stops the readers.
+            drop(waiting);
+            let written = written.and_then(|()| writer.sync());
+            over.send((writer, records, bytes, written)).ok();
+        };
+        drop(self.env.spawn.blocking("write the file", Box::new(work)));
+        let (admin, done) = (self.admin, &*self.done);
+        let reads = stream::iter(wanted).map(|wanted| read(admin, wanted, frames.clone(), done));
+        let mut reads = reads.buffer_unordered(READERS_MAX);
+        let mut is_stopped = false;
+        let mut outcome = Ok(());
+        loop {
+            let tick = self.env.clock.monotonic() + Duration::from_millis(200);
+            tokio::select! {
+                biased;
+                () = stop.wished() => {
+                    is_stopped = true;
+                    break;
+                }
+                read = reads.next() => match read {
+                    Some(Ok(())) => {}
+                    Some(Err(error)) => {
+                        outcome = Err(error);
+                        break;
+                    }
+                    None => break,
+                },
+                () = self.env.clock.sleep_until(tick) => {}
+            }
+            let (offsets, bytes) = (done.0.load(Ordering::Relaxed), done.1.load(Ordering::Relaxed));
+            monitor.progress(PhaseProgress { label: "saving", done: offsets, total: all, bytes: Some(bytes) });
+        }
+        drop(reads);
+        drop(frames);
+        let Ok((mut writer, records, bytes, written)) = end.await else {
+            return (is_stopped, Written { records: 0, bytes: 0, outcome: Err(Failure::task_lost()) });
+        };
+        // A write error, such as a full disk, also stops the readers, so report it first.
+        let mut outcome = written.map_err(Failure::from).and(outcome);
+        if outcome.is_ok() && !is_stopped {
+            let ended = self.env.block("end the file", move || writer.end()).await;
+            outcome = ended.ok_or_else(Failure::task_lost).and_then(|ended| Ok(ended?));
+        }
+        (is_stopped, Written { records, bytes, outcome })
+    }
+}
+
+/// Reads an offset range, fetching ahead while the previous response is queued. Stops early if the
+/// writer is gone.
+async fn read(
+    admin: &Admin,
+    wanted: MissingRange,
+    frames: mpsc::Sender<Frame>,
+    done: &(AtomicU64, AtomicU64),
+) -> Outcome {
+    if wanted.from >= wanted.to {
+        return Ok(());
+    }
+    let log = SharedLog::new(admin.client(), wanted.partition.clone());
+    let partition = wanted.partition.partition.get();
+    let mut at = wanted.from;
+    let mut read = log.stored_batches(Offset::new(at)).await?;
+    loop {
+        let next = read.next.get();
+        let ahead = async {
+            match next < wanted.to && next > at {
+                true => log.stored_batches(read.next).await.map(Some),
+                false => Ok(None),
+            }
+        };
+        let queue_frames = queue_frames(partition, (at, read.batches), next, &frames, done);
+        let (ahead, is_wanted) = join(ahead, queue_frames).await;
+        if !is_wanted {
+            return Ok(());
+        }
+        done.0.fetch_add(u64::try_from(next - at).unwrap_or(0), Ordering::Relaxed);
+        if next <= at {
+            let message = format!("{} returned no records at offset {at}", wanted.partition);
+            return Err(Failure::failed(message).with_hint("see `keld cluster health`"));
+        }
+        let Some(following) = ahead? else { return Ok(()) };
+        (at, read) = (next, following);
+    }
+}
+
+/// Groups batches into frames and queues them. Returns `false` if the writer is gone.
+async fn queue_frames(
+    partition: i32,
+    (at, batches): (i64, Vec<RecordBatch>),
+    next: i64,
+    frames: &mpsc::Sender<Frame>,
+    done: &(AtomicU64, AtomicU64),
+) -> bool {
+    let mut frame = Frame { partition, batches: Vec::new(), next: at };
+    let mut size = 0;
+    for batch in batches.into_iter().filter(|batch| batch.header().record_count > 0) {
+        if size >= FRAME_BYTES {
+            let rest = Frame { partition, batches: Vec::new(), next: frame.next };
+            if frames.send(std::mem::replace(&mut frame, rest)).await.is_err() {
+                return false;
+            }
+            size = 0;
+        }
+        size += batch.bytes().len();
+        done.1.fetch_add(batch.bytes().len() as u64, Ordering::Relaxed);
+        frame.next = batch.header().next_offset().get();
+        frame.batches.push(batch);
+    }
+    frame.next = next;
+    frames.send(frame).await.is_ok()
+}

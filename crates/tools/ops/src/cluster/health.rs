@@ -1,0 +1,109 @@
+//! Checks a cluster's health and suggests fixes.
+//!
+//! `gather` queries the cluster and `diagnose` evaluates the result without any I/O.
+
+mod checks;
+mod finding;
+mod quorum;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join;
+use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType};
+use keld_types::TopicName;
+use keld_wire::messages::DescribeQuorumResponse;
+use serde::Serialize;
+
+pub use self::finding::{Finding, Level};
+pub use self::quorum::{QuorumStatus, ReplicaLag};
+use super::snapshot::ClusterSnapshot;
+use crate::failure::Failure;
+
+/// The default free-space percentage below which a volume is reported.
+pub const FREE_PERCENT_MIN: u8 = 10;
+
+/// The environment variable that overrides [`FREE_PERCENT_MIN`].
+pub const FREE_PERCENT_VARIABLE: &str = "KELD_FREE_MIN";
+
+/// The result of a health check.
+#[derive(Clone, Debug, Serialize)]
+pub struct HealthReport {
+    /// Whether all findings are only notes.
+    pub healthy: bool,
+    /// The cluster ID.
+    pub cluster_id: String,
+    /// The number of registered brokers.
+    pub brokers: usize,
+    /// The number of those that are fenced.
+    pub fenced: usize,
+    /// The number of topics.
+    pub topics: usize,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// `None` if the metadata quorum could not be described.
+    pub quorum: Option<QuorumStatus>,
+    /// The findings, most severe first.
+    pub findings: Vec<Finding>,
+}
+
+/// The input of the diagnosis.
+#[derive(Debug)]
+struct Symptoms {
+    snapshot: ClusterSnapshot,
+    /// `min.insync.replicas` by topic.
+    min_isr: BTreeMap<TopicName, usize>,
+    quorum: Result<DescribeQuorumResponse, ClientError>,
+    /// The free-space percentage below which a volume is reported.
+    free_min: u8,
+}
+
+/// Runs all checks. Volumes with less than `free_min` percent free are reported.
+pub async fn check(admin: &Admin, free_min: u8) -> Result<HealthReport, Failure> {
+    Ok(report(&gather(admin, free_min).await?))
+}
+
+async fn gather(admin: &Admin, free_min: u8) -> Result<Symptoms, Failure> {
+    let (snapshot, quorum) = join(ClusterSnapshot::take(admin), admin.describe_quorum()).await;
+    let snapshot = snapshot?;
+    let topics: Vec<ConfigResource> = snapshot
+        .topics
+        .keys()
+        .map(|name| ConfigResource::new(ConfigResourceType::Topic, name.as_str()))
+        .collect();
+    let described = admin.describe_config(&topics, "min.insync.replicas").await?;
+    let min_isr = described.into_iter().filter_map(|(topic, entry)| {
+        Some((TopicName::new(topic.name), entry.value?.parse().ok()?))
+    });
+    Ok(Symptoms { min_isr: min_isr.collect(), snapshot, quorum, free_min })
+}
+
+/// Returns all findings, most severe first.
+fn diagnose(Symptoms { snapshot, min_isr, quorum, free_min }: &Symptoms) -> Vec<Finding> {
+    let mut findings = checks::damaged(snapshot);
+    findings.extend(quorum::check(quorum, snapshot));
+    findings.extend(checks::without_leader(snapshot));
+    findings.extend(checks::below_min_isr(snapshot, min_isr));
+    findings.extend(checks::missing_brokers(snapshot));
+    findings.extend(checks::out_of_sync(snapshot));
+    findings.extend(checks::directories(snapshot, *free_min));
+    findings.extend(checks::moving(snapshot));
+    findings.sort_by_key(|finding| finding.level);
+    findings
+}
+
+fn report(symptoms: &Symptoms) -> HealthReport {
+    let (snapshot, findings) = (&symptoms.snapshot, diagnose(symptoms));
+    HealthReport {
+        healthy: findings.iter().all(|finding| finding.level == Level::Note),
+        cluster_id: snapshot.cluster_id.clone(),
+        brokers: snapshot.brokers.len(),
+        fenced: snapshot.brokers.values().filter(|broker| broker.is_fenced).count(),
+        topics: snapshot.topics.len(),
+        partitions: checks::partitions(snapshot).count(),
+        quorum: quorum::status(&symptoms.quorum),
+        findings,
+    }
+}

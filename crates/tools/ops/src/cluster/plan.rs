@@ -1,0 +1,283 @@
+//! Plans replica and leader placement. All functions are pure.
+//!
+//! A plan keeps each partition's replication factor, never puts two replicas on one broker, and
+//! only adds replicas to eligible brokers. It preserves rack diversity where possible. A broker's
+//! load weighs its share of replicas and its share of bytes equally.
+
+mod balance;
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+pub(super) use balance::rebalance;
+use keld_types::{BrokerId, TopicPartition};
+
+use super::snapshot::ClusterSnapshot;
+
+/// A partition's assignment, or its target if it is being reassigned.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Assignment {
+    pub(super) replicas: Vec<BrokerId>,
+    pub(super) leader: Option<BrokerId>,
+    pub(super) in_sync: Vec<BrokerId>,
+    /// The size of a replica.
+    pub(super) bytes: u64,
+}
+
+/// The input of planning: brokers and partition assignments.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Layout {
+    /// Each registered broker's rack.
+    pub(super) racks: BTreeMap<BrokerId, Option<String>>,
+    /// Brokers that are eligible for new replicas.
+    pub(super) eligible: BTreeSet<BrokerId>,
+    pub(super) partitions: BTreeMap<TopicPartition, Assignment>,
+}
+
+/// A change of one partition's replicas or of their order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Move {
+    pub(super) partition: TopicPartition,
+    pub(super) from: Vec<BrokerId>,
+    pub(super) to: Vec<BrokerId>,
+    /// The size of a replica.
+    pub(super) bytes: u64,
+}
+
+impl Move {
+    /// Brokers that get a replica.
+    pub(super) fn added(&self) -> impl Iterator<Item = BrokerId> {
+        self.to.iter().copied().filter(|id| !self.from.contains(id))
+    }
+
+    /// The total bytes to copy.
+    pub(super) fn bytes_copied(&self) -> u64 {
+        self.bytes.saturating_mul(u64::try_from(self.added().count()).unwrap_or(u64::MAX))
+    }
+}
+
+/// The error when too few brokers remain to drain one.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "partition {partition} has replication factor {replicas}, but only {brokers} of the other brokers can take a replica"
+)]
+pub(super) struct TooFewBrokers {
+    partition: TopicPartition,
+    replicas: usize,
+    brokers: usize,
+}
+
+impl Layout {
+    /// Builds the layout that results once the ongoing reassignments complete.
+    pub(super) fn of(snapshot: &ClusterSnapshot) -> Self {
+        let sizes = snapshot.sizes();
+        let racks = snapshot.brokers.iter().map(|(id, broker)| (*id, broker.rack.clone()));
+        let mut layout =
+            Self { racks: racks.collect(), eligible: snapshot.eligible(), partitions: BTreeMap::new() };
+        for topic in snapshot.topics.values() {
+            for found in &topic.partitions {
+                let name = TopicPartition::new(topic.name.clone(), found.index);
+                let size = |id: &BrokerId| sizes.get(&(name.clone(), *id)).copied();
+                let bytes = found.leader.as_ref().and_then(size);
+                let bytes = bytes.or_else(|| found.replicas.iter().filter_map(size).max());
+                let moving = snapshot.reassignment(&name);
+                let placed = Assignment {
+                    replicas: moving
+                        .map_or_else(|| found.replicas.clone(), |moving| moving.target()),
+                    leader: found.leader,
+                    in_sync: found.isr.clone(),
+                    bytes: bytes.unwrap_or(0),
+                };
+                layout.partitions.insert(name, placed);
+            }
+        }
+        layout
+    }
+
+    /// The layout once these moves are done.
+    pub(super) fn after(&self, moves: &[Move]) -> Self {
+        let mut layout = self.clone();
+        for change in moves {
+            if let Some(placed) = layout.partitions.get_mut(&change.partition) {
+                placed.replicas.clone_from(&change.to);
+            }
+        }
+        layout
+    }
+
+    /// The number of distinct racks among `replicas`. A broker without a rack counts as its own
+    /// rack.
+    pub(super) fn spread(&self, replicas: &[BrokerId]) -> usize {
+        let rack = |id: &BrokerId| match self.racks.get(id) {
+            Some(Some(rack)) => Ok(rack.as_str()),
+            Some(None) | None => Err(*id),
+        };
+        replicas.iter().map(rack).collect::<BTreeSet<Result<&str, BrokerId>>>().len()
+    }
+}
+
+/// Replica, byte and leader counts per broker.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Loads {
+    replicas: BTreeMap<BrokerId, u64>,
+    bytes: BTreeMap<BrokerId, u64>,
+    /// The number of partitions for which each broker is the preferred leader.
+    leaders: BTreeMap<BrokerId, u64>,
+}
+
+impl Loads {
+    pub(super) fn of(layout: &Layout) -> Self {
+        let mut loads = Self::default();
+        for placed in layout.partitions.values() {
+            loads.add(&placed.replicas, placed.bytes);
+        }
+        loads
+    }
+
+    pub(super) fn add(&mut self, replicas: &[BrokerId], bytes: u64) {
+        for id in replicas {
+            *self.replicas.entry(*id).or_default() += 1;
+            let held = self.bytes.entry(*id).or_default();
+            *held = held.saturating_add(bytes);
+        }
+        if let Some(first) = replicas.first() {
+            *self.leaders.entry(*first).or_default() += 1;
+        }
+    }
+
+    pub(super) fn remove(&mut self, replicas: &[BrokerId], bytes: u64) {
+        let take = |map: &mut BTreeMap<BrokerId, u64>, id: BrokerId, amount: u64| {
+            let held = map.entry(id).or_default();
+            *held = held.saturating_sub(amount);
+        };
+        for id in replicas {
+            take(&mut self.replicas, *id, 1);
+            take(&mut self.bytes, *id, bytes);
+        }
+        if let Some(first) = replicas.first() {
+            take(&mut self.leaders, *first, 1);
+        }
+    }
+
+    pub(super) fn leaders(&self, id: BrokerId) -> u64 {
+        self.leaders.get(&id).copied().unwrap_or(0)
+    }
+
+    fn replicas(&self, id: BrokerId) -> u64 {
+        self.replicas.get(&id).copied().unwrap_or(0)
+    }
+
+    fn bytes(&self, id: BrokerId) -> u64 {
+        self.bytes.get(&id).copied().unwrap_or(0)
+    }
+
+    /// A broker's load: its share of all replicas plus its share of all bytes, over a common
+    /// denominator.
+    fn weight(&self, id: BrokerId) -> u128 {
+        let total =
+            |map: &BTreeMap<BrokerId, u64>| map.values().map(|n| u128::from(*n)).sum::<u128>();
+        let (replicas, bytes) = (total(&self.replicas).max(1), total(&self.bytes).max(1));
+        let share = u128::from(self.replicas(id)).saturating_mul(bytes);
+        share.saturating_add(u128::from(self.bytes(id)).saturating_mul(replicas))
+    }
+}
+
+/// Moves every replica off `node`, the largest first.
+pub(super) fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFewBrokers> {
+    let mut loads = Loads::of(layout);
+    let eligible: Vec<BrokerId> = layout.eligible.iter().copied().filter(|id| *id != node).collect();
+    let mut leaving: Vec<(&TopicPartition, &Assignment)> =
+        layout.partitions.iter().filter(|(_, placed)| placed.replicas.contains(&node)).collect();
+    leaving.sort_by_key(|(name, placed)| (Reverse(placed.bytes), *name));
+    let mut moves = Vec::with_capacity(leaving.len());
+    for (name, placed) in leaving {
+        let with = |target: BrokerId| {
+            let replace = |id: &BrokerId| if *id == node { target } else { *id };
+            placed.replicas.iter().map(replace).collect::<Vec<_>>()
+        };
+        let best =
+            eligible.iter().copied().filter(|target| !placed.replicas.contains(target)).min_by_key(
+                |target| (Reverse(layout.spread(&with(*target))), loads.weight(*target), *target),
+            );
+        let Some(target) = best else {
+            return Err(TooFewBrokers {
+                partition: name.clone(),
+                replicas: placed.replicas.len(),
+                brokers: eligible.len(),
+            });
+        };
+        let mut to = with(target);
+        if to.first() == Some(&target) {
+            // Prefer an in-sync replica as leader over the new, still empty one.
+            put_first(&mut to, |id| placed.in_sync.contains(&id) && id != target, &loads);
+        }
+        loads.remove(&placed.replicas, placed.bytes);
+        loads.add(&to, placed.bytes);
+        moves.push(Move {
+            partition: name.clone(),
+            from: placed.replicas.clone(),
+            to,
+            bytes: placed.bytes,
+        });
+    }
+    Ok(moves)
+}
+
+/// Moves `node` to the end of the replica list wherever it is the current or preferred leader.
+/// Partitions without another eligible in-sync replica are skipped.
+pub(super) fn leaders_away(layout: &Layout, node: BrokerId) -> Vec<Move> {
+    let mut loads = Loads::of(layout);
+    let mut moves = Vec::new();
+    for (name, placed) in &layout.partitions {
+        let leads = placed.leader == Some(node) || placed.replicas.first() == Some(&node);
+        let others = |id: &BrokerId| *id != node;
+        let mut to: Vec<BrokerId> = placed.replicas.iter().copied().filter(others).collect();
+        let is_fit = |id: BrokerId| placed.in_sync.contains(&id) && layout.eligible.contains(&id);
+        if !leads || !placed.replicas.contains(&node) || !to.iter().any(|id| is_fit(*id)) {
+            continue;
+        }
+        put_first(&mut to, is_fit, &loads);
+        to.push(node);
+        loads.remove(&placed.replicas, placed.bytes);
+        loads.add(&to, placed.bytes);
+        moves.push(Move {
+            partition: name.clone(),
+            from: placed.replicas.clone(),
+            to,
+            bytes: placed.bytes,
+        });
+    }
+    moves
+}
+
+/// Moves the eligible replica with the fewest leaderships to the front. The others keep their
+/// order.
+fn put_first(replicas: &mut Vec<BrokerId>, fits: impl Fn(BrokerId) -> bool, loads: &Loads) {
+    let candidates = replicas.iter().copied().filter(|id| fits(*id));
+    if let Some(first) = candidates.min_by_key(|id| (loads.leaders(*id), *id)) {
+        replicas.retain(|id| *id != first);
+        replicas.insert(0, first);
+    }
+}
+
+/// Estimates the copy time if each broker sends and receives at most `rate` bytes per second.
+pub(super) fn estimate(moves: &[Move], layout: &Layout, rate: u64) -> Duration {
+    let mut received: BTreeMap<BrokerId, u64> = BTreeMap::new();
+    let mut sent: BTreeMap<BrokerId, u64> = BTreeMap::new();
+    for change in moves {
+        for id in change.added() {
+            let bytes = received.entry(id).or_default();
+            *bytes = bytes.saturating_add(change.bytes);
+        }
+        if let Some(leader) = layout.partitions.get(&change.partition).and_then(|at| at.leader) {
+            let bytes = sent.entry(leader).or_default();
+            *bytes = bytes.saturating_add(change.bytes_copied());
+        }
+    }
+    let most = received.values().chain(sent.values()).copied().max().unwrap_or(0);
+    Duration::from_secs(most.div_ceil(rate.max(1)))
+}

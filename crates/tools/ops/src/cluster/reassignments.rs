@@ -1,0 +1,120 @@
+//! Lists or cancels ongoing partition reassignments.
+
+use std::collections::BTreeMap;
+
+use keld_client::{Admin};
+use keld_types::{BrokerId, ErrorCode, TopicPartition};
+use serde::Serialize;
+
+use super::snapshot::sizes;
+use crate::failure::Failure;
+use crate::report::Done;
+use crate::text::plural;
+use crate::shared::words;
+use crate::throttle;
+
+/// The message for a cluster without ongoing reassignments.
+pub const NONE_IN_PROGRESS: &str = "no reassignments are in progress";
+
+/// The progress of one partition's reassignment.
+#[derive(Clone, Debug, Serialize)]
+pub struct ReassignmentProgress {
+    partition: String,
+    adding: Vec<i32>,
+    removing: Vec<i32>,
+    /// The size of the largest replica.
+    bytes: u64,
+    /// `None` if there is nothing to copy.
+    copied_percent: Option<u64>,
+}
+
+/// Lists the ongoing reassignments.
+pub async fn list(admin: &Admin) -> Result<Vec<ReassignmentProgress>, Failure> {
+    let moving = admin.list_reassignments(None).await?;
+    let partitions: Vec<TopicPartition> = moving.keys().cloned().collect();
+    // Skip the log directory query if nothing is being reassigned.
+    let directories = match partitions.is_empty() {
+        true => BTreeMap::new(),
+        false => admin.describe_log_dirs(&[], Some(&partitions)).await?,
+    };
+    let sizes = sizes(directories.iter().map(|(id, found)| (*id, found)));
+    let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
+    let progress = moving.iter().map(|(partition, change)| {
+        let (bytes, copied_percent) = copied(&sizes, partition, &change.adding);
+        let (adding, removing) = (ids(&change.adding), ids(&change.removing));
+        ReassignmentProgress { partition: partition.to_string(), adding, removing, bytes, copied_percent }
+    });
+    Ok(progress.collect())
+}
+
+/// Cancels the reassignments of the partitions named as `TOPIC-PARTITION`, or all if none is named.
+/// The original replicas remain and the partial copies are deleted.
+pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
+    let moving = admin.list_reassignments(None).await?;
+    if let Some(other) =
+        wanted.iter().find(|name| !moving.keys().any(|it| it.to_string() == **name))
+    {
+        return Err(Failure::failed(format!("{other} is not being reassigned"))
+            .with_hint("`keld cluster moves` lists the reassignments as TOPIC-PARTITION"));
+    }
+    let is_wanted =
+        |partition: &&TopicPartition| wanted.is_empty() || wanted.contains(&partition.to_string());
+    let ended: BTreeMap<_, _> =
+        moving.keys().filter(is_wanted).map(|partition| (partition.clone(), None)).collect();
+    if ended.is_empty() {
+        return Ok(Done::new(NONE_IN_PROGRESS));
+    }
+    for (partition, answer) in admin.alter_reassignments(&ended).await? {
+        match answer {
+            // The reassignment completed in the meantime.
+            Err(error) if error.code == ErrorCode::NO_REASSIGNMENT_IN_PROGRESS => {}
+            answer => answer
+                .map_err(|error| Failure::failed(format!("{partition}: {}", words(&error))))?,
+        }
+    }
+    if admin.list_reassignments(None).await?.is_empty() {
+        // Clear throttles left by an interrupted run.
+        let topics = throttle::throttled_topics(admin).await?;
+        if !topics.is_empty() {
+            let cluster = admin.describe_cluster(false).await?;
+            let live = cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id));
+            throttle::clear_brokers(admin, &live.collect()).await?;
+            throttle::clear_topics(admin, &topics).await?;
+        }
+    }
+    Ok(Done::new(format!("cancelled {}", plural(ended.len(), "reassignment"))))
+}
+
+/// The size of the largest replica, and the percentage of it that the new replicas have. The
+/// percentage is `None` if there is nothing to copy.
+fn copied(
+    sizes: &BTreeMap<(TopicPartition, BrokerId), u64>,
+    partition: &TopicPartition,
+    adding: &[BrokerId],
+) -> (u64, Option<u64>) {
+    let of = |id: &BrokerId| sizes.get(&(partition.clone(), *id)).copied().unwrap_or_default();
+    let all = sizes.iter().filter(|((name, _), _)| name == partition).map(|(_, size)| *size);
+    let bytes = all.max().unwrap_or_default();
+    let wanted = bytes.saturating_mul(adding.len() as u64);
+    let there: u64 = adding.iter().map(of).sum();
+    (bytes, there.saturating_mul(100).checked_div(wanted).map(|percent| percent.min(100)))
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_types::{PartitionIndex, TopicName};
+
+    use super::*;
+
+    #[test]
+    fn progress_is_relative_to_the_largest_replica() {
+        let partition = TopicPartition::new(TopicName::new("t"), PartitionIndex::new(0));
+        let id = BrokerId::new;
+        let sizes = [(1, 1_000), (3, 250), (4, 1_000)];
+        let sizes = sizes.map(|(broker, size)| ((partition.clone(), id(broker)), size)).into();
+        assert_eq!(copied(&sizes, &partition, &[id(3)]), (1_000, Some(25)));
+        assert_eq!(copied(&sizes, &partition, &[id(3), id(4)]), (1_000, Some(62)));
+        assert_eq!(copied(&sizes, &partition, &[]), (1_000, None));
+        assert_eq!(copied(&BTreeMap::new(), &partition, &[id(3)]), (0, None));
+    }
+}

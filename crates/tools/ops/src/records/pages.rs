@@ -1,0 +1,345 @@
+//! Paginated record browsing: from either end or a given position, with filters
+//! and schema decoding.
+//!
+//! Partitions are scanned in windows that grow while nothing matches. A page merges the partitions
+//! by timestamp and returns a cursor with each partition's position, so the next page neither
+//! repeats nor skips a record.
+
+use std::collections::VecDeque;
+use std::mem::take;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures_util::stream::{self, StreamExt, TryStreamExt as _};
+use keld_client::{Admin, Client, ConsumerRecord, SharedLog};
+use keld_types::{IsolationLevel, TopicPartition};
+
+use crate::positions::{Bounds, Start, described, decode_cursor, encode_cursor};
+use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
+use crate::failure::Failure;
+use crate::moment::{self, Moment};
+use crate::search::{Search, Stretch, stretches};
+use crate::shared::topic_name;
+
+/// The number of partitions scanned concurrently, each on its own connection.
+const CONNECTIONS: usize = 4;
+
+/// Fetch size in bytes without a filter. A page needs only a few records per partition.
+const PAGE_FETCH_BYTES: i32 = 256 * 1024;
+
+/// Fetch size in bytes with a filter. A larger response would delay the broker's other clients.
+const SEARCH_BYTES: i32 = 1 << 20;
+
+/// Approximate maximum window size in bytes. Progress is reported after each window.
+const WINDOW_BYTES: u64 = 64 << 20;
+
+/// The growth factor between successive windows.
+const GROWTH: i64 = 8;
+
+/// The number of records decoded before yielding to other tasks.
+const YIELD_INTERVAL: usize = 200;
+
+/// The number of newest records sampled to detect schema-encoded data.
+const SAMPLED: i64 = 5;
+
+/// The scan state of one partition.
+#[derive(Debug)]
+struct PartitionScan {
+    name: TopicPartition,
+    /// The offsets not scanned yet.
+    left: Range<i64>,
+    /// The length of the next window.
+    length: i64,
+    /// Matches not returned yet, in offset order.
+    found: VecDeque<ConsumerRecord>,
+}
+
+impl PartitionScan {
+    fn length_left(&self) -> u64 {
+        u64::try_from(self.left.end - self.left.start).unwrap_or(0)
+    }
+}
+
+/// The records and bytes scanned.
+#[derive(Clone, Copy, Debug, Default)]
+struct ScanTotals {
+    records: u64,
+    bytes: u64,
+}
+
+/// The connections and filters shared by all partitions.
+#[derive(Debug)]
+struct Source {
+    connections: Vec<Client>,
+    is_backwards: bool,
+    /// The filter applied to raw records.
+    search: Arc<Search>,
+    /// The filter applied to schema-decoded records.
+    in_text: Option<Arc<Search>>,
+    is_search: bool,
+    count: usize,
+    renderer: RecordRenderer,
+}
+
+impl Source {
+    fn log(&self, partition: &TopicPartition) -> Option<SharedLog> {
+        let connection = usize::try_from(partition.partition.get()).ok()? % self.connections.len().max(1);
+        let bytes = if self.is_search { SEARCH_BYTES } else { PAGE_FETCH_BYTES };
+        Some(SharedLog::sharing(self.connections.get(connection)?, partition.clone(), bytes))
+    }
+
+    /// Scans a partition's next window, unless it still has buffered matches.
+    async fn scan_window(&self, mut part: PartitionScan) -> Result<(PartitionScan, ScanTotals), Failure> {
+        let mut scanned = ScanTotals::default();
+        let log = self.log(&part.name).filter(|_| part.found.is_empty() && !part.left.is_empty());
+        let (Some(log), Some(connection)) = (log, self.connections.first()) else { return Ok((part, scanned)) };
+        let Range { start, end } = part.left;
+        let window = match self.is_backwards {
+            true => end.saturating_sub(part.length).max(start)..end,
+            false => start..start.saturating_add(part.length).min(end),
+        };
+        let isolation = IsolationLevel::ReadUncommitted;
+        let place = (part.name.clone(), window.clone());
+        let mut stretches = stretches(connection.env(), log, isolation, &self.search, place);
+        let mut is_cut = false;
+        while let Some(stretch) = stretches.next().await {
+            let Stretch { looked, .. } = stretch?;
+            scanned.records += looked.records;
+            scanned.bytes += looked.bytes;
+            for (place, record) in looked.found.into_iter().enumerate() {
+                if let Some(search) = &self.in_text {
+                    if place % YIELD_INTERVAL == YIELD_INTERVAL - 1 {
+                        tokio::task::yield_now().await;
+                    }
+                    if !search.finds(&self.renderer.decoded(&record).await) {
+                        continue;
+                    }
+                }
+                if part.found.len() == self.count {
+                    is_cut = true;
+                    if !self.is_backwards {
+                        break;
+                    }
+                    part.found.pop_front();
+                }
+                part.found.push_back(detached(record));
+            }
+            if is_cut && !self.is_backwards {
+                break;
+            }
+        }
+        // Matches that did not fit are rescanned for a later page.
+        let first = part.found.front().filter(|_| is_cut).map(|record| record.offset.get());
+        let last = part.found.back().filter(|_| is_cut).map(|record| record.offset.get() + 1);
+        match self.is_backwards {
+            true => part.left.end = first.unwrap_or(window.start),
+            false => part.left.start = last.unwrap_or(window.end),
+        }
+        part.length = next_window_length(&window, scanned.bytes);
+        Ok((part, scanned))
+    }
+
+    /// Whether any of the newest records is encoded with a registered schema.
+    async fn uses_schemas(&self, parts: &[PartitionScan]) -> Result<bool, Failure> {
+        for part in parts.iter().filter(|part| !part.left.is_empty()).take(CONNECTIONS) {
+            let end = part.left.end;
+            let left = end.saturating_sub(SAMPLED).max(part.left.start)..end;
+            let sample =
+                PartitionScan { name: part.name.clone(), left, length: SAMPLED, found: VecDeque::new() };
+            for record in self.scan_window(sample).await?.0.found {
+                for data in [&record.key, &record.value] {
+                    if matches!(self.renderer.read(data.as_ref()).await, Some((_, Ok(_)))) {
+                        return Ok(true);
+                    }
+                }
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// The length of the next window, given the size in bytes of this one.
+fn next_window_length(window: &Range<i64>, bytes: u64) -> i64 {
+    let length = (window.end - window.start).max(1);
+    let each = (bytes / length.unsigned_abs()).max(1);
+    let most = i64::try_from(WINDOW_BYTES / each).unwrap_or(i64::MAX);
+    length.saturating_mul(GROWTH).min(most).max(1)
+}
+
+/// A page of records.
+#[derive(Debug)]
+pub struct Records {
+    source: Source,
+    parts: Vec<PartitionScan>,
+    /// Partitions without a leader.
+    missing: Vec<TopicPartition>,
+    /// The number of records that still fit on the page.
+    remaining: usize,
+    scanned: ScanTotals,
+    all: u64,
+}
+
+impl Records {
+    /// Resolves the page's start offsets.
+    pub async fn open(client: &Client, query: &RecordQuery) -> Result<Self, Failure> {
+        let search = Search::new(&query.patterns, query.ignore_case, &query.conditions)?;
+        let admin = Admin::new(client.clone());
+        let topic = topic_name(&query.topic)?;
+        let found = described(&admin, &[topic], query.partition).await?;
+        let (led, missing): (Vec<_>, Vec<_>) = found.into_iter().partition(|(_, is_led)| *is_led);
+        let names: Vec<TopicPartition> = led.into_iter().map(|(name, _)| name).collect();
+        let is_backwards = query.from == "newest";
+        let isolation = IsolationLevel::ReadUncommitted;
+        let bounds = Bounds::find(&admin, &names, isolation).await?;
+        let start = match (is_backwards, &query.after) {
+            (true, _) | (_, Some(_)) => Start::Beginning,
+            (false, None) => start(client, &query.from)?,
+        };
+        let starts = bounds.starts(&admin, start, isolation).await?;
+        let after = query.after.as_deref().map(decode_cursor).transpose()?;
+        let count = query.count.max(1);
+        let length = i64::try_from(count).unwrap_or(i64::MAX);
+        let part = |name: TopicPartition| {
+            let (first, end) = bounds.of(&name);
+            let start = starts.get(&name).copied().unwrap_or(first);
+            let left = match (after.as_ref().map(|after| after.get(&name.partition)), is_backwards)
+            {
+                // A partition that is missing from the cursor is newer than the previous page, so
+                // it has no older records.
+                (Some(None), true) => first..first,
+                (Some(Some(end)), true) => first..*end,
+                (Some(Some(start)), false) => (*start).max(first)..end,
+                _ => start..end,
+            };
+            PartitionScan { name, left, length, found: VecDeque::new() }
+        };
+        let parts: Vec<PartitionScan> = names.into_iter().map(part).collect();
+        let mut source = Source {
+            connections: (0..CONNECTIONS.min(parts.len().max(1))).map(|_| client.separate()).collect(),
+            is_backwards,
+            search: Arc::default(),
+            in_text: None,
+            is_search: false,
+            count,
+            renderer: RecordRenderer::new(client, query),
+        };
+        if let Some(search) = search.map(Arc::new) {
+            // The raw bytes of a schema-encoded value do not contain its numbers as text.
+            match !query.is_raw && source.uses_schemas(&parts).await? {
+                true => source.in_text = Some(search),
+                false => source.search = search,
+            }
+            source.is_search = true;
+        }
+        let all = parts.iter().map(PartitionScan::length_left).sum();
+        let missing = missing.into_iter().map(|(name, _)| name).collect();
+        let scanned = ScanTotals::default();
+        Ok(Self { source, parts, missing, remaining: count, scanned, all })
+    }
+
+    /// The partitions that are omitted because they have no leader.
+    pub fn missing(&self) -> impl Iterator<Item = String> {
+        self.missing.iter().map(ToString::to_string)
+    }
+
+    /// Returns the next records with the scan progress, or `None` at the end of the page. The
+    /// records may be empty.
+    pub async fn next(&mut self) -> Result<Option<RecordChunk>, Failure> {
+        let is_through = |part: &PartitionScan| part.left.is_empty() && part.found.is_empty();
+        if self.remaining == 0 || self.parts.iter().all(is_through) {
+            return Ok(None);
+        }
+        let (source, parts) = (&self.source, take(&mut self.parts));
+        let scans = stream::iter(parts).map(|part| source.scan_window(part)).buffered(CONNECTIONS);
+        for (part, scanned) in scans.try_collect::<Vec<_>>().await? {
+            self.scanned.records += scanned.records;
+            self.scanned.bytes += scanned.bytes;
+            self.parts.push(part);
+        }
+        let mut records = Vec::new();
+        for record in self.take() {
+            records.push(self.source.renderer.json(record).await);
+        }
+        Ok(Some(RecordChunk {
+            records,
+            looked: self.scanned.records,
+            bytes: self.scanned.bytes,
+            left: self.parts.iter().map(PartitionScan::length_left).sum(),
+            all: self.all,
+            skipped: 0,
+            next: self.place(),
+        }))
+    }
+
+    /// Takes the records that can be returned now, newest or oldest first.
+    fn take(&mut self) -> Vec<ConsumerRecord> {
+        let mut taken = Vec::new();
+        while self.remaining > 0 {
+            // Without a filter, wait for every partition's next record to merge in timestamp order.
+            // With a filter, return matches immediately.
+            let has_next = |part: &PartitionScan| !part.found.is_empty() || part.left.is_empty();
+            if !self.source.is_search && !self.parts.iter().all(has_next) {
+                break;
+            }
+            let is_backwards = self.source.is_backwards;
+            let next = self.parts.iter_mut().filter(|part| !part.found.is_empty());
+            let next = if is_backwards {
+                next.max_by_key(|part| part.found.back().map(|record| record.timestamp))
+            } else {
+                next.min_by_key(|part| part.found.front().map(|record| record.timestamp))
+            };
+            let Some(part) = next else { break };
+            let record = if is_backwards { part.found.pop_back() } else { part.found.pop_front() };
+            taken.extend(record);
+            self.remaining -= 1;
+        }
+        taken
+    }
+
+    /// The cursor for the next page, or `None` if nothing is left.
+    fn place(&self) -> Option<String> {
+        let is_backwards = self.source.is_backwards;
+        let positions = |part: &PartitionScan| match is_backwards {
+            true => part.found.back().map_or(part.left.end, |record| record.offset.get() + 1),
+            false => part.found.front().map_or(part.left.start, |record| record.offset.get()),
+        };
+        let is_left = |part: &PartitionScan| !part.left.is_empty() || !part.found.is_empty();
+        let positions = self.parts.iter().map(|part| (part.name.partition, positions(part)));
+        self.parts.iter().any(is_left).then(|| encode_cursor(positions))
+    }
+}
+
+/// Whether any of the topic's newest records has a key or value that is encoded with a registered schema.
+pub async fn uses_schemas(client: &Client, topic: &str) -> Result<bool, Failure> {
+    let query = RecordQuery {
+        topic: topic.to_owned(),
+        from: "newest".to_owned(),
+        count: 1,
+        ..RecordQuery::default()
+    };
+    let page = Records::open(client, &query).await?;
+    page.source.uses_schemas(&page.parts).await
+}
+
+/// Parses a position in the syntax of `-o`, or a time in the syntax of `--since`.
+fn start(client: &Client, text: &str) -> Result<Start, Failure> {
+    if let Ok(start) = Start::parse(text) {
+        return Ok(start);
+    }
+    let now = moment::now(client.env().clock.wall_ms());
+    Ok(Start::Timestamp(Moment::parse(text, &now)?.ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn windows_grow_until_they_have_many_bytes() {
+        assert_eq!(next_window_length(&(0..50), 50 * 100), 400);
+        assert_eq!(next_window_length(&(0..50), 0), 400);
+        // Ten megabytes each: six of them.
+        assert_eq!(next_window_length(&(0..50), 50 * (10 << 20)), 6);
+        assert_eq!(next_window_length(&(0..1), 1 << 40), 1);
+    }
+}

@@ -1,0 +1,182 @@
+//! A record query, and the rendering of its results: schema-decoded and truncated.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use keld_client::{Client, ConsumerRecord};
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+
+use crate::json_record::{self, Binary};
+use crate::schemas::{Schemas, ValueFormat};
+
+/// A record query.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RecordQuery {
+    /// The topic.
+    pub topic: String,
+    /// One partition, or `None` for all.
+    pub partition: Option<i32>,
+    /// `newest`, or a start position in the syntax of `keld consume -o` or `--since`.
+    pub from: String,
+    /// The cursor from the previous page.
+    pub after: Option<String>,
+    /// Regular expressions that must all match.
+    pub patterns: Vec<String>,
+    /// Conditions that must all be true.
+    pub conditions: Vec<String>,
+    /// Whether patterns match case-insensitively.
+    pub ignore_case: bool,
+    /// Maximum number of records per page.
+    pub count: usize,
+    /// Whether to skip schema decoding.
+    pub is_raw: bool,
+    /// Keys, values and header values are truncated to this many bytes.
+    pub bytes_max: usize,
+}
+
+/// A chunk of a page's records, with the scan progress.
+#[derive(Clone, PartialEq, Debug, Default, Serialize)]
+pub struct RecordChunk {
+    /// The records in the format of `keld consume -J`, with optional extra fields. `value_schema`
+    /// is the schema ID, `value_problem` a decoding error, and `value_bytes` the original length of
+    /// a truncated value. Keys have the same fields, and a truncated header has `value_bytes`.
+    pub records: Vec<Value>,
+    /// The number of records scanned.
+    pub looked: u64,
+    /// The number of bytes scanned.
+    pub bytes: u64,
+    /// The number of offsets left to scan.
+    pub left: u64,
+    /// The total number of offsets to scan.
+    pub all: u64,
+    /// The number of records omitted because too many arrived at once.
+    pub skipped: u64,
+    /// The cursor for the next page.
+    pub next: Option<String>,
+}
+
+/// Copies a record's bytes, so that it does not keep the whole fetch response alive.
+pub fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
+    let copy = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
+    record.key.iter_mut().for_each(copy);
+    record.value.iter_mut().for_each(copy);
+    for header in &mut record.headers {
+        copy(&mut header.key);
+        header.value.iter_mut().for_each(copy);
+    }
+    record
+}
+
+/// Renders records for display.
+#[derive(Debug)]
+pub(super) struct RecordRenderer {
+    /// `None` in raw mode.
+    schemas: Option<Mutex<SchemaCache>>,
+    bytes_max: usize,
+}
+
+#[derive(Debug)]
+struct SchemaCache {
+    schemas: Schemas,
+    /// Unregistered schema IDs, cached so that each is looked up only once.
+    missing: BTreeSet<i32>,
+}
+
+impl RecordRenderer {
+    pub(super) fn new(client: &Client, query: &RecordQuery) -> Self {
+        let format = if query.is_raw { ValueFormat::Raw } else { ValueFormat::Auto };
+        let schemas = Schemas::new(client, format);
+        let known = |schemas| Mutex::new(SchemaCache { schemas, missing: BTreeSet::new() });
+        Self { schemas: schemas.map(known), bytes_max: query.bytes_max }
+    }
+
+    /// Returns the data's schema ID with the decoded text or an error. `None` if there is no ID.
+    pub(super) async fn read(&self, data: Option<&Bytes>) -> Option<(i32, Result<String, String>)> {
+        let (schemas, data) = (self.schemas.as_ref()?, data?);
+        let id = Schemas::id_of(data)?;
+        let not_known = Schemas::not_known(id.into());
+        let mut known = schemas.lock().await;
+        if known.missing.contains(&id) {
+            return Some((id, Err(not_known)));
+        }
+        let text = known.schemas.decode(data).await;
+        let text = text.map_err(|failure| failure.message().to_owned());
+        if text.as_ref().err() == Some(&not_known) {
+            known.missing.insert(id);
+        }
+        Some((id, text))
+    }
+
+    /// The record with its key and value decoded where possible.
+    pub(super) async fn decoded(&self, record: &ConsumerRecord) -> ConsumerRecord {
+        let mut decoded = record.clone();
+        for data in [&mut decoded.key, &mut decoded.value] {
+            if let Some((_, Ok(text))) = self.read(data.as_ref()).await {
+                *data = Some(text.into());
+            }
+        }
+        decoded
+    }
+
+    /// The record as JSON.
+    pub(super) async fn json(&self, mut record: ConsumerRecord) -> Value {
+        let mut notes: Vec<(String, Value)> = Vec::new();
+        for (name, data) in [("key", &mut record.key), ("value", &mut record.value)] {
+            match self.read(data.as_ref()).await {
+                Some((id, Ok(text))) => {
+                    notes.push((format!("{name}_schema"), json!(id)));
+                    *data = Some(text.into());
+                }
+                Some((_, Err(reason))) => notes.push((format!("{name}_problem"), json!(reason))),
+                None => {}
+            }
+            if let Some(length) = self.cut(data) {
+                notes.push((format!("{name}_bytes"), json!(length)));
+            }
+        }
+        let cut: Vec<_> = record.headers.iter_mut().map(|it| self.cut(&mut it.value)).collect();
+        let mut shown = json_record::write(&record, Binary::Base64);
+        let headers = shown.get_mut("headers").and_then(Value::as_array_mut).into_iter().flatten();
+        for (header, length) in headers.zip(cut) {
+            if let (Value::Object(members), Some(length)) = (header, length) {
+                members.insert("value_bytes".to_owned(), json!(length));
+            }
+        }
+        if let Value::Object(members) = &mut shown {
+            members.extend(notes);
+        }
+        shown
+    }
+
+    /// Truncates data that is too long at a UTF-8 boundary and returns its original length.
+    fn cut(&self, data: &mut Option<Bytes>) -> Option<usize> {
+        let bytes = data.as_mut().filter(|bytes| bytes.len() > self.bytes_max)?;
+        let length = bytes.len();
+        let begins_letter = |at: &usize| bytes.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
+        let end = (self.bytes_max.saturating_sub(3)..=self.bytes_max).rev().find(begins_letter);
+        bytes.truncate(end.unwrap_or(self.bytes_max));
+        Some(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncation_respects_character_boundaries() {
+        let shown = RecordRenderer { schemas: None, bytes_max: 5 };
+        for (text, cut, length) in [
+            ("short", "short", None),
+            ("longer", "longe", Some(6)),
+            ("abcdüx", "abcd", Some(7)),
+            ("a\u{1f600}\u{1f600}", "a\u{1f600}", Some(9)),
+        ] {
+            let mut data = Some(Bytes::from(text));
+            assert_eq!(shown.cut(&mut data), length, "{text}");
+            assert_eq!(data.as_deref(), Some(cut.as_bytes()), "{text}");
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! Measures disk usage and growth rates per topic.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use keld_client::{Admin, OffsetSpec};
+use keld_diagnostics::DiagnosticsQuery;
+use keld_env::Monotonic;
+use keld_types::{BrokerId, IsolationLevel, TopicName, TopicPartition};
+use serde::Serialize;
+
+use crate::diagnostics;
+use crate::failure::Failure;
+
+/// The default sampling time for the rates.
+pub const SAMPLE_SECONDS: u32 = 2;
+
+/// A request to measure topics.
+#[derive(Clone, Debug)]
+pub struct UsageRequest {
+    /// The topics. Empty means all.
+    pub names: Vec<TopicName>,
+    /// Whether "all" includes internal topics.
+    pub include_internal: bool,
+    /// The sampling time for the rates. 0 omits them.
+    pub sample_seconds: u32,
+}
+
+/// The measured topics.
+#[derive(Clone, Debug)]
+pub struct UsageReport {
+    /// The topics, largest first.
+    pub topics: Vec<TopicUsage>,
+    /// Warnings about missing data.
+    pub warnings: Vec<String>,
+}
+
+/// A topic's size and growth.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct TopicUsage {
+    /// The name.
+    pub topic: String,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// The number of offsets, including any that compaction removed.
+    pub records: i64,
+    /// The write rate, if it was sampled.
+    pub records_per_s: Option<i64>,
+    /// The size of all replicas, if any broker reports it.
+    pub bytes: Option<i64>,
+    /// The growth rate. It is negative if retention deleted segments during sampling.
+    pub bytes_per_s: Option<i64>,
+}
+
+/// Measures the topics, which takes the sampling time.
+pub async fn measure(admin: &Admin, request: &UsageRequest) -> Result<UsageReport, Failure> {
+    let sample = || Sample::take(admin, &request.names, request.include_internal);
+    let before = sample().await?;
+    let now = if request.sample_seconds == 0 {
+        before.clone()
+    } else {
+        let end = before.at + Duration::from_secs(request.sample_seconds.into());
+        admin.client().env().clock.sleep_until(end).await;
+        sample().await?
+    };
+    Ok(UsageReport { topics: compare(&before, &now), warnings: now.warnings })
+}
+
+/// A topic's size.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Size {
+    partitions: usize,
+    /// The number of offsets, including any that compaction removed.
+    records: i64,
+    /// The sum of the partitions' end offsets.
+    written: i64,
+    /// The size of all replicas, or `None` if no broker reports it.
+    bytes: Option<i64>,
+}
+
+/// A sample of all topics' sizes.
+#[derive(Clone, Debug)]
+struct Sample {
+    at: Monotonic,
+    topics: BTreeMap<TopicName, Size>,
+    /// Warnings about missing data.
+    warnings: Vec<String>,
+}
+
+impl Sample {
+    async fn take(admin: &Admin, names: &[TopicName], all: bool) -> Result<Self, Failure> {
+        if names.is_empty()
+            && let Some(sample) = Self::from_diagnostics(admin, all).await?
+        {
+            return Ok(sample);
+        }
+        let listed: Vec<TopicName> = match names {
+            [] => admin.list_topics(all).await?.into_iter().map(|topic| topic.name).collect(),
+            names => names.to_vec(),
+        };
+        let mut topics: BTreeMap<TopicName, Size> = BTreeMap::new();
+        let mut partitions = Vec::new();
+        for (name, described) in admin.describe_topics(&listed).await? {
+            let found = match described {
+                Ok(found) => found,
+                // The topic was deleted after it was listed.
+                Err(_) if names.is_empty() => continue,
+                Err(error) => return Err(Failure::of_topic(&name, &error)),
+            };
+            let indexes = found.partitions.iter().map(|partition| partition.index);
+            partitions.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
+            topics.insert(name, Size { partitions: found.partitions.len(), ..Size::default() });
+        }
+        for (spec, sign) in [(OffsetSpec::Earliest, -1), (OffsetSpec::Latest, 1)] {
+            let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+            for (partition, offset) in
+                admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?
+            {
+                let (Some(size), Ok(offset)) = (topics.get_mut(&partition.topic), offset) else {
+                    continue;
+                };
+                size.records += sign * offset.offset.get();
+                size.written += if sign > 0 { offset.offset.get() } else { 0 };
+            }
+        }
+        let named = (!names.is_empty()).then_some(&*partitions);
+        let mut warnings = Vec::new();
+        let brokers: Vec<BrokerId> = admin.client().metadata().brokers.keys().copied().collect();
+        let requests =
+            brokers.iter().map(|id| admin.describe_log_dirs(std::slice::from_ref(id), named));
+        for (id, found) in brokers.iter().zip(join_all(requests).await) {
+            let directories = match found {
+                Ok(found) => found.into_values().flatten(),
+                // The broker may have just failed, or may deny access to its log directories.
+                Err(error) => {
+                    warnings.push(format!("sizes exclude broker {id}: {error}"));
+                    continue;
+                }
+            };
+            for topic in directories.flat_map(|directory| directory.topics) {
+                if let Some(size) = topics.get_mut(&TopicName::new(topic.name.as_str())) {
+                    let sizes = topic.partitions.iter().map(|partition| partition.partition_size);
+                    size.bytes =
+                        Some(sizes.fold(size.bytes.unwrap_or_default(), i64::saturating_add));
+                }
+            }
+        }
+        Ok(Self { at: admin.client().env().clock.monotonic(), topics, warnings })
+    }
+
+    /// Gets all topic sizes from Keld's diagnostics, which avoids per-partition queries. Returns
+    /// `None` if any node does not provide them.
+    async fn from_diagnostics(admin: &Admin, all: bool) -> Result<Option<Self>, Failure> {
+        let listed = admin.list_topics(all).await?.into_iter();
+        let mut topics: BTreeMap<TopicName, Size> = listed
+            .map(|topic| (topic.name, Size { partitions: topic.partitions, ..Size::default() }))
+            .collect();
+        for (_, lines) in diagnostics::ask(admin, &DiagnosticsQuery::Sizes).await {
+            let lines = lines.unwrap_or_default();
+            // The first line is a count of the following lines.
+            let Some((_, rows)) = lines.split_first() else { return Ok(None) };
+            for row in rows {
+                let Some(size) = topics.get_mut(row["topic"].as_str().unwrap_or_default()) else {
+                    continue;
+                };
+                let number = |name: &str| row[name].as_i64().unwrap_or_default();
+                size.records += number("records");
+                size.written += number("written");
+                size.bytes = Some(size.bytes.unwrap_or_default() + number("bytes"));
+            }
+        }
+        let at = admin.client().env().clock.monotonic();
+        Ok(Some(Self { at, topics, warnings: Vec::new() }))
+    }
+}
+
+/// Computes the rates between two samples. The largest topic comes first.
+fn compare(before: &Sample, now: &Sample) -> Vec<TopicUsage> {
+    let seconds = now.at.saturating_sub(before.at).as_secs_f64();
+    let rate = |now: i64, before: i64| {
+        (seconds > 0.0).then(|| ((now - before) as f64 / seconds).round() as i64)
+    };
+    let mut topics: Vec<(&TopicName, &Size)> = now.topics.iter().collect();
+    topics.sort_by_key(|(name, size)| (Reverse(size.bytes), *name));
+    let usage = topics.into_iter().map(|(name, size)| {
+        let earlier = before.topics.get(name).unwrap_or(size);
+        TopicUsage {
+            topic: name.to_string(),
+            partitions: size.partitions,
+            records: size.records,
+            records_per_s: rate(size.written, earlier.written),
+            bytes: size.bytes,
+            bytes_per_s: size.bytes.zip(earlier.bytes).and_then(|(now, before)| rate(now, before)),
+        }
+    });
+    usage.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_are_the_difference_of_two_samples() {
+        let sample = |at, written, bytes| Sample {
+            at,
+            warnings: Vec::new(),
+            topics: [
+                (
+                    TopicName::new("a"),
+                    Size { partitions: 1, records: 5, written: 5, bytes: Some(100) },
+                ),
+                (
+                    TopicName::new("b"),
+                    Size { partitions: 2, records: written, written, bytes: Some(bytes) },
+                ),
+            ]
+            .into(),
+        };
+        let start = Monotonic::default();
+        let (before, now) =
+            (sample(start, 1_000, 9_000_000), sample(start + Duration::from_secs(2), 5_000, 5_000_000));
+        let rates = |it: TopicUsage| (it.topic, it.records_per_s, it.bytes_per_s);
+        assert_eq!(
+            compare(&before, &now).into_iter().map(rates).collect::<Vec<_>>(),
+            [("b".to_owned(), Some(2_000), Some(-2_000_000)), ("a".to_owned(), Some(0), Some(0))]
+        );
+        assert_eq!(compare(&before, &before)[0].bytes_per_s, None);
+    }
+}

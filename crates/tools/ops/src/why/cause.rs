@@ -1,0 +1,16 @@
+//! A cause of delay.
+
+use serde::Serialize;
+
+/// A cause of delay and its suggested fix.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Cause {
+    /// A machine-readable category.
+    pub kind: &'static str,
+    /// The problem.
+    pub what: String,
+    /// The suggested fix.
+    pub next: String,
+    /// The start of the condition in epoch milliseconds, if known.
+    pub since_ms: Option<i64>,
+}

@@ -1,0 +1,144 @@
+//! The 24-hour metric history of a topic, group, client or cluster, merged from all nodes.
+
+use jiff::Zoned;
+use keld_client::Admin;
+use keld_diagnostics::{DiagnosticsQuery, MINUTE_MS, Merge, MetricSeries, Subject};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::diagnostics;
+use crate::moment;
+
+/// Sparkline characters, lowest first.
+const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
+
+/// The sparkline width: half an hour per character for a full day.
+const WIDTH: usize = 48;
+
+/// Each metric's name, cross-node aggregation and display unit.
+const METRICS: [(&str, Merge, &str); 7] = [
+    ("written", Merge::Sum, "records a minute"),
+    ("lag", Merge::Largest, "records not read"),
+    ("quota_percent", Merge::Largest, "% of the quota"),
+    ("received", Merge::Sum, "bytes received a minute"),
+    ("sent", Merge::Sum, "bytes sent a minute"),
+    ("sync_us", Merge::Largest, "µs for a sync of the slowest disk"),
+    ("out_of_sync", Merge::Sum, "partitions with replicas out of sync"),
+];
+
+/// The merged 24-hour series of each metric.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Histories(pub(super) Vec<MetricSeries>);
+
+impl Histories {
+    pub(super) async fn take(admin: &Admin, about: &Subject) -> Self {
+        let mut days: Vec<MetricSeries> = Vec::new();
+        for (_, lines) in
+            diagnostics::ask(admin, &DiagnosticsQuery::MetricSeries(about.clone())).await
+        {
+            // The history of an unreachable node is omitted.
+            for day in lines.unwrap_or_default().iter().filter_map(read) {
+                let how = METRICS.iter().find(|(name, ..)| *name == day.figure);
+                let how = how.map_or(Merge::Sum, |(_, how, _)| *how);
+                match days.iter_mut().find(|known| known.figure == day.figure) {
+                    Some(known) => known.add(&day, how),
+                    None => days.push(day),
+                }
+            }
+        }
+        Self(days)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn of(&self, figure: &str) -> Option<&MetricSeries> {
+        self.0.iter().find(|day| day.figure == figure)
+    }
+
+    /// The time since which a metric has satisfied `condition`.
+    pub(super) fn since(&self, figure: &str, condition: impl Fn(u64) -> bool) -> Option<i64> {
+        self.of(figure)?.since(condition)
+    }
+
+    /// A metric's value in the last complete minute, or in the current one if it is the first.
+    pub(super) fn last(&self, figure: &str) -> u64 {
+        let values = self.of(figure).map_or(&[][..], |day| &day.values);
+        values.iter().rev().nth(1).or(values.last()).copied().unwrap_or_default()
+    }
+
+    pub(super) fn report(self) -> Vec<MetricHistory> {
+        let describe = |day: MetricSeries| MetricHistory {
+            unit: unit(&day.figure),
+            metric: day.figure,
+            from_ms: day.first * MINUTE_MS,
+            step_ms: MINUTE_MS,
+            values: day.values,
+        };
+        self.0.into_iter().map(describe).collect()
+    }
+}
+
+fn unit(figure: &str) -> &'static str {
+    METRICS.iter().find(|(name, ..)| *name == figure).map_or("", |(.., unit)| *unit)
+}
+
+fn read(line: &Value) -> Option<MetricSeries> {
+    let values = line["values"].as_array()?.iter().filter_map(Value::as_u64);
+    let figure = line["figure"].as_str()?.to_owned();
+    Some(MetricSeries { figure, first: line["first"].as_i64()?, values: values.collect() })
+}
+
+/// One metric's values over the last 24 hours.
+#[derive(Clone, Debug, Serialize)]
+pub struct MetricHistory {
+    #[serde(rename = "figure")]
+    metric: String,
+    unit: &'static str,
+    /// The time of the first value, in epoch milliseconds.
+    from_ms: i64,
+    step_ms: i64,
+    values: Vec<u64>,
+}
+
+impl MetricHistory {
+    /// Whether all values are 0.
+    pub fn is_zero(&self) -> bool {
+        self.values.iter().all(|value| *value == 0)
+    }
+
+    /// Formats the metric as a sparkline with its current value and its peak.
+    pub fn sparkline(&self, now: &Zoned) -> String {
+        let peak = self.values.iter().copied().max().unwrap_or_default();
+        let at = self.values.iter().position(|value| *value == peak).unwrap_or_default();
+        let when = moment::shown(self.from_ms + i64::try_from(at).unwrap_or_default() * self.step_ms, now);
+        let bar = |values: &[u64]| {
+            let value = values.iter().copied().max().unwrap_or_default();
+            let height = value.saturating_mul(BARS.len() as u64 - 1).div_ceil(peak.max(1));
+            BARS[usize::try_from(height).unwrap_or_default().min(BARS.len() - 1)]
+        };
+        let step = self.values.len().div_ceil(WIDTH).max(1);
+        let bars: String = self.values.chunks(step).map(bar).collect();
+        let last = self.values.last().copied().unwrap_or_default();
+        format!("{bars} {}: now {last}, peak {peak} at {when}", self.unit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_day_is_drawn_in_a_line() {
+        let day =
+            MetricSeries { figure: "written".to_owned(), first: 0, values: vec![0, 7, 70, 35] };
+        let now = moment::now(0);
+        let line = Histories(vec![day.clone()]).report()[0].sparkline(&now);
+        assert!(line.starts_with("▁▂█▅ records a minute: now 35, peak 70 at 1970"), "{line}");
+        let read = read(&json!({ "figure": "written", "first": 0, "values": [0, 7, 70, 35] }));
+        assert_eq!(read, Some(day));
+    }
+}
