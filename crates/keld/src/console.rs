@@ -2,10 +2,7 @@
 
 use axum::Router;
 use keld_broker::Node;
-use keld_cli::CliBackends;
 use keld_console::{About, Console, routes};
-
-use crate::{pipes, schema};
 
 /// The console's routes. `None` without the broker role, or if the console is disabled.
 pub(crate) fn console(node: &Node) -> Option<Router> {
@@ -13,11 +10,8 @@ pub(crate) fn console(node: &Node) -> Option<Router> {
     if !config.roles.broker || !config.console.is_enabled {
         return None;
     }
-    let about = About {
-        cluster_id: node.cluster_id().to_string(),
-        version: env!("CARGO_PKG_VERSION"),
-        lent: CliBackends { registry: schema::open, pipes: pipes::open },
-    };
+    let about =
+        About { cluster_id: node.cluster_id().to_string(), version: env!("CARGO_PKG_VERSION") };
     let bound = node.bound().into_iter().map(|bound| (bound.name.to_string(), bound.address));
     Some(routes(Console::new(&config, &bound.collect::<Vec<_>>(), about)))
 }

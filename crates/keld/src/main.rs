@@ -21,7 +21,6 @@ mod pipes;
 mod process;
 mod registry;
 mod roles;
-mod schema;
 mod start;
 mod storage;
 
@@ -29,7 +28,6 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
-use keld_cli::CliBackends;
 use output::print_result;
 
 /// mimalloc keeps freed memory for the next request. Page faults on new memory cost more than
@@ -150,7 +148,7 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         "man" => manual::run(&arguments, &commands::all()),
         other if keld_cli::is_verb(other) || keld_cli::is_kafka_script(other) => {
             logging::start_for_commands();
-            Ok(keld_cli::run(words, CliBackends { registry: schema::open, pipes: pipes::open }))
+            Ok(keld_cli::run(words))
         }
         other => {
             let own = [

@@ -3,7 +3,6 @@
 use keld_env::Env;
 use serde_json::{Value, json};
 
-use crate::CliBackends;
 use crate::verbs;
 use keld_ops::failure::{Failure, Refused};
 use keld_ops::stop::Stop;
@@ -22,19 +21,13 @@ pub struct CommandOutput {
 
 /// Runs a subcommand. `words` excludes the program name and `input` is its standard input. The
 /// command never prompts and installs no signal handlers; `stop` cancels it.
-pub async fn answer(
-    env: &Env,
-    words: &[String],
-    input: Vec<u8>,
-    lent: CliBackends,
-    stop: Stop,
-) -> CommandOutput {
+pub async fn answer(env: &Env, words: &[String], input: Vec<u8>, stop: Stop) -> CommandOutput {
     let (mut console, out, err) = Terminal::buffers(input);
     console.keep_values();
     let line: Vec<String> =
         std::iter::once("keld".to_owned()).chain(words.iter().cloned()).collect();
     // The combined future of all subcommands is too large for the caller's stack.
-    let verb = Box::pin(verbs::answer(&mut console, env, &line, lent));
+    let verb = Box::pin(verbs::answer(&mut console, env, &line));
     let outcome = stop.ending(verb).await;
     console.flush();
     let text = out.text();
@@ -64,9 +57,7 @@ mod tests {
         let env = Simulation::new(1).process("node").env().clone();
         let (_stopper, stop) = Stop::by_wish();
         let words = ["config", "explain", "retention.ms", "--output=json"].map(str::to_owned);
-        let lent =
-            CliBackends { registry: |_, _| panic!("no schemas"), pipes: |_, _| panic!("no pipes") };
-        let asked = answer(&env, &words, Vec::new(), lent, stop);
+        let asked = answer(&env, &words, Vec::new(), stop);
         assert!(size_of_val(&asked) < 4096, "{} bytes", size_of_val(&asked));
     }
 }

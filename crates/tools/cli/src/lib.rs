@@ -27,23 +27,12 @@ use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use keld_ops::failure::Refused;
 pub use keld_ops::files::SURROUNDINGS;
-pub use keld_ops::pipes::{OpenPipes, PipeRefusal, Pipes};
-pub use keld_ops::registry::{OpenRegistry, RegistryCall, RegistryRefusal, SchemaRegistry};
 pub use keld_ops::stop::{Stop, StopSignals, Stopper};
 pub use keld_terminal::console::{Buffer, Terminal};
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
 pub use verbs::{RecordChunk, RecordQuery, Records, Tail, write_record};
 
 use keld_kafka_tools::scripts::Script;
-
-/// Services from other crates of the same layer, injected by the binary.
-#[derive(Clone, Copy, Debug)]
-pub struct CliBackends {
-    /// Opens the schema registry.
-    pub registry: OpenRegistry,
-    /// Opens the pipe manager.
-    pub pipes: OpenPipes,
-}
 
 /// Whether a program name or first argument names a Kafka script, such as `bin/kafka-topics.sh`.
 pub fn is_kafka_script(name: &str) -> bool {
@@ -74,7 +63,7 @@ pub fn command() -> clap::Command {
 ///
 /// The program name must be a script name, or the first argument a script name or a subcommand.
 /// Anything else is a usage error.
-pub fn run(arguments: Vec<OsString>, lent: CliBackends) -> ExitCode {
+pub fn run(arguments: Vec<OsString>) -> ExitCode {
     let runtime = match OsRuntime::start(1, 4) {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -85,19 +74,14 @@ pub fn run(arguments: Vec<OsString>, lent: CliBackends) -> ExitCode {
     let env = runtime.env();
     let code = runtime.block_on(async move {
         let mut console = Terminal::process();
-        run_with(&mut console, &env, arguments, lent).await
+        run_with(&mut console, &env, arguments).await
     });
     // `None` means a panic, whose message has already been printed.
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(70))
 }
 
 /// Runs a command with the given streams and environment, and returns the exit code.
-pub async fn run_with(
-    console: &mut Terminal,
-    env: &Env,
-    arguments: Vec<OsString>,
-    lent: CliBackends,
-) -> i32 {
+pub async fn run_with(console: &mut Terminal, env: &Env, arguments: Vec<OsString>) -> i32 {
     let mut words: Vec<String> = Vec::with_capacity(arguments.len());
     for argument in arguments {
         match argument.into_string() {
@@ -113,7 +97,7 @@ pub async fn run_with(
     let code = match (by_program, by_argument) {
         (Some(script), _) => script.run(console, env, &words[1..]).await,
         (None, Some(script)) => script.run(console, env, &words[2..]).await,
-        (None, None) => verbs::run(console, env, &words, lent).await,
+        (None, None) => verbs::run(console, env, &words).await,
     };
     console.flush();
     match console.take_failure() {

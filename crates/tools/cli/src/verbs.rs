@@ -32,7 +32,6 @@ use keld_env::Env;
 use keld_types::TopicName;
 
 pub use self::consume::{RecordChunk, RecordQuery, Records, Tail, write_record};
-use crate::CliBackends;
 use crate::profiles;
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::shared::{
@@ -352,12 +351,7 @@ pub(crate) fn command() -> Command {
 }
 
 /// Runs a subcommand and returns the exit code. `words` starts with the program name.
-pub(crate) async fn run(
-    console: &mut Terminal,
-    env: &Env,
-    words: &[String],
-    lent: CliBackends,
-) -> i32 {
+pub(crate) async fn run(console: &mut Terminal, env: &Env, words: &[String]) -> i32 {
     let matches = Line::command().try_get_matches_from(words);
     let line = match matches.and_then(|matches| {
         let unread = unread_settings(&matches);
@@ -377,27 +371,22 @@ pub(crate) async fn run(
             return error.exit_code();
         }
     };
-    let outcome = carry_out(console, env, line.verb, lent).await;
+    let outcome = carry_out(console, env, line.verb).await;
     finish(console, outcome)
 }
 
 /// Runs a subcommand for an in-process caller. Usage errors carry no help text.
-pub(crate) async fn answer(
-    console: &mut Terminal,
-    env: &Env,
-    words: &[String],
-    lent: CliBackends,
-) -> Outcome {
+pub(crate) async fn answer(console: &mut Terminal, env: &Env, words: &[String]) -> Outcome {
     let matches = Line::command().try_get_matches_from(words);
     let line = matches.and_then(|matches| Line::from_arg_matches(&matches)).map_err(|error| {
         let text = error.render().to_string();
         let first = text.lines().next().unwrap_or_default();
         Failure::usage(first.strip_prefix("error: ").unwrap_or(first))
     })?;
-    carry_out(console, env, line.verb, lent).await
+    carry_out(console, env, line.verb).await
 }
 
-async fn carry_out(console: &mut Terminal, env: &Env, verb: Verb, lent: CliBackends) -> Outcome {
+async fn carry_out(console: &mut Terminal, env: &Env, verb: Verb) -> Outcome {
     match verb {
         Verb::Topic(verb) => topic::run(console, env, verb).await,
         Verb::Produce(verb) => produce::run(console, env, verb).await,
@@ -405,15 +394,15 @@ async fn carry_out(console: &mut Terminal, env: &Env, verb: Verb, lent: CliBacke
         Verb::Group(verb) => group::run(console, env, verb).await,
         Verb::Transaction(verb) => transaction::run(console, env, verb).await,
         Verb::Config(verb) => config::run(console, env, verb).await,
-        Verb::Apply(verb) => apply::run(console, env, verb, lent).await,
+        Verb::Apply(verb) => apply::run(console, env, verb).await,
         Verb::Acl(verb) => acl::run(console, env, verb).await,
-        Verb::Schema(verb) => schema::run(console, env, verb, lent.registry).await,
+        Verb::Schema(verb) => schema::run(console, env, verb).await,
         Verb::Role(verb) => role::run(console, env, verb).await,
         Verb::Secure(verb) => secure::run(console, env, verb).await,
         Verb::Cluster(verb) => cluster::run(console, env, verb).await,
         Verb::Why(verb) => why::run(console, env, verb).await,
         Verb::Link(verb) => link::run(console, env, verb).await,
-        Verb::Pipe(verb) => pipe::run(console, env, verb, lent.pipes).await,
+        Verb::Pipe(verb) => pipe::run(console, env, verb).await,
         Verb::Cert(verb) => cert::run(console, env, verb),
         Verb::Log(verb) => log::run(console, verb),
         Verb::Bench(verb) => bench::run(console, env, verb).await,

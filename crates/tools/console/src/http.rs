@@ -15,7 +15,7 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use keld_cli::{CliBackends, CommandOutput, Stop, answer, write_record};
+use keld_cli::{CommandOutput, Stop, answer, write_record};
 use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
@@ -48,15 +48,13 @@ const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// Information about the node, and services that the binary provides to the console.
+/// Information about the node.
 #[derive(Clone, Debug)]
 pub struct About {
     /// The cluster's id.
     pub cluster_id: String,
     /// Keld's version.
     pub version: &'static str,
-    /// Opens the cluster's schema registry and pipes.
-    pub lent: CliBackends,
 }
 
 /// The console of a node. It starts no threads before the first request.
@@ -249,7 +247,7 @@ async fn api(
         return Err(HttpError::new(StatusCode::FORBIDDEN, error));
     }
     let params = read_params(at, &head, body).await?;
-    let caller = Caller { console, runtime, broker_access, session };
+    let caller = Caller { runtime, broker_access, session };
     let answered = match (at, is_change) {
         ("logout", true) => {
             console.forget(runtime, &head.headers);
@@ -338,7 +336,6 @@ async fn log_in(
 
 /// The context of an authenticated console API request.
 struct Caller<'a> {
-    console: &'a Console,
     runtime: &'a ConsoleRuntime,
     broker_access: &'a BrokerAccess,
     session: Session,
@@ -402,8 +399,8 @@ impl Caller<'_> {
         let begun = begun.ok_or_else(|| {
             HttpError::new(StatusCode::CONFLICT, "one runs already: stop it first, or let it end")
         })?;
-        let (env, lent) = (self.session.env.clone(), self.console.about.lent);
-        let work = async move { begun.end(answer(&env, &line, Vec::new(), lent, stop).await) };
+        let env = self.session.env.clone();
+        let work = async move { begun.end(answer(&env, &line, Vec::new(), stop).await) };
         own.spawn.spawn_on(0, "moves", Box::pin(work));
         Ok(json!({ "command": command.shown, "answer": { "done": "it has begun" } }))
     }
@@ -414,11 +411,10 @@ impl Caller<'_> {
         let input = call.input.and_then(|name| params.get(name)).and_then(Value::as_str);
         let input = input.unwrap_or_default().as_bytes().to_vec();
         let (command, line) = self.line(call, &params)?;
-        let (env, lent) = (self.session.env.clone(), self.console.about.lent);
+        let env = self.session.env.clone();
         let work = async move {
             let (_stopper, stop) = Stop::by_wish();
-            let CommandOutput { value, said, refused } =
-                answer(&env, &line, input, lent, stop).await;
+            let CommandOutput { value, said, refused } = answer(&env, &line, input, stop).await;
             // Lists can be long, so they are paginated on the console's thread too.
             let (value, total) = part.take(value);
             (value, total, said, refused)

@@ -1,10 +1,10 @@
-//! The interface through which commands manage pipes (built-in connectors). The binary injects the
-//! implementation from another crate.
+//! Manages pipes, the built-in source and sink connectors.
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use keld_client::{Client, ClientError};
-use keld_env::{BoxFuture, Env};
+use keld_connect::{AllowedDirectories, KINDS, PipeStore, WorkerContext};
+use keld_env::Env;
 use keld_pipes::{Change, Classes, ConnectorTypes, Item, LookupTables, Pipe, Refused, State};
 
 use crate::failure::Failure;
@@ -12,36 +12,64 @@ use crate::failure::Failure;
 /// The error of a rejected or failed pipe change.
 pub type PipeRefusal = Refused<ClientError>;
 
-/// Manages a cluster's pipes.
-pub trait Pipes: Send + Sync {
+/// The pipes of one cluster.
+#[derive(Clone, Debug)]
+pub struct Pipes {
+    env: Env,
+    client: Client,
+}
+
+impl Pipes {
+    /// Opens the pipes of the cluster that `client` connects to. Sends no request.
+    pub fn open(env: &Env, client: Client) -> Self {
+        Self { env: env.clone(), client }
+    }
+
     /// The available source and sink types.
-    fn kinds(&self) -> ConnectorTypes;
+    pub fn kinds(&self) -> ConnectorTypes {
+        KINDS
+    }
 
     /// Returns the pipe definitions and their status.
-    fn state(&self) -> BoxFuture<Result<State, ClientError>>;
+    pub async fn state(&self) -> Result<State, ClientError> {
+        let mut store = PipeStore::new(&self.client);
+        store.catch_up(Duration::ZERO).await?;
+        Ok(store.state().clone())
+    }
 
     /// Applies a change. Returns `false` if it had no effect.
-    fn change(&self, change: Change) -> BoxFuture<Result<bool, PipeRefusal>>;
+    pub async fn change(&self, change: Change) -> Result<bool, PipeRefusal> {
+        PipeStore::new(&self.client).change(&change, KINDS).await
+    }
 
     /// Parses sample input with a pipe's source, at the time `now_ns` in nanoseconds.
-    fn sample(&self, pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String>;
+    pub fn sample(&self, pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
+        keld_connect::sample(pipe, bytes, now_ns)
+    }
 
     /// Loads the current contents of the lookup topics that a pipe's transforms use.
-    fn latest(&self, pipe: &Pipe) -> BoxFuture<Result<LookupTables, String>>;
+    pub async fn latest(&self, pipe: &Pipe) -> Result<LookupTables, String> {
+        keld_connect::latest(&self.client, pipe).await
+    }
 
     /// Runs pipes in this process, as the host `name`, until `end` completes. Returns their final
     /// status.
-    fn run(
+    pub async fn run(
         &self,
         pipes: Vec<Pipe>,
         classes: Classes,
         name: String,
-        end: BoxFuture<()>,
-    ) -> BoxFuture<State>;
+        end: impl Future<Output = ()>,
+    ) -> State {
+        let (env, client) = (self.env.clone(), self.client.clone());
+        let context =
+            WorkerContext { env, client, name, folders: AllowedDirectories::Any, https: None };
+        let worker = keld_connect::start_standalone(&context, pipes, classes);
+        end.await;
+        worker.stop(&context).await;
+        worker.state(&context)
+    }
 }
-
-/// Opens the pipe manager for a client's cluster.
-pub type OpenPipes = fn(&Env, Client) -> Arc<dyn Pipes>;
 
 impl From<PipeRefusal> for Failure {
     fn from(refusal: PipeRefusal) -> Self {

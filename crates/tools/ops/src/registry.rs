@@ -1,26 +1,17 @@
-//! The interface through which commands call the schema registry. The binary injects the
-//! implementation from another crate.
+//! A short-lived, in-process schema registry.
+//!
+//! It reads and writes `_schemas` as the brokers do, so it works without a registry served over
+//! HTTP.
 
+use std::fmt;
 use std::sync::Arc;
 
 use keld_client::Client;
-use keld_env::{BoxFuture, Env};
+use keld_env::Env;
+use keld_registry::{ApiRequest, Registry, RegistryError, ResponseBody, ServerInfo};
 use serde_json::Value;
 
 use crate::failure::Failure;
-
-/// A request to the registry's REST API.
-#[derive(Clone, Debug)]
-pub struct RegistryCall {
-    /// `GET`, `POST`, `PUT` or `DELETE`.
-    pub method: &'static str,
-    /// The path segments.
-    pub path: Vec<String>,
-    /// The query parameters.
-    pub query: Vec<(&'static str, &'static str)>,
-    /// The body.
-    pub body: Value,
-}
 
 /// An error response from the registry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,22 +22,11 @@ pub struct RegistryRefusal {
     pub message: String,
 }
 
-/// Handles schema registry requests.
-pub trait SchemaRegistry: Send + Sync {
-    /// Handles a request. Any change is written before the response is returned.
-    fn call(&self, call: RegistryCall) -> BoxFuture<Result<Value, RegistryRefusal>>;
-
-    /// Lists the incompatibilities between two versions of a subject.
-    fn compare(
-        &self,
-        subject: &str,
-        from: &str,
-        to: &str,
-    ) -> BoxFuture<Result<Vec<String>, RegistryRefusal>>;
+impl From<RegistryError> for RegistryRefusal {
+    fn from(error: RegistryError) -> Self {
+        Self { code: error.reason.code(), message: error.message }
+    }
 }
-
-/// Opens the schema registry of a client's cluster.
-pub type OpenRegistry = fn(&Env, Client) -> Arc<dyn SchemaRegistry>;
 
 impl From<RegistryRefusal> for Failure {
     fn from(refusal: RegistryRefusal) -> Self {
@@ -54,14 +34,50 @@ impl From<RegistryRefusal> for Failure {
     }
 }
 
-/// Builds a request from string slices and sends it.
+/// The schema registry of one cluster.
+#[derive(Clone)]
+pub struct SchemaRegistry(Arc<Registry>);
+
+impl fmt::Debug for SchemaRegistry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SchemaRegistry").finish_non_exhaustive()
+    }
+}
+
+impl SchemaRegistry {
+    /// Opens the schemas of the cluster that `client` connects to.
+    pub fn open(env: &Env, client: Client) -> Self {
+        Self(Registry::start(env, client, ServerInfo::default()))
+    }
+
+    /// Lists the incompatibilities between two versions of a subject.
+    pub async fn compare(
+        &self,
+        subject: &str,
+        from: &str,
+        to: &str,
+    ) -> Result<Vec<String>, RegistryRefusal> {
+        Ok(self.0.compare(subject, from, to).await?)
+    }
+}
+
+/// Sends a request of the registry's REST API. Any change is written before this returns.
 pub async fn ask(
-    registry: &dyn SchemaRegistry,
+    registry: &SchemaRegistry,
     method: &'static str,
     path: &[&str],
     query: &[(&'static str, &'static str)],
     body: Value,
 ) -> Result<Value, RegistryRefusal> {
-    let path = path.iter().map(|part| (*part).to_owned()).collect();
-    registry.call(RegistryCall { method, path, query: query.to_vec(), body }).await
+    let request = ApiRequest {
+        method: method.to_owned(),
+        path: path.iter().map(|part| (*part).to_owned()).collect(),
+        query: query.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        body: body.to_string().into_bytes(),
+    };
+    Ok(match registry.0.call(&request).await? {
+        ResponseBody::Json(value) => value,
+        ResponseBody::Text(text) => Value::String(text),
+        ResponseBody::Empty => Value::Null,
+    })
 }

@@ -5,7 +5,6 @@ mod status;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -16,7 +15,7 @@ use serde_json::json;
 use super::{Connect, Shown};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::pipes::{OpenPipes, Pipes};
+use keld_ops::pipes::Pipes;
 use keld_ops::stop::Stop;
 use keld_terminal::console::Terminal;
 use keld_terminal::output::{Form, Rows};
@@ -166,7 +165,7 @@ fn declared(
 
 /// Parses a pipe's file. Errors include the file name.
 fn read(
-    pipes: &dyn Pipes,
+    pipes: &Pipes,
     file: &str,
     settings: &[String],
     classes: &Classes,
@@ -177,46 +176,41 @@ fn read(
     pipe.map_err(|reason| Failure::failed(format!("{file}: {reason}")))
 }
 
-pub(super) async fn run(
-    console: &mut Terminal,
-    env: &Env,
-    verb: PipeVerb,
-    open: OpenPipes,
-) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, verb: PipeVerb) -> Outcome {
     let known = |connect: &Connect| {
         let admin = connect.admin(env)?;
-        Ok::<_, Failure>((open(env, admin.client().clone()), admin))
+        Ok::<_, Failure>((Pipes::open(env, admin.client().clone()), admin))
     };
     match verb {
         PipeVerb::Create(create) => {
             let (pipes, _) = known(&create.connect)?;
-            self::create(console, env, &*pipes, create).await
+            self::create(console, env, &pipes, create).await
         }
         PipeVerb::List { connect, shown } => {
             let (pipes, admin) = known(&connect)?;
-            status::list(console, &*pipes, &admin, shown.form()).await
+            status::list(console, &pipes, &admin, shown.form()).await
         }
         PipeVerb::Explain { name, connect, shown } => {
             let (pipes, admin) = known(&connect)?;
-            status::explain(console, &*pipes, &admin, &name, shown.form()).await
+            status::explain(console, &pipes, &admin, &name, shown.form()).await
         }
         PipeVerb::Pause(one) => {
             let (pipes, _) = known(&one.connect)?;
             let (name, said) = (one.pipe.clone(), format!("pipe {} is paused", one.pipe));
-            change(console, &*pipes, Change::Pause(name), &one.shown, &said).await
+            change(console, &pipes, Change::Pause(name), &one.shown, &said).await
         }
         PipeVerb::Resume(one) => {
             let (pipes, _) = known(&one.connect)?;
             let (name, said) = (one.pipe.clone(), format!("pipe {} goes on", one.pipe));
-            change(console, &*pipes, Change::Resume(name), &one.shown, &said).await
+            change(console, &pipes, Change::Resume(name), &one.shown, &said).await
         }
         PipeVerb::Delete(one) => {
             one.connect.confirm(console, &format!("delete pipe {}", one.pipe))?;
             let (pipes, _) = known(&one.connect)?;
             let said = format!("pipe {} is deleted; its topics stay", one.pipe);
-            change(console, &*pipes, Change::Delete(one.pipe), &one.shown, &said).await
+            change(console, &pipes, Change::Delete(one.pipe), &one.shown, &said).await
         }
-        PipeVerb::Test(trial) => preview::run(console, env, *trial, open).await,
+        PipeVerb::Test(trial) => preview::run(console, env, *trial).await,
         PipeVerb::Run(run) => {
             let (pipes, admin) = known(&run.connect)?;
             // Fail fast if no broker is reachable.
@@ -228,7 +222,7 @@ pub(super) async fn run(
             if let Some(file) = file {
                 let settings = files::properties(Some(&file))?.as_map().clone();
                 let said = "the classes are as the file says";
-                return change(console, &*pipes, Change::Classes(settings), &shown, said).await;
+                return change(console, &pipes, Change::Classes(settings), &shown, said).await;
             }
             classes(console, &pipes.state().await?.classes, shown.form());
             Ok(())
@@ -238,7 +232,7 @@ pub(super) async fn run(
 
 async fn change(
     console: &mut Terminal,
-    pipes: &dyn Pipes,
+    pipes: &Pipes,
     change: Change,
     shown: &Shown,
     said: &str,
@@ -280,7 +274,7 @@ fn classes(console: &mut Terminal, classes: &Classes, form: Form) {
     rows.print(console, form);
 }
 
-async fn create(console: &mut Terminal, env: &Env, pipes: &dyn Pipes, create: Create) -> Outcome {
+async fn create(console: &mut Terminal, env: &Env, pipes: &Pipes, create: Create) -> Outcome {
     let (name, settings) = declared(&create.pipe, &create.settings, !create.named)?;
     let change = Change::Declare { name: name.clone(), settings, is_replaced: create.replace };
     let is_new = pipes.change(change).await.map_err(|refusal| {
@@ -326,12 +320,11 @@ async fn create(console: &mut Terminal, env: &Env, pipes: &dyn Pipes, create: Cr
     Ok(())
 }
 
-async fn run_here(console: &mut Terminal, env: &Env, pipes: Arc<dyn Pipes>, run: Run) -> Outcome {
+async fn run_here(console: &mut Terminal, env: &Env, pipes: Pipes, run: Run) -> Outcome {
     let mut stop = Stop::on_signals(env)?;
     let classes = pipes.state().await?.classes;
     let files = run.files.iter();
-    let own =
-        files.map(|file| read(&*pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;
+    let own = files.map(|file| read(&pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;
     let names: Vec<&str> = own.iter().map(|pipe| &*pipe.name).collect();
     let machine = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let name = run.name.unwrap_or_else(|| machine().trim().to_owned());
@@ -343,7 +336,7 @@ async fn run_here(console: &mut Terminal, env: &Env, pipes: Arc<dyn Pipes>, run:
     }
     console.error(format!("{} run here as {name}; Ctrl-C ends them", names.join(", ")));
     let end = async move { stop.wished().await };
-    let state = pipes.run(own, classes, name, Box::pin(end)).await;
+    let state = pipes.run(own, classes, name, end).await;
     status::counts(&state).print(console, run.shown.form());
     Ok(())
 }

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{Connect, Shown};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::registry::{OpenRegistry, RegistryRefusal, SchemaRegistry, ask};
+use keld_ops::registry::{RegistryRefusal, SchemaRegistry, ask};
 use keld_terminal::console::Terminal;
 use keld_terminal::output::{Form, Rows};
 
@@ -173,24 +173,19 @@ impl Sent {
     }
 }
 
-pub(super) async fn run(
-    console: &mut Terminal,
-    env: &Env,
-    schema: Schema,
-    open: OpenRegistry,
-) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, schema: Schema) -> Outcome {
     let Schema { connect, shown, verb } = schema;
     if let Verb::Delete { subject, .. } = &verb {
         connect.confirm(console, &format!("delete schemas of {subject}"))?;
     }
     let settings = connect.settings()?;
     let client = Client::connect(env.clone(), connect.config(&settings)?).await?;
-    carry_out(console, &*open(env, client), verb, shown.form()).await
+    carry_out(console, &SchemaRegistry::open(env, client), verb, shown.form()).await
 }
 
 async fn carry_out(
     console: &mut Terminal,
-    registry: &dyn SchemaRegistry,
+    registry: &SchemaRegistry,
     verb: Verb,
     form: Form,
 ) -> Outcome {
@@ -288,7 +283,7 @@ async fn carry_out(
 
 /// Sets the subject's or the global `config` or `mode` if `body` is given. Otherwise reads it.
 async fn setting(
-    registry: &dyn SchemaRegistry,
+    registry: &SchemaRegistry,
     what: &str,
     subject: Option<String>,
     body: Option<Value>,
@@ -302,7 +297,7 @@ async fn setting(
 
 /// Checks a schema's compatibility with a subject and returns the reasons for a failure.
 pub(super) async fn may_follow(
-    registry: &dyn SchemaRegistry,
+    registry: &SchemaRegistry,
     subject: &str,
     body: Value,
 ) -> Result<Value, RegistryRefusal> {

@@ -10,11 +10,7 @@ fn call(words: &[&str]) -> (i32, String, String) {
     let env: Env = runtime.env();
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
     let (mut console, out, err) = Terminal::buffers("");
-    let code = runtime.block_on(async move {
-        let lent =
-            CliBackends { registry: |_, _| panic!("no schemas"), pipes: |_, _| panic!("no pipes") };
-        run(&mut console, &env, &words, lent).await
-    });
+    let code = runtime.block_on(async move { run(&mut console, &env, &words).await });
     (code.expect("no panic"), out.text(), err.text())
 }
 

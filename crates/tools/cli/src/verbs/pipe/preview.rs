@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::super::{Connect, Shown};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::pipes::OpenPipes;
+use keld_ops::pipes::Pipes;
 use keld_terminal::console::Terminal;
 use keld_terminal::output::Form;
 
@@ -46,15 +46,10 @@ pub(in crate::verbs) struct Trial {
 }
 
 /// Loads the lookup data and schema that the pipe's transforms need.
-async fn latest(
-    env: &Env,
-    trial: &Trial,
-    pipe: &Pipe,
-    open: OpenPipes,
-) -> Result<LookupTables, Failure> {
+async fn latest(env: &Env, trial: &Trial, pipe: &Pipe) -> Result<LookupTables, Failure> {
     if trial.records.is_empty() && pipe.lookup_topics().next().is_some() {
         let admin = trial.connect.admin(env)?;
-        let latest = open(env, admin.client().clone()).latest(pipe).await;
+        let latest = Pipes::open(env, admin.client().clone()).latest(pipe).await;
         let hint = "--records TOPIC=FILE gives records where there is no cluster";
         return latest.map_err(|reason| Failure::failed(reason).with_hint(hint));
     }
@@ -63,7 +58,7 @@ async fn latest(
         let mut converting = pipe.clone();
         converting.steps.retain(|step| step.subject().is_some());
         let admin = trial.connect.admin(env)?;
-        let found = open(env, admin.client().clone()).latest(&converting).await;
+        let found = Pipes::open(env, admin.client().clone()).latest(&converting).await;
         latest.schema = found.map_err(Failure::failed)?.schema;
     }
     for given in &trial.records {
@@ -84,21 +79,16 @@ async fn latest(
     Ok(latest)
 }
 
-pub(super) async fn run(
-    console: &mut Terminal,
-    env: &Env,
-    trial: Trial,
-    open: OpenPipes,
-) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, trial: Trial) -> Outcome {
     // This client never connects.
-    let pipes = open(env, Client::lazy(env.clone(), ClientConfig::new(Vec::new())));
+    let pipes = Pipes::open(env, Client::lazy(env.clone(), ClientConfig::new(Vec::new())));
     let classes = match &trial.classes {
         None => Classes::default(),
         Some(file) => Classes::parse(files::properties(Some(file))?.as_map())
             .map_err(|reason| Failure::failed(format!("{file}: {reason}")))?,
     };
-    let pipe = super::read(&*pipes, &trial.file, &trial.settings, &classes)?;
-    let latest = latest(env, &trial, &pipe, open).await?;
+    let pipe = super::read(&pipes, &trial.file, &trial.settings, &classes)?;
+    let latest = latest(env, &trial, &pipe).await?;
     let mut sample = Vec::new();
     match &trial.sample {
         Some(file) => {

@@ -21,7 +21,7 @@ pub(super) fn statuses<'a>(state: &'a State, pipe: &str) -> Vec<(&'a str, &'a St
 }
 
 /// Returns the pipe state without the statuses of nodes that have left the cluster.
-async fn living(pipes: &dyn Pipes, admin: &Admin) -> Result<State, Failure> {
+async fn living(pipes: &Pipes, admin: &Admin) -> Result<State, Failure> {
     let mut state = pipes.state().await?;
     let brokers = admin.describe_cluster(false).await?.brokers;
     let is_there = |node: &str| brokers.iter().any(|broker| broker.broker_id.to_string() == node);
@@ -62,7 +62,7 @@ fn way(pipe: &Pipe) -> (String, String) {
 
 pub(super) async fn list(
     console: &mut Terminal,
-    pipes: &dyn Pipes,
+    pipes: &Pipes,
     admin: &Admin,
     form: Form,
 ) -> Outcome {
@@ -109,7 +109,7 @@ pub(super) fn counts(state: &State) -> Rows {
 
 pub(super) async fn explain(
     console: &mut Terminal,
-    pipes: &dyn Pipes,
+    pipes: &Pipes,
     admin: &Admin,
     name: &str,
     form: Form,
