@@ -272,7 +272,7 @@ impl InvalidCondition {
         // The last line of the error has the cause. Earlier lines show the position.
         let reason = error.to_string();
         let reason = reason.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        Self(format!("`{text}` is no pattern: {reason}; write \\ before ( [ {{ . * + ?"))
+        Self(format!("invalid regular expression `{text}`: {reason}; escape a literal ( [ {{ . * + ? with \\"))
     }
 }
 
@@ -285,7 +285,7 @@ impl Condition {
     pub(crate) fn parse_with(text: &str, patterns: RegexOptions) -> Result<Self, InvalidCondition> {
         let wrong = |reason: String| {
             InvalidCondition(format!(
-                "`{text}` is no condition: {reason}; write such as: .customer.id = 42 and key ~ '^eu-'"
+                "invalid condition `{text}`: {reason}; example: .customer.id = 42 and key ~ '^eu-'"
             ))
         };
         let tokens = tokens(text).map_err(wrong)?.into_iter().peekable();
@@ -293,8 +293,13 @@ impl Condition {
         let condition = parser.any(0).map_err(wrong)?;
         match parser.tokens.next() {
             None => Ok(Self(condition)),
-            Some(token) => Err(wrong(format!("{} has no place", token.shown()))),
+            Some(token) => Err(wrong(format!("unexpected {}", token.shown()))),
         }
+    }
+
+    /// Whether the condition refers to a JSON field of the value.
+    pub(crate) fn reads_value_fields(&self) -> bool {
+        self.0.reads_value_fields()
     }
 
     /// Whether the record satisfies the condition.
@@ -310,6 +315,16 @@ impl Condition {
 }
 
 impl Expression {
+    fn reads_value_fields(&self) -> bool {
+        match self {
+            Self::Any(all) | Self::All(all) => all.iter().any(Self::reads_value_fields),
+            Self::Not(inner) => inner.reads_value_fields(),
+            Self::Has(part) | Self::Matches(part, _) | Self::Compared(part, ..) => {
+                matches!(part, Part::Json { is_of_key: false, .. })
+            }
+        }
+    }
+
     fn is_true(&self, subject: &LazyRecord<'_, '_>) -> bool {
         match self {
             Self::Any(conditions) => conditions.iter().any(|one| one.is_true(subject)),
@@ -384,7 +399,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
                 let mut inner = String::new();
                 loop {
                     match letters.next() {
-                        None => return Err(format!("the text after {letter} has no end")),
+                        None => return Err(format!("the closing {letter} is missing")),
                         Some(end) if end == letter => break,
                         Some(other) => inner.push(other),
                     }
@@ -437,7 +452,7 @@ impl Parser {
 
     fn one(&mut self, depth: usize) -> Result<Expression, String> {
         if depth > DEPTH_MAX {
-            return Err("it goes too deep".to_owned());
+            return Err("it is nested too deeply".to_owned());
         }
         if self.takes(&["not", "!"]) {
             return Ok(Expression::Not(Box::new(self.one(depth + 1)?)));
@@ -451,8 +466,8 @@ impl Parser {
                 }
             }
             Some(Token::Word(word)) => self.compared(part(&word)?),
-            Some(token) => Err(format!("{} is no part of a record", token.shown())),
-            None => Err("something is missing at its end".to_owned()),
+            Some(token) => Err(format!("expected an operand, found {}", token.shown())),
+            None => Err("an operand is missing at the end".to_owned()),
         }
     }
 
@@ -513,9 +528,9 @@ fn part(word: &str) -> Result<Part, String> {
             let near = keld_config::nearest(name, PARTS);
             let near = near.map_or_else(
                 || format!("none of {}", PARTS.join(", ")),
-                |near| format!("no part of a record; did you mean {near}?"),
+                |near| format!("not an operand; did you mean {near}?"),
             );
-            Err(format!("`{word}` is {near} (fields of a value in JSON begin with a dot)"))
+            Err(format!("`{word}` is {near} (JSON fields of the value begin with a dot)"))
         }
     }
 }
@@ -580,7 +595,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_no_numbers_and_nothing_is_neither_more_nor_less() {
+    fn words_and_missing_fields_are_unordered_against_numbers() {
         for condition in [
             "key > 5",
             "key < 5",
@@ -599,18 +614,18 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_told_with_an_example() {
+    fn syntax_errors_come_with_an_example() {
         for (condition, reason) in [
-            ("", "something is missing at its end"),
-            ("vlaue = 5", "`vlaue` is no part of a record; did you mean value?"),
+            ("", "an operand is missing at the end"),
+            ("vlaue = 5", "`vlaue` is not an operand; did you mean value?"),
             ("key =", "a value is missing after `=`"),
             ("key => 5", "`=>` is none of = != < <= > >= ~ !~"),
             ("(key", "a `)` is missing"),
-            ("key key", "`key` has no place"),
-            ("key = 'a", "the text after ' has no end"),
+            ("key key", "unexpected `key`"),
+            ("key = 'a", "the closing ' is missing"),
             ("header = a", "`header` needs a name: header.NAME"),
-            (".a..b", "`.a..b` is no path: write .name and [0]"),
-            ("key ~ '('", "`(` is no pattern"),
+            (".a..b", "invalid path `.a..b`: expected .name or [0]"),
+            ("key ~ '('", "invalid regular expression `(`"),
         ] {
             let failure = Condition::parse(condition, false).expect_err(condition);
             assert!(failure.to_string().contains(reason), "{condition}: {failure}");

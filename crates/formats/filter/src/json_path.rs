@@ -24,7 +24,7 @@ impl JsonPath {
         let mut steps = Vec::new();
         let mut rest = text;
         while !rest.is_empty() {
-            let wrong = || format!("`{text}` is no path: write .name and [0]");
+            let wrong = || format!("invalid path `{text}`: expected .name or [0]");
             if let Some(item) = rest.strip_prefix('[') {
                 let (index, after) = item.split_once(']').ok_or_else(wrong)?;
                 steps.push(Segment::Item(index.parse().map_err(|_| wrong())?));
@@ -41,7 +41,7 @@ impl JsonPath {
             }
         }
         if steps.len() > SEGMENTS_MAX {
-            return Err(format!("`{text}` has more than {SEGMENTS_MAX} steps"));
+            return Err(format!("`{text}` has more than {SEGMENTS_MAX} segments"));
         }
         Ok(Self(steps))
     }
@@ -87,7 +87,7 @@ impl JsonPath {
     pub fn put(&self, value: &mut Value, new: Value) -> Result<(), String> {
         let mut place = value;
         for step in &self.0 {
-            let in_the_way = |kind: &str| format!("{} is in the way: {kind}", shown(step));
+            let in_the_way = |kind: &str| format!("cannot set {}: {kind}", shown(step));
             if place.is_null() && matches!(step, Segment::Field(_)) {
                 *place = Map::new().into();
             }
@@ -96,12 +96,12 @@ impl JsonPath {
                     members.entry(name.clone()).or_insert(Value::Null)
                 }
                 (Segment::Item(index), Value::Array(items)) => {
-                    items.get_mut(*index).ok_or_else(|| in_the_way("the list is shorter"))?
+                    items.get_mut(*index).ok_or_else(|| in_the_way("the index is out of range"))?
                 }
                 (Segment::Field(_), _) => {
-                    return Err(in_the_way("what it would be in is no object"));
+                    return Err(in_the_way("its parent is not an object"));
                 }
-                (Segment::Item(_), _) => return Err(in_the_way("what it would be in is no list")),
+                (Segment::Item(_), _) => return Err(in_the_way("its parent is not an array")),
             };
         }
         *place = new;
@@ -201,7 +201,7 @@ mod tests {
         path(".b.c").put(&mut value, json!(2)).expect("made");
         assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));
         let refused = path(".a.b").put(&mut value, json!(2)).expect_err("in the way");
-        assert!(refused.contains(".b is in the way"), "{refused}");
+        assert!(refused.contains("cannot set .b"), "{refused}");
         assert!(path(".b[0]").put(&mut value, json!(2)).is_err());
         assert_eq!(value, json!({ "a": 1, "b": { "c": 2 } }));
         assert!(JsonPath::parse(&".a".repeat(17)).is_err());

@@ -54,6 +54,11 @@ impl Search {
         })
     }
 
+    /// Whether a condition refers to a JSON field of the value.
+    pub fn reads_value_fields(&self) -> bool {
+        self.conditions.iter().any(Condition::reads_value_fields)
+    }
+
     /// Scans a batch's payload, decompressing at most `bytes_max` bytes.
     pub fn scan_batch(
         &self,
@@ -68,7 +73,7 @@ impl Search {
                 let length = length.map_err(|error| error.to_string())?;
                 scratch.get(..length).unwrap_or_default()
             }
-            None => return Err("its compression is of no known kind".to_owned()),
+            None => return Err("unknown compression codec".to_owned()),
         };
         let mut plain = self.patterns.iter().take(self.plain);
         Ok(BatchScan { bytes: bytes.len(), may_have: plain.all(|pattern| pattern.is_match(bytes)) })

@@ -93,6 +93,9 @@ pub async fn run_with(console: &mut Terminal, env: &Env, arguments: Vec<OsString
     }
     let by_program = words.first().and_then(|name| Script::by_name(name));
     let by_argument = words.get(1).and_then(|name| Script::by_name(name));
+    if by_program.is_some() || by_argument.is_some() {
+        console.keep_redirected_output_exact();
+    }
     let code = match (by_program, by_argument) {
         (Some(script), _) => script.run(console, env, &words[1..]).await,
         (None, Some(script)) => script.run(console, env, &words[2..]).await,

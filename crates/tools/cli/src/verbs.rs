@@ -16,13 +16,16 @@ mod pipe;
 mod produce;
 mod profile;
 mod role;
+mod rpk;
 mod schema;
 mod secure;
 mod topic;
 mod transaction;
+mod value_enums;
 mod watch;
 mod why;
 
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 use keld_client::{Admin, ClientConfig};
@@ -33,6 +36,7 @@ use keld_types::TopicName;
 
 use crate::profiles;
 use keld_ops::failure::{Failure, Outcome};
+use keld_ops::librdkafka;
 use keld_ops::shared::{
     DEFAULT_BOOTSTRAP, add_pairs, admin, client_config, properties, topic_name,
 };
@@ -151,7 +155,7 @@ impl Topics {
     fn names(&self) -> Result<Vec<TopicName>, Failure> {
         let names = self.any()?;
         if names.is_empty() {
-            return Err(Failure::usage("no topic is named; `keld topic list` shows them all"));
+            return Err(Failure::usage("a topic is required; `keld topic list` lists them"));
         }
         Ok(names)
     }
@@ -161,7 +165,7 @@ impl Topics {
         let mut names = self.names()?;
         match names.pop() {
             Some(name) if names.is_empty() => Ok(name),
-            _ => Err(Failure::usage("several topics are named, and one is needed")),
+            _ => Err(Failure::usage("this command takes only one topic")),
         }
     }
 }
@@ -171,10 +175,10 @@ impl Topics {
 struct Connect {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Kafka client property (repeatable).
+    /// Kafka client property, by its Java or librdkafka name (repeatable).
     #[arg(short = 'X', value_name = "KEY=VALUE")]
     setting: Vec<String>,
-    /// Properties file with client settings.
+    /// Properties file with Java or librdkafka client settings.
     #[arg(long, value_name = "FILE")]
     command_config: Option<String>,
     /// Connection profile (see `keld profile`).
@@ -188,15 +192,19 @@ struct Connect {
 impl Connect {
     /// Merges the profile, the properties file and `-X`. Later sources take precedence.
     fn settings(&self) -> Result<Properties, Failure> {
-        let mut settings = match self.profile.as_deref() {
+        let profile = match self.profile.as_deref() {
             None | Some("") => Properties::new(),
             Some(name) => profiles::read(&profiles::folder()?, name)?,
         };
-        for (name, value) in properties(self.command_config.as_deref())?.iter() {
-            settings.set(name, value);
-        }
-        add_pairs(&mut settings, &self.setting);
-        Ok(settings)
+        let mut given = Properties::new();
+        add_pairs(&mut given, &self.setting);
+        librdkafka::merge(&[profile, properties(self.command_config.as_deref())?, given])
+    }
+
+    /// The value of a property that was given with `-X`.
+    fn given(&self, name: &str) -> Option<&str> {
+        let pairs = self.setting.iter().filter_map(|pair| pair.split_once('='));
+        pairs.rev().find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
     }
 
     /// Builds the client config for the selected cluster.
@@ -207,16 +215,14 @@ impl Connect {
     /// The bootstrap addresses of the selected cluster.
     fn servers<'a>(&'a self, settings: &'a Properties) -> Result<&'a str, Failure> {
         let by_setting = settings.get(BOOTSTRAP_SERVERS).map(str::trim);
-        let typed = |pair: &String| {
-            pair.split_once('=').is_some_and(|(name, _)| name.trim() == BOOTSTRAP_SERVERS)
-        };
+        let is_typed = self.given(BOOTSTRAP_SERVERS).or(self.given("metadata.broker.list")).is_some();
         Ok(match by_setting {
             Some(servers) if !self.bootstrap.is_typed => servers,
             Some(servers)
-                if servers != self.bootstrap.servers && self.setting.iter().any(typed) =>
+                if servers != self.bootstrap.servers && is_typed =>
             {
                 return Err(Failure::usage(format!(
-                    "-b names {} and -X {BOOTSTRAP_SERVERS}={servers}: which cluster is meant?",
+                    "-b {} conflicts with -X {BOOTSTRAP_SERVERS}={servers}: use only one",
                     self.bootstrap.servers
                 )));
             }
@@ -276,6 +282,14 @@ const SETTINGS: [&str; 34] = [
     "auto.offset.reset",
     "isolation.level",
     "enable.auto.commit",
+];
+
+/// Properties that only one command reads, with that command's name.
+const COMMAND_SETTINGS: [(&str, &str); 4] = [
+    ("consume", "group.id"),
+    ("consume", "partition.assignment.strategy"),
+    ("consume", "share.acquire.mode"),
+    ("produce", "allow.auto.create.topics"),
 ];
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
@@ -361,6 +375,13 @@ pub(crate) async fn run(console: &mut Terminal, env: &Env, words: &[String]) -> 
             line
         }
         Err(error) => {
+            if error.kind() == ErrorKind::InvalidSubcommand
+                && let Some(command) = rpk::equivalent(words)
+            {
+                console.error(format!("error: `keld {}` is not a command", words[1..3].join(" ")));
+                console.error(format!("hint: use `{command}`"));
+                return error.exit_code();
+            }
             let text = error.render().to_string();
             if error.use_stderr() {
                 console.error(text.trim_end());
@@ -426,11 +447,17 @@ fn unread_settings(matches: &ArgMatches) -> Vec<String> {
     }
     let pairs = verb.try_get_many::<String>("setting").ok().flatten().into_iter().flatten();
     let names = pairs.map(|pair| pair.split_once('=').map_or(&**pair, |(name, _)| name));
+    let is_read = |name: &str| {
+        SETTINGS.contains(&name)
+            || COMMAND_SETTINGS.iter().any(|it| Some(it.0) == matches.subcommand_name() && it.1 == name)
+            || is_protection(name)
+            || librdkafka::is_translated(name)
+    };
     names
-        .filter(|name| !SETTINGS.contains(name) && !is_protection(name))
+        .filter(|name| !is_read(name))
         .map(|name| match keld_config::nearest(name, SETTINGS) {
-            Some(near) => format!("warning: -X {name} is not read; did you mean {near}?"),
-            None => format!("warning: -X {name} is not read"),
+            Some(near) => format!("warning: -X {name} has no effect; did you mean {near}?"),
+            None => format!("warning: -X {name} has no effect"),
         })
         .collect()
 }

@@ -75,9 +75,9 @@ impl BrokerAccess {
         let is_http_remote = config.http.listeners.iter().any(|http| !http.at.is_local());
         if is_open && listener.is_local() && is_http_remote {
             return Err(format!(
-                "keld.http.listeners is reached from other machines, and {listener}, which knows \
-                 nobody, is for this one only: give a listener SASL with SCRAM-SHA-512 \
-                 (docs/security.md), or let keld.http.listeners be 127.0.0.1:9464"
+                "keld.http.listeners is reachable from other hosts, but {listener} has no \
+                 authentication and is local only: enable SASL with SCRAM-SHA-512 on a listener \
+                 (docs/security.md), or set keld.http.listeners=127.0.0.1:9464"
             ));
         }
         let at = bound.iter().find(|(name, _)| name == listener.name.as_str());
@@ -145,7 +145,7 @@ impl BrokerAccess {
                 Ok(_connection) => return Ok(known),
                 Err(error) => match Refused::of(&error) {
                     Some(Refused::Login { .. }) => {
-                        refusal = "The brokers do not know this name with this password".to_owned();
+                        refusal = "Invalid user name or password".to_owned();
                     }
                     _ => return Err(error.to_string()),
                 },
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn people_come_in_where_clients_do_and_not_as_the_node() {
+    fn a_client_listener_is_preferred_over_the_inter_broker_listener() {
         let scram = "sasl.enabled.mechanisms=SCRAM-SHA-512\ninter.broker.listener.name=INNER";
         for (listeners, more, expected) in [
             ("PLAINTEXT://127.0.0.1:9092", "", (9092, false)),
@@ -331,15 +331,15 @@ mod tests {
     }
 
     #[test]
-    fn an_open_listener_of_this_machine_is_no_way_in_from_beyond_it() {
+    fn a_remote_http_port_does_not_expose_a_loopback_listener() {
         let reached = "keld.http.listeners=0.0.0.0:9464";
         let refusal = found("PLAINTEXT://127.0.0.1:9092", reached).expect_err("refused");
-        assert!(refusal.contains("is for this one only"), "{refusal}");
+        assert!(refusal.contains("is local only"), "{refusal}");
         assert_eq!(found("PLAINTEXT://10.0.0.1:9092", reached), Ok((9092, false)));
     }
 
     #[test]
-    fn passwords_of_all_letters_come_through() {
+    fn special_characters_in_passwords_are_quoted() {
         use keld_security::jaas::Login;
         let password = "a\"b\\c;='\n";
         let text = format!("x.PlainLoginModule required username=a password={};", quoted(password));

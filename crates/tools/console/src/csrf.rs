@@ -48,7 +48,7 @@ pub(crate) fn refusal(
     let requested_host = text(headers, header::HOST).map(host).unwrap_or_default();
     if !has_login && !names.contains(requested_host) {
         return Some(format!(
-            "this console is not known as {requested_host}: add that name to keld.console.hosts, or use an address"
+            "host name {requested_host} is not allowed: add it to keld.console.hosts, or use an IP address"
         ));
     }
     let is_foreign = match text(headers, "sec-fetch-site") {
@@ -59,7 +59,7 @@ pub(crate) fn refusal(
             !origin.eq_ignore_ascii_case(requested_host) && !names.0.iter().any(|own| own == origin)
         }),
     };
-    is_foreign.then(|| "this comes from a page of another site".to_owned())
+    is_foreign.then(|| "cross-site requests are not allowed".to_owned())
 }
 
 /// The value of the cookie `name`.

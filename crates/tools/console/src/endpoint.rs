@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::str::FromStr;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_client::Admin;
+use keld_client::{Admin, Client};
 use keld_ops::failure::Failure;
 use keld_ops::text::shell_quote;
 use serde::Serialize;
@@ -23,6 +24,16 @@ pub(crate) struct Call {
     /// Connects as the requesting user, on first use.
     pub(crate) admin: Admin,
     pub(crate) params: Params,
+}
+
+impl Call {
+    /// Like `admin`, with another timeout for each request to a broker.
+    pub(crate) fn admin_with_request_timeout(&self, timeout: Duration) -> Admin {
+        let client = self.admin.client();
+        let mut config = client.config().clone();
+        config.request_timeout = timeout;
+        Admin::new(Client::lazy(client.env().clone(), config))
+    }
 }
 
 /// A report, before pagination.

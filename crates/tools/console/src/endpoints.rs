@@ -4,10 +4,11 @@
 //! To add one, list it in the `ENDPOINTS` of its area with its parameters and its handler.
 
 mod cluster;
+mod topics;
 
 use crate::endpoint::Endpoint;
 
-const AREAS: &[&[Endpoint]] = &[cluster::ENDPOINTS];
+const AREAS: &[&[Endpoint]] = &[cluster::ENDPOINTS, topics::ENDPOINTS];
 
 /// Looks up the endpoint at a path below `api/`.
 pub(crate) fn find(path: &str, is_change: bool) -> Option<&'static Endpoint> {

@@ -20,15 +20,17 @@ use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
 use keld_ops::records::{SchemaEncoding, write_record};
+use keld_ops::report::Done;
 use serde_json::{Map, Value, json};
 
 use crate::assets::ASSETS;
 use crate::broker_access::BrokerAccess;
-use crate::calls::{Call, Command, MOVES_START, MOVES_STOP, find, quoted};
+use crate::calls::{Call, Command, find, quoted};
 use crate::csrf::{AllowedHosts, TOKEN_HEADER, cookie, refusal};
-use crate::endpoint::{self, Endpoint};
+use crate::endpoint::{self, Endpoint, Params};
 use crate::http_error::HttpError;
 use crate::pagination::Pagination;
+use crate::rebalance::{self, MOVES_START, MOVES_STOP};
 use crate::runtime::ConsoleRuntime;
 use crate::sessions::{Session, is_same, secret};
 use crate::{endpoints, records, users};
@@ -193,12 +195,12 @@ async fn read_params(at: &str, head: &Parts, body: Body) -> Result<Map<String, V
         return Ok(params);
     }
     let bytes = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
-        let error = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
+        let error = format!("the request body is incomplete or larger than {BODY_BYTES_MAX} bytes");
         HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error)
     })?;
     let mut params = match serde_json::from_slice(&bytes) {
         Ok(Value::Object(params)) => params,
-        Ok(_) => return Err(HttpError::bad_request("the body is a JSON object")),
+        Ok(_) => return Err(HttpError::bad_request("the body must be a JSON object")),
         Err(_) if bytes.is_empty() => Map::new(),
         Err(error) => return Err(HttpError::bad_request(format!("the body is not JSON: {error}"))),
     };
@@ -226,7 +228,7 @@ async fn api(
     let is_change = match head.method {
         Method::GET => false,
         Method::POST => true,
-        _ => return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "ask by GET or POST")),
+        _ => return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "the method must be GET or POST")),
     };
     if let Some(reason) = refusal(&head.headers, &console.names, broker_access.has_login()) {
         return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
@@ -246,7 +248,7 @@ async fn api(
         session.ok_or_else(|| HttpError::new(StatusCode::UNAUTHORIZED, "log in first"))?;
     let token = head.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
     if !token.is_some_and(|token| is_same(token, &session.token)) {
-        let error = format!("say {TOKEN_HEADER}: api/session tells it");
+        let error = format!("the {TOKEN_HEADER} header is missing or wrong: get the token from api/session");
         return Err(HttpError::new(StatusCode::FORBIDDEN, error));
     }
     let params = read_params(at, &head, body).await?;
@@ -263,20 +265,15 @@ async fn api(
             return Ok(request.answer(runtime, caller.client()));
         }
         ("record", true) => caller.write(params).await,
+        (MOVES_START, true) => caller.start_rebalance(&params),
         ("moves/run", false) => Ok(json!({ "answer": runtime.rebalances.status() })),
         _ => match (endpoints::find(at, is_change), users::UserOperation::find(at, is_change)) {
             (Some(endpoint), _) => caller.handle(endpoint, params).await,
             (None, Some(request)) => caller.ask(request, params).await,
             (None, None) => match find(at, is_change) {
-                Some(call) if at == MOVES_START => caller.begin(call, &params),
-                Some(call) => {
-                    if at == MOVES_STOP {
-                        runtime.rebalances.stop(&runtime.env).await;
-                    }
-                    caller.call(call, params).await
-                }
+                Some(call) => caller.call(call, params).await,
                 None => {
-                    let error = format!("there is nothing for {} at {at}", head.method);
+                    let error = format!("there is no endpoint {} {at}", head.method);
                     Err(HttpError::new(StatusCode::NOT_FOUND, error))
                 }
             },
@@ -290,7 +287,7 @@ async fn api(
             console.forget(runtime, &head.headers);
             Err(HttpError::new(
                 StatusCode::UNAUTHORIZED,
-                "the brokers do not take this login any more",
+                "the brokers no longer accept this session's credentials",
             ))
         }
     }
@@ -394,19 +391,19 @@ impl Caller<'_> {
         Ok((command, line))
     }
 
-    /// Starts a command in the background. It outlives the request.
-    fn begin(&self, call: &Call, params: &Map<String, Value>) -> Result<Value, HttpError> {
-        let (command, line) = self.line(call, params)?;
+    /// Starts a rebalance in the background. It outlives the request.
+    fn start_rebalance(&self, params: &Map<String, Value>) -> Result<Value, HttpError> {
+        let params = Params::parse(MOVES_START, &[rebalance::THROTTLE], params)?;
+        let command = rebalance::command(&params, self.broker_access.advertised.as_deref());
         let (stopper, stop) = Stop::by_wish();
-        let ConsoleRuntime { env: own, rebalances, .. } = self.runtime;
-        let begun = rebalances.begin(own.clock.wall_ms(), self.session.user.clone(), stopper);
-        let begun = begun.ok_or_else(|| {
-            HttpError::new(StatusCode::CONFLICT, "one runs already: stop it first, or let it end")
+        let ConsoleRuntime { env, rebalances, .. } = self.runtime;
+        let handle = rebalances.begin(env.clock.wall_ms(), self.session.user.clone(), stopper);
+        let handle = handle.ok_or_else(|| {
+            let error = "a rebalance is already running: stop it or wait for it to finish";
+            HttpError::new(StatusCode::CONFLICT, error)
         })?;
-        let env = self.session.env.clone();
-        let work = async move { begun.end(answer(&env, &line, Vec::new(), stop).await) };
-        own.spawn.spawn_on(0, "moves", Box::pin(work));
-        Ok(json!({ "command": command.shown, "answer": { "done": "it has begun" } }))
+        env.spawn.spawn_on(0, "moves", Box::pin(handle.run(Admin::new(self.client()), params, stop)));
+        Ok(json!({ "command": command, "answer": Done::new("the rebalance has started") }))
     }
 
     /// Runs the endpoint's handler and paginates its report.
@@ -418,6 +415,10 @@ impl Caller<'_> {
         let page = Pagination::of(&mut params).map_err(HttpError::bad_request)?;
         let params = endpoint.parse(&params)?;
         let command = endpoint.command(&params, self.broker_access.advertised.as_deref())?;
+        if endpoint.path == MOVES_STOP {
+            // Otherwise the console's own rebalance would start the next reassignments.
+            self.runtime.rebalances.stop(&self.runtime.env).await;
+        }
         let mut config = self.client().config().clone();
         config.api_timeout = if endpoint.is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
         let admin = Admin::new(Client::lazy(self.session.env.clone(), config));

@@ -53,7 +53,7 @@ impl Pagination {
         let (matching, sort, skip, limit) =
             (text("match"), text("sort"), text("skip"), text("limit"));
         let number = |name: &str, text: Option<String>| {
-            let read = |text: String| text.parse().map_err(|_| format!("`{name}` is a number"));
+            let read = |text: String| text.parse().map_err(|_| format!("`{name}` must be a number"));
             text.map(read).transpose()
         };
         let skip = number("skip", skip)?.unwrap_or_default();
@@ -152,6 +152,6 @@ mod tests {
             json!({ "findings": [{ "partitions_total": 3, "partitions": [1, 2] }], "day": [] })
         );
         let Value::Object(mut bad) = json!({ "skip": "x" }) else { panic!("an object") };
-        assert_eq!(Pagination::of(&mut bad), Err("`skip` is a number".to_owned()));
+        assert_eq!(Pagination::of(&mut bad), Err("`skip` must be a number".to_owned()));
     }
 }

@@ -3,9 +3,42 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use keld_cli::{CommandOutput, Stopper};
-use serde_json::{Value, json};
+use keld_client::Admin;
+use keld_ops::cluster::reassign::ReassignmentPlan;
+use keld_ops::failure::Failure;
+use keld_ops::stop::{Stop, Stopper};
+use keld_ops::text::shell_quote;
+use serde::Serialize;
 use tokio::sync::watch;
+
+use crate::endpoint::Params;
+
+/// The endpoints that start and cancel a background rebalance.
+pub(crate) const MOVES_START: &str = "moves/start";
+pub(crate) const MOVES_STOP: &str = "moves/stop";
+
+/// The only parameter of [`MOVES_START`].
+pub(crate) const THROTTLE: &str = "throttle";
+
+/// The response of `moves/run`.
+#[derive(Debug, Serialize)]
+pub(crate) struct RebalanceStatus {
+    running: bool,
+    since_ms: i64,
+    by: Option<String>,
+    stopped: bool,
+    #[serde(flatten)]
+    outcome: Option<RebalanceOutcome>,
+}
+
+/// The result of a finished rebalance.
+#[derive(Clone, Debug, Default, Serialize)]
+struct RebalanceOutcome {
+    changed: usize,
+    bytes: u64,
+    #[serde(rename = "refused")]
+    error: Option<String>,
+}
 
 /// The most recent rebalance.
 #[derive(Debug)]
@@ -16,7 +49,7 @@ struct Rebalance {
     stopper: Stopper,
     is_stopped: bool,
     /// The result, once it has finished.
-    outcome: Option<Value>,
+    outcome: Option<RebalanceOutcome>,
     ended: watch::Receiver<bool>,
 }
 
@@ -65,33 +98,50 @@ impl Rebalances {
         }
     }
 
-    /// The status of the most recent rebalance, or null if there was none.
-    pub(crate) fn status(&self) -> Value {
-        let run = self.run();
-        let Some(run) = &*run else { return Value::Null };
-        let mut status = json!({
-            "running": run.outcome.is_none(), "since_ms": run.since_ms, "by": run.by,
-            "stopped": run.is_stopped,
-        });
-        if let (Some(status), Some(Value::Object(outcome))) = (status.as_object_mut(), &run.outcome)
-        {
-            status.extend(outcome.clone());
-        }
-        status
+    /// The status of the most recent rebalance, if there was one.
+    pub(crate) fn status(&self) -> Option<RebalanceStatus> {
+        self.run().as_ref().map(|run| RebalanceStatus {
+            running: run.outcome.is_none(),
+            since_ms: run.since_ms,
+            by: run.by.clone(),
+            stopped: run.is_stopped,
+            outcome: run.outcome.clone(),
+        })
     }
 }
 
 impl RebalanceHandle {
-    pub(crate) fn end(self, answered: CommandOutput) {
-        let CommandOutput { value, refused, .. } = answered;
-        let refused = refused.map(|refused| refused.message);
-        let number = |name: &str| value[name].as_u64().unwrap_or_default();
-        let outcome = json!({
-            "changed": number("changed"), "bytes": number("bytes"), "refused": refused,
-        });
+    /// Runs the rebalance until it finishes or is stopped, and records its result.
+    pub(crate) async fn run(self, admin: Admin, params: Params, stop: Stop) {
+        let mut outcome = RebalanceOutcome::default();
+        let result = rebalance(&admin, &params, stop, &mut outcome).await;
+        outcome.error = result.err().map(|failure| failure.message().to_owned());
         if let Some(run) = &mut *self.rebalances.run() {
             run.outcome = Some(outcome);
         }
         self.ended.send_replace(true);
     }
+}
+
+async fn rebalance(
+    admin: &Admin,
+    params: &Params,
+    mut stop: Stop,
+    outcome: &mut RebalanceOutcome,
+) -> Result<(), Failure> {
+    let plan = ReassignmentPlan::rebalance(admin, params.optional(THROTTLE)?).await?;
+    if !plan.has_work() {
+        return Ok(());
+    }
+    let report = plan.execute(admin, &mut stop).await?;
+    (outcome.changed, outcome.bytes) = (report.moved, report.bytes);
+    report.outcome()
+}
+
+/// The shell command that is equivalent to [`MOVES_START`].
+pub(crate) fn command(params: &Params, bootstrap: Option<&str>) -> String {
+    let mut words = vec!["keld cluster rebalance --execute".to_owned()];
+    words.extend(params.texts(THROTTLE).iter().map(|it| format!("--throttle={}", shell_quote(it))));
+    words.extend(bootstrap.map(|bootstrap| format!("-b {}", shell_quote(bootstrap))));
+    words.join(" ")
 }

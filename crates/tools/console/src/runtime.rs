@@ -80,7 +80,7 @@ impl ConsoleRuntime {
         };
         self.env.spawn.spawn_on(0, "console", Box::pin(task));
         answer.await.map_err(|_| {
-            let error = "this request ended a task of the console: the node's log says how";
+            let error = "the request's task panicked: see the node's log";
             HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, error)
         })
     }

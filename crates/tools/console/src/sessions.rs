@@ -41,7 +41,7 @@ pub(crate) struct Sessions(Mutex<BTreeMap<Digest, (Session, Monotonic)>>);
 pub(crate) fn secret() -> Result<String, String> {
     let mut bytes = [0; 32];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map_err(|_| "the system gives no random numbers".to_owned())?;
+    filled.map_err(|_| "the system's random number generator failed".to_owned())?;
     Ok(bytes.iter().fold(String::new(), |mut text, byte| {
         // Writing to a string does not fail.
         write!(text, "{byte:02x}").ok();

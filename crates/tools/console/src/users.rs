@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
 use keld_client::{Admin, QuotaEntity, QuotaMatch, ScramChange};
+use keld_ops::text::shell_quote;
 use keld_security::sasl::scram::ScramHash;
 use serde_json::{Map, Value, json};
 
-use crate::calls::quoted;
 use crate::http_error::HttpError;
 
 /// SCRAM iteration count for new passwords.
-const ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("more than none");
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(8192).expect("not zero");
 
 /// The combinations of entity types that can have quotas.
 const KINDS: [&[&str]; 4] = [&["user"], &["client-id"], &["user", "client-id"], &["ip"]];
@@ -40,9 +40,9 @@ impl UserOperation {
 
     /// The equivalent shell command.
     pub(crate) fn command(self, params: &Map<String, Value>, bootstrap: &str) -> String {
-        let script = format!("keld kafka-configs --bootstrap-server {}", quoted(bootstrap));
+        let script = format!("keld kafka-configs --bootstrap-server {}", shell_quote(bootstrap));
         let name =
-            |name: &str| quoted(params.get(name).and_then(Value::as_str).unwrap_or_default());
+            |name: &str| shell_quote(params.get(name).and_then(Value::as_str).unwrap_or_default());
         match self {
             Self::Users => format!("{script} --describe --entity-type users"),
             Self::Quotas => {
@@ -107,7 +107,7 @@ impl UserOperation {
                     return Err(HttpError::bad_request(format!("{user} has no password")));
                 }
                 admin.alter_scram_credentials(&user, &changes).await??;
-                Ok(json!({ "done": format!("{user} cannot log in by a password any more") }))
+                Ok(json!({ "done": format!("{user} can no longer authenticate with a password") }))
             }
             Self::SetQuota => {
                 let entity = entity(params)?;
@@ -115,7 +115,7 @@ impl UserOperation {
                 let number = |value: &Value| {
                     let text =
                         value.as_str().map(str::to_owned).unwrap_or_else(|| value.to_string());
-                    text.parse().map_err(|_| HttpError::bad_request("`value` is a number"))
+                    text.parse().map_err(|_| HttpError::bad_request("`value` must be a number"))
                 };
                 let change = BTreeMap::from([(text("name")?, value.map(number).transpose()?)]);
                 admin.alter_client_quotas(&entity, &change).await??;
@@ -162,7 +162,7 @@ fn entity(params: &Map<String, Value>) -> Result<QuotaEntity, HttpError> {
     });
     let entity: QuotaEntity = named.collect();
     if entity.is_empty() {
-        return Err(HttpError::bad_request("say whom it is for: `user`, `client_id` or `ip`"));
+        return Err(HttpError::bad_request("the quota needs an entity: `user`, `client_id` or `ip`"));
     }
     Ok(entity)
 }

@@ -69,6 +69,6 @@ mod tests {
         std::fs::write(&path, format!("{provider}client.id=${{env:CARGO_PKG_NAME}}"))
             .expect("written");
         let read = properties(path.to_str()).expect("valid");
-        assert_eq!(read.get("client.id"), Some("keld-cli"));
+        assert_eq!(read.get("client.id"), Some(env!("CARGO_PKG_NAME")));
     }
 }

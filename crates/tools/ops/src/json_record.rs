@@ -12,7 +12,7 @@ use keld_types::{PartitionIndex, TopicName};
 use serde_json::{Map, Value, json};
 
 /// The encoding of bytes that are not valid UTF-8.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Binary {
     /// In `key_base64` and `value_base64`.
     #[default]
@@ -91,17 +91,17 @@ pub struct Line {
 pub fn read(line: &[u8], topic: &TopicName) -> Result<Line, String> {
     let object = match serde_json::from_slice(line) {
         Ok(Value::Object(object)) => object,
-        Ok(other) => return Err(format!("no JSON object but {}", shown(&other))),
-        Err(error) => return Err(format!("no JSON: {error}")),
+        Ok(other) => return Err(format!("expected a JSON object, found {}", shown(&other))),
+        Err(error) => return Err(format!("invalid JSON: {error}")),
     };
     let mut record = ProducerRecord::new(topic.clone(), Bytes::new());
     record.key = get(&object, "key")?.flatten();
-    record.value = get(&object, "value")?.ok_or("it has no `value`; a tombstone's is null")?;
+    record.value = get(&object, "value")?.ok_or("`value` is missing; use null for a tombstone")?;
     record.timestamp = number(&object, "timestamp")?.filter(|timestamp| *timestamp >= 0);
     record.headers = match object.get("headers") {
         None | Some(Value::Null) => Vec::new(),
         Some(Value::Array(headers)) => headers.iter().map(header).collect::<Result<_, _>>()?,
-        Some(other) => return Err(format!("`headers` is no list but {}", shown(other))),
+        Some(other) => return Err(format!("`headers` must be a list, found {}", shown(other))),
     };
     let partition = number(&object, "partition")?;
     let partition = partition
@@ -112,7 +112,7 @@ pub fn read(line: &[u8], topic: &TopicName) -> Result<Line, String> {
 }
 
 fn header(value: &Value) -> Result<Header, String> {
-    let object = value.as_object().ok_or("a header is an object with `key` and `value`")?;
+    let object = value.as_object().ok_or("a header must be an object with `key` and `value`")?;
     let key = get(object, "key")?.flatten().ok_or("a header has no `key`")?;
     Ok(Header { key, value: get(object, "value")?.flatten() })
 }
@@ -123,7 +123,7 @@ fn get(object: &Map<String, Value>, name: &str) -> Result<Option<Option<Bytes>>,
         let exact = format!("{name}_{}", binary.name());
         if let Some(value) = object.get(&exact) {
             let bytes = value.as_str().and_then(|text| binary.decode(text));
-            let bytes = bytes.ok_or_else(|| format!("`{exact}` is not in {}", binary.name()))?;
+            let bytes = bytes.ok_or_else(|| format!("`{exact}` is not valid {}", binary.name()))?;
             return Ok(Some(Some(bytes.into())));
         }
     }
@@ -131,7 +131,7 @@ fn get(object: &Map<String, Value>, name: &str) -> Result<Option<Option<Bytes>>,
         None => Ok(None),
         Some(Value::Null) => Ok(Some(None)),
         Some(Value::String(text)) => Ok(Some(Some(Bytes::from(text.clone())))),
-        Some(other) => Err(format!("`{name}` is no text but {}", shown(other))),
+        Some(other) => Err(format!("`{name}` must be a string, found {}", shown(other))),
     }
 }
 
@@ -141,7 +141,7 @@ fn number(object: &Map<String, Value>, name: &str) -> Result<Option<i64>, String
         Some(value) => value
             .as_i64()
             .map(Some)
-            .ok_or_else(|| format!("`{name}` is no whole number but {}", shown(value))),
+            .ok_or_else(|| format!("`{name}` must be an integer, found {}", shown(value))),
     }
 }
 
@@ -224,14 +224,14 @@ mod tests {
     #[test]
     fn lines_that_would_lose_something_are_refused() {
         for (line, reason) in [
-            ("x", "no JSON: expected value at line 1 column 1"),
-            ("[1]", "no JSON object but [1]"),
-            (r#"{"Value":"v"}"#, "it has no `value`; a tombstone's is null"),
-            (r#"{"value":{"a":1}}"#, r#"`value` is no text but {"a":1}"#),
-            (r#"{"value":"","value_base64":"/"}"#, "`value_base64` is not in base64"),
-            (r#"{"value":"","key_hex":"f"}"#, "`key_hex` is not in hex"),
-            (r#"{"value":"","timestamp":"now"}"#, "`timestamp` is no whole number but \"now\""),
-            (r#"{"value":"","headers":{"a":"b"}}"#, r#"`headers` is no list but {"a":"b"}"#),
+            ("x", "invalid JSON: expected value at line 1 column 1"),
+            ("[1]", "expected a JSON object, found [1]"),
+            (r#"{"Value":"v"}"#, "`value` is missing; use null for a tombstone"),
+            (r#"{"value":{"a":1}}"#, r#"`value` must be a string, found {"a":1}"#),
+            (r#"{"value":"","value_base64":"/"}"#, "`value_base64` is not valid base64"),
+            (r#"{"value":"","key_hex":"f"}"#, "`key_hex` is not valid hex"),
+            (r#"{"value":"","timestamp":"now"}"#, "`timestamp` must be an integer, found \"now\""),
+            (r#"{"value":"","headers":{"a":"b"}}"#, r#"`headers` must be a list, found {"a":"b"}"#),
         ] {
             assert_eq!(read(line.as_bytes(), &TopicName::new("t")), Err(reason.to_owned()));
         }

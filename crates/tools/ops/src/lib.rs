@@ -10,6 +10,7 @@ pub mod files;
 pub mod format;
 pub mod hanging;
 pub mod json_record;
+pub mod librdkafka;
 pub mod measure;
 pub mod moment;
 pub mod monitor;

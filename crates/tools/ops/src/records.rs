@@ -5,7 +5,7 @@ mod query;
 mod tail;
 mod write;
 
-pub use self::pages::{Records, uses_schemas};
+pub use self::pages::{Encoding, Records, sample_encoding};
 pub use self::query::{RecordChunk, RecordQuery, detached};
 pub use self::tail::Tail;
 pub use self::write::{SchemaEncoding, WrittenRecord, write_record};

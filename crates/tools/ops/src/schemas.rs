@@ -6,9 +6,10 @@ use keld_schemas::Schema;
 use keld_schemas::json::Json;
 
 use crate::failure::Failure;
+use crate::text::shell_quote;
 
 /// How record values are encoded and decoded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ValueFormat {
     /// Raw bytes.
     #[default]
@@ -73,13 +74,13 @@ impl Schemas {
     ) -> Result<Bytes, Failure> {
         let id = self.0.latest(subject).await?.ok_or_else(|| {
             Failure::failed(format!("{subject} has no schema"))
-                .with_hint(format!("register one: keld schema register {subject} FILE"))
+                .with_hint(format!("register one: keld schema register {} FILE", shell_quote(subject)))
         })?;
         let text = String::from_utf8_lossy(value);
         let json = Json::parse(&text)
             .map_err(|error| Failure::failed(format!("`{text}` is not JSON: {error}")))?;
         let refused =
-            |error| Failure::failed(format!("`{text}` is not as {subject} has it: {error}"));
+            |error| Failure::failed(format!("`{text}` does not match schema {subject}: {error}"));
         let mut bytes = vec![0];
         bytes.extend_from_slice(&i32::try_from(id).unwrap_or_default().to_be_bytes());
         match &*self.0.schema(id).await? {
@@ -91,7 +92,7 @@ impl Schemas {
             Schema::Json(schema) => match schema.problem(&json) {
                 None => bytes.extend_from_slice(value),
                 Some(problem) => {
-                    let message = format!("`{text}` is not as {subject} has it: {problem}");
+                    let message = format!("`{text}` does not match schema {subject}: {problem}");
                     return Err(Failure::failed(message));
                 }
             },

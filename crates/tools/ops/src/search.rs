@@ -42,6 +42,11 @@ impl Search {
         Ok(Some(Self { tests, sought: Some(sought), untold: AtomicU32::new(0) }))
     }
 
+    /// Whether a condition refers to a JSON field of the value.
+    pub fn reads_value_fields(&self) -> bool {
+        self.tests.reads_value_fields()
+    }
+
     /// Whether the record matches.
     pub fn finds(&self, record: &ConsumerRecord) -> bool {
         let ConsumerRecord { partition, offset, timestamp, key, value, headers, .. } =
@@ -92,6 +97,6 @@ mod tests {
         }
         assert!(Search::new(&[], false, &[]).expect("valid").is_none());
         let failure = Search::new(&["(a".to_owned()], false, &[]).expect_err("no pattern");
-        assert!(failure.message().starts_with("`(a` is no pattern: unclosed group"), "{failure:?}");
+        assert!(failure.message().starts_with("invalid regular expression `(a`: unclosed group"), "{failure:?}");
     }
 }

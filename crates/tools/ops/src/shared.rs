@@ -30,7 +30,7 @@ pub fn client_config(
     config.client_id = properties.get("client.id").unwrap_or(client_id).trim().to_owned();
     if config.client_id.contains("${") {
         return Err(Failure::failed(format!(
-            "client.id={}: nothing fills it in",
+            "client.id={} has an unresolved variable",
             config.client_id
         ))
         .with_hint("write the value itself, or name a provider in config.providers"));
@@ -97,6 +97,15 @@ pub fn meant<'a>(
         Some(instead) => Some(format!("{name}: {instead}")),
         None => Some(format!("did you mean {}?", keld_config::meant(scope, name, value)?)),
     })
+}
+
+/// Configs that control record deletion.
+const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+
+/// Whether changing this config can delete records.
+pub fn deletes_records(name: &str) -> bool {
+    let name = name.strip_prefix("log.").unwrap_or(name);
+    DELETING.contains(&name) || name.starts_with("retention.")
 }
 
 /// Converts config operations to name-value pairs.
@@ -200,6 +209,15 @@ mod tests {
         assert_eq!(meant(ConfigResourceType::Topic, "cleanup.policy"), None);
         let broker = meant(ConfigResourceType::Broker, "log.retention.ms");
         assert_eq!(broker.as_deref(), Some("did you mean log.retention.ms?"));
+    }
+
+    #[test]
+    fn retention_configs_are_known_under_topic_and_broker_names() {
+        for name in ["retention.ms", "log.retention.hours", "cleanup.policy", "log.retention.bytes"]
+        {
+            assert!(deletes_records(name), "{name}");
+        }
+        assert!(!deletes_records("segment.bytes") && !deletes_records("delete.retention.ms"));
     }
 
     #[test]

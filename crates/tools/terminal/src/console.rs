@@ -7,6 +7,8 @@ use keld_env::Env;
 use serde_json::Value;
 use tokio::sync::oneshot;
 
+use crate::escape;
+
 /// Shared bytes that a test can read while a command writes them.
 #[derive(Clone, Debug, Default)]
 pub struct Buffer(Arc<Mutex<Vec<u8>>>);
@@ -65,6 +67,11 @@ pub struct Terminal {
     pub is_watched: bool,
     /// The terminal width of standard output, used to wrap human-readable text.
     pub columns: Option<usize>,
+    /// Whether control characters in text on standard output are escaped. Only Kafka's scripts
+    /// disable this, and only if their output is redirected. Standard error is always escaped.
+    escapes: bool,
+    /// Whether standard output is a terminal.
+    is_displayed: bool,
     /// Whether a status line is displayed. The next write erases it.
     has_status: bool,
     /// JSON results collected for an in-process caller, which avoids serializing and parsing them.
@@ -87,6 +94,7 @@ impl Terminal {
         Self {
             is_interactive: io::stdin().is_terminal(),
             is_watched: io::stderr().is_terminal(),
+            is_displayed: io::stdout().is_terminal(),
             columns: terminal_size::terminal_size_of(io::stdout())
                 .map(|(width, _)| usize::from(width.0)),
             ..Self::new(io::BufWriter::with_capacity(64 * 1024, io::stdout()), io::stderr(), input)
@@ -114,6 +122,8 @@ impl Terminal {
             is_closed: false,
             is_watched: false,
             columns: None,
+            escapes: true,
+            is_displayed: false,
             has_status: false,
             values: None,
         }
@@ -127,20 +137,20 @@ impl Terminal {
         let width = terminal_size::terminal_size_of(io::stderr())
             .map_or(COLUMNS_DEFAULT, |(width, _)| usize::from(width.0));
         // A wrapped line could not be overwritten.
-        let text: String = text.chars().take(width.saturating_sub(1)).collect();
+        let text: String = escape::single_line(text).chars().take(width.saturating_sub(1)).collect();
         self.flush();
-        self.tell(&format!("\r{text}\x1b[K"));
+        self.write_stderr(&format!("\r{text}\x1b[K"));
         self.has_status = true;
     }
 
     /// Erases the status line.
     pub fn clear_status(&mut self) {
         if std::mem::take(&mut self.has_status) {
-            self.tell("\r\x1b[K");
+            self.write_stderr("\r\x1b[K");
         }
     }
 
-    fn tell(&mut self, text: &str) {
+    fn write_stderr(&mut self, text: &str) {
         // Nothing can be done if even standard error is gone.
         self.err.write_all(text.as_bytes()).ok();
         self.err.flush().ok();
@@ -156,14 +166,24 @@ impl Terminal {
         self.is_closed = out.failure.is_some();
     }
 
-    /// Writes text as it is.
-    pub fn print(&mut self, text: impl AsRef<str>) {
-        self.write(text.as_ref().as_bytes());
+    /// Writes text unchanged if standard output is not a terminal, for output that must equal
+    /// another program's.
+    pub fn keep_redirected_output_exact(&mut self) {
+        self.escapes = self.is_displayed;
     }
 
-    /// Writes a line.
+    /// Writes text, with control characters escaped.
+    pub fn print(&mut self, text: impl AsRef<str>) {
+        let text = text.as_ref();
+        match self.escapes {
+            true => self.write(escape::multiline(text).as_bytes()),
+            false => self.write(text.as_bytes()),
+        }
+    }
+
+    /// Writes a line, with control characters escaped.
     pub fn line(&mut self, text: impl AsRef<str>) {
-        self.write(text.as_ref().as_bytes());
+        self.print(text);
         self.write(b"\n");
     }
 
@@ -193,7 +213,7 @@ impl Terminal {
         self.values.take().unwrap_or_default()
     }
 
-    /// Writes bytes.
+    /// Writes bytes unchanged, such as record data.
     pub fn write(&mut self, bytes: &[u8]) {
         self.clear_status();
         self.with_output(|out| out.write(bytes));
@@ -250,7 +270,7 @@ impl Terminal {
     /// Takes the error that closed standard output.
     pub fn take_failure(&mut self) -> Option<io::Error> {
         if self.writing.is_some() {
-            let reason = "its reader does not take what is there";
+            let reason = "its reader is stalled";
             return Some(io::Error::new(io::ErrorKind::BrokenPipe, reason));
         }
         self.out.lock().unwrap_or_else(PoisonError::into_inner).failure.take()
@@ -260,11 +280,47 @@ impl Terminal {
     pub fn error(&mut self, text: impl AsRef<str>) {
         self.flush();
         self.clear_status();
-        self.tell(&format!("{}\n", text.as_ref()));
+        self.write_stderr(&format!("{}\n", escape::multiline(text.as_ref())));
     }
 
     /// Takes standard input, for a separate task to read. Returns `None` on later calls.
     pub fn take_input(&mut self) -> Option<Box<dyn BufRead + Send + Sync>> {
         self.input.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAME: &str = "a\x1b[2J\rb\u{9b}\tc\r\n";
+    const ESCAPED: &str = "a\\u001b[2J\\u000db\\u009b\tc\r\n";
+
+    #[test]
+    fn control_characters_are_escaped_in_text_but_not_in_records() {
+        let (mut console, out, err) = Terminal::buffers("");
+        console.print(NAME);
+        console.write(NAME.as_bytes());
+        console.error(NAME);
+        assert_eq!((out.text(), err.text()), (format!("{ESCAPED}{NAME}"), format!("{ESCAPED}\n")));
+    }
+
+    #[test]
+    fn escaping_does_not_change_a_json_value() {
+        let (mut console, out, _) = Terminal::buffers("");
+        console.report(&NAME);
+        assert!(!out.text().trim_end().contains(char::is_control), "{:?}", out.text());
+        assert_eq!(serde_json::from_str::<String>(&out.text()).expect("JSON"), NAME);
+    }
+
+    #[test]
+    fn exact_output_is_escaped_only_on_a_terminal() {
+        for (is_displayed, expected) in [(false, NAME), (true, ESCAPED)] {
+            let (mut console, out, _) = Terminal::buffers("");
+            console.is_displayed = is_displayed;
+            console.keep_redirected_output_exact();
+            console.print(NAME);
+            assert_eq!(out.text(), expected);
+        }
     }
 }

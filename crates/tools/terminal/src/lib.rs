@@ -1,6 +1,7 @@
 //! Terminal input and output: streams, tables and progress bars.
 
 pub mod console;
+mod escape;
 pub mod input;
 pub mod output;
 pub mod progress;

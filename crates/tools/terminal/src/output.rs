@@ -4,6 +4,7 @@ use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 
 use crate::console::Terminal;
+use crate::escape;
 
 /// Minimum width of wrapped text.
 const WIDTH_MIN: usize = 20;
@@ -126,7 +127,7 @@ pub fn beside(first: &str, text: &str, columns: Option<usize>) -> String {
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => escape::single_line(text).into_owned(),
         Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
         Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
     }
@@ -146,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_stand_beside_their_first_word() {
+    fn long_text_wraps_with_a_hanging_indent() {
         let text = "the volume is nearly full, so say what may go";
         assert_eq!(beside("warning", text, None), format!("warning {text}"));
         assert_eq!(
@@ -155,6 +156,13 @@ mod tests {
         );
         let long = "a-word-that-is-longer-than-all-the-room-there-is";
         assert_eq!(beside("do:", long, Some(10)), format!("do: {long}"));
+    }
+
+    #[test]
+    fn a_cell_stays_on_its_row() {
+        let mut rows = Rows::new(&["group", "lag"]);
+        rows.push(vec![json!("a\nb\x1b"), json!(5)]);
+        assert_eq!(rows.table(), "GROUP           LAG\na\\u000ab\\u001b    5");
     }
 
     #[test]

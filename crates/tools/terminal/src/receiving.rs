@@ -28,19 +28,19 @@ pub struct Receiving<'a> {
     /// Records written.
     pub count: u64,
     /// The write in progress.
-    under_way: Option<UnderWay>,
+    pending: Option<PendingWrite>,
 }
 
 /// Partition offsets during a write.
 #[derive(Debug)]
-struct UnderWay {
+struct PendingWrite {
     /// The next offsets after the records already written.
     written: Offsets,
     /// The next offsets once the current write completes.
     writing: Offsets,
 }
 
-impl UnderWay {
+impl PendingWrite {
     /// The state before any of `records` is written.
     fn before(records: &[ConsumerRecord]) -> Self {
         let mut start = Offsets::new();
@@ -62,7 +62,7 @@ impl UnderWay {
 
 impl<'a> Receiving<'a> {
     pub fn new(env: &'a Env, console: &'a mut Terminal, consumer: &'a mut Consumer) -> Self {
-        Self { env, console, consumer, count: 0, under_way: None }
+        Self { env, console, consumer, count: 0, pending: None }
     }
 
     /// Whether `limit` records have been written.
@@ -80,7 +80,7 @@ impl<'a> Receiving<'a> {
         print: impl Fn(&ConsumerRecord) -> Option<Vec<u8>>,
     ) -> Outcome {
         let mut rest = records;
-        let under_way = self.under_way.insert(UnderWay::before(records));
+        let pending = self.pending.insert(PendingWrite::before(records));
         while !rest.is_empty() {
             let (mut bytes, mut taken, mut written) = (Vec::new(), 0, 0);
             for record in rest {
@@ -99,25 +99,25 @@ impl<'a> Receiving<'a> {
                 return self.settle().await;
             }
             let (chunk, after) = rest.split_at(taken);
-            under_way.begin(chunk);
+            pending.begin(chunk);
             if written > 0 {
                 self.console.deliver(self.env, bytes).await;
             }
             if self.console.is_closed {
                 return self.settle().await;
             }
-            under_way.written.clone_from(&under_way.writing);
+            pending.written.clone_from(&pending.writing);
             self.count += written;
             rest = after;
         }
-        self.under_way = None;
+        self.pending = None;
         Ok(())
     }
 
     /// Seeks the consumer to the end of the written output. Call this before closing the consumer,
     /// because a write may have been interrupted.
     pub async fn settle(&mut self) -> Outcome {
-        let Some(under_way) = self.under_way.take() else { return Ok(()) };
+        let Some(pending) = self.pending.take() else { return Ok(()) };
         let clock = &*self.env.clock;
         let is_delivering = self.console.is_delivering();
         tokio::select! {
@@ -128,7 +128,7 @@ impl<'a> Receiving<'a> {
             }
         }
         let is_through = is_delivering && !self.console.is_closed;
-        let end = if is_through { under_way.writing } else { under_way.written };
+        let end = if is_through { pending.writing } else { pending.written };
         for (partition, offset) in end {
             self.consumer.seek(&partition, offset)?;
         }
@@ -140,7 +140,7 @@ impl<'a> Receiving<'a> {
 pub fn check_written(console: &mut Terminal, group: &str) -> Outcome {
     console.take_failure().map_or(Ok(()), |error| {
         let message = format!("cannot write to standard output: {error}");
-        let hint = format!("group {group} goes on at the first record that was not written");
+        let hint = format!("group {group} resumes at the first record that was not written");
         Err(Failure::failed(message).with_hint(hint))
     })
 }

@@ -19,10 +19,10 @@ use keld_ops::failure::{Failure, Outcome};
 use keld_ops::stop::Stop;
 
 /// Maximum number of in-flight records. The producer's `send` limits their bytes.
-const UNDER_WAY_MAX: usize = 20_000;
+const IN_FLIGHT_MAX: usize = 20_000;
 
 /// Maximum number of errors printed individually. Further errors are only counted.
-const ERRORS_TOLD_MAX: u64 = 10;
+const ERRORS_PRINTED_MAX: u64 = 10;
 
 /// Time allowed for flushing after a stop signal: half the usual grace period of container
 /// runtimes.
@@ -48,7 +48,7 @@ enum Sender {
 #[derive(Debug)]
 struct Records {
     sender: Sender,
-    under_way: FuturesUnordered<Delivery>,
+    in_flight: FuturesUnordered<Delivery>,
     sync: bool,
     written: u64,
     failed: u64,
@@ -73,9 +73,9 @@ impl Sending {
     }
 
     fn by(client: &Client, sender: Sender, sync: bool) -> Result<Self, Failure> {
-        let under_way = FuturesUnordered::new();
+        let in_flight = FuturesUnordered::new();
         Ok(Self {
-            records: Records { sender, under_way, sync, written: 0, failed: 0 },
+            records: Records { sender, in_flight, sync, written: 0, failed: 0 },
             stop: Stop::on_signals(client.env())?,
             clock: Arc::clone(&client.env().clock),
         })
@@ -86,7 +86,7 @@ impl Sending {
             biased;
             sent = self.records.send(console, record) => sent,
             () = self.stop.overdue(&*self.clock, STOP_TIMEOUT) => {
-                Err(Failure::failed("asked to end before all that was read was written"))
+                Err(Failure::failed("stopped before all input was written"))
             }
         }
     }
@@ -99,8 +99,8 @@ impl Sending {
             finished = self.records.finish(console, is_whole) => finished.map(|()| true)?,
             () = self.stop.overdue(&*self.clock, STOP_TIMEOUT) => false,
         };
-        let Records { written, failed, under_way, .. } = &self.records;
-        let lost = failed + if is_finished { 0 } else { under_way.len() as u64 };
+        let Records { written, failed, in_flight, .. } = &self.records;
+        let lost = failed + if is_finished { 0 } else { in_flight.len() as u64 };
         if lost > 0 {
             let all = lost + written;
             return Err(Failure::failed(format!("{lost} of {all} records were not written")));
@@ -116,18 +116,18 @@ impl Records {
             Sender::Transaction(producer) => Ok(producer.send(record).await?),
         };
         match sent {
-            Ok(delivery) => self.under_way.push(delivery),
+            Ok(delivery) => self.in_flight.push(delivery),
             // Later records would fail in the same way.
             Err(error @ (ClientError::Timeout { .. } | ClientError::Topic { .. })) => {
                 return Err(error.into());
             }
             Err(error) => self.count(console, Err(error)),
         }
-        while let Some(Some(answer)) = self.under_way.next().now_or_never() {
+        while let Some(Some(answer)) = self.in_flight.next().now_or_never() {
             self.count(console, answer.map(drop));
         }
-        while self.sync || self.under_way.len() > UNDER_WAY_MAX {
-            match self.under_way.next().await {
+        while self.sync || self.in_flight.len() > IN_FLIGHT_MAX {
+            match self.in_flight.next().await {
                 Some(answer) => self.count(console, answer.map(drop)),
                 None => break,
             }
@@ -140,7 +140,7 @@ impl Records {
             Ok(()) => self.written += 1,
             Err(error) => {
                 self.failed += 1;
-                if self.failed <= ERRORS_TOLD_MAX {
+                if self.failed <= ERRORS_PRINTED_MAX {
                     console.error(format!("record not written: {error}"));
                     if let (1, Some(advice)) = (self.failed, error.advice()) {
                         console.error(format!("hint: {advice}"));
@@ -158,7 +158,7 @@ impl Records {
             }
             Sender::Transaction(producer) => end(producer, is_whole).await,
         };
-        while let Some(answer) = self.under_way.next().await {
+        while let Some(answer) = self.in_flight.next().await {
             self.count(console, answer.map(drop));
         }
         ended?;

@@ -14,7 +14,7 @@ use serde_json::json;
 use super::watch::Watch;
 use super::{Connect, Shown};
 use keld_kafka_tools::scripts::{of_all_brokers, usable};
-use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
+use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE, REQUEST_TIMEOUT};
 use keld_ops::cluster::{info, reassignments};
 use keld_ops::failure::Outcome;
 use keld_terminal::console::Terminal;
@@ -39,10 +39,6 @@ Examples:
   keld cluster health
   keld cluster health --json | jq .findings
   until keld cluster health -b broker-1:9092 >/dev/null; do sleep 5; done";
-
-/// Timeouts after which a broker or controller is reported as unresponsive.
-const HEALTH_TIMEOUTS: [(&str, &str); 2] =
-    [("default.api.timeout.ms", "10000"), ("request.timeout.ms", "5000")];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Cluster {
@@ -124,7 +120,10 @@ pub(super) enum Cluster {
 pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Outcome {
     match verb {
         Cluster::Health { free_min, connect, shown, watch } => {
-            let admin = connect.admin_with(env, &HEALTH_TIMEOUTS)?;
+            // Each call has time for one retry.
+            let [request, api] = [1, 2].map(|times| (REQUEST_TIMEOUT * times).as_millis().to_string());
+            let timeouts = [("request.timeout.ms", &*request), ("default.api.timeout.ms", &*api)];
+            let admin = connect.admin_with(env, &timeouts)?;
             let form = shown.form();
             let mut watching = watch.start(console, env)?;
             loop {

@@ -5,16 +5,8 @@ use std::io::BufRead as _;
 use super::Connect;
 use crate::profiles;
 use keld_ops::failure::{Failure, Outcome};
+pub(super) use keld_ops::shared::deletes_records as deletes;
 use keld_terminal::console::Terminal;
-
-/// Configs that control record deletion.
-const DELETING: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
-
-/// Whether changing this config can delete records.
-pub(super) fn deletes(name: &str) -> bool {
-    let name = name.strip_prefix("log.").unwrap_or(name);
-    DELETING.contains(&name) || name.starts_with("retention.")
-}
 
 impl Connect {
     /// Succeeds if the cluster is not marked as production, or if its profile name is confirmed
@@ -30,34 +22,20 @@ impl Connect {
             return Ok(());
         };
         let wrong = |reason: &str| {
-            Failure::failed(format!("{what}: {name} is a cluster of production, and {reason}"))
-                .with_hint(format!("add --yes {name} if it is meant"))
+            Failure::failed(format!("{what}: {name} is a production cluster, and {reason}"))
+                .with_hint(format!("add --yes {name} to confirm"))
         };
         match &self.yes {
             Some(given) if *given == name => return Ok(()),
             Some(given) => return Err(wrong(&format!("--yes names {given}"))),
-            None if !console.is_interactive => return Err(wrong("nobody can be asked")),
+            None if !console.is_interactive => return Err(wrong("there is no terminal to ask for confirmation")),
             None => {}
         }
-        console.error(format!("{what}, on {name} ({servers}). Type {name} to go on:"));
+        console.error(format!("{what}, on {name} ({servers}). Type {name} to confirm:"));
         let mut typed = String::new();
         if let Some(mut input) = console.take_input() {
             input.read_line(&mut typed)?;
         }
         if typed.trim() == name { Ok(()) } else { Err(wrong("its name was not typed")) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::deletes;
-
-    #[test]
-    fn settings_that_cost_records_are_known_under_both_names() {
-        for name in ["retention.ms", "log.retention.hours", "cleanup.policy", "log.retention.bytes"]
-        {
-            assert!(deletes(name), "{name}");
-        }
-        assert!(!deletes("segment.bytes") && !deletes("delete.retention.ms"));
     }
 }

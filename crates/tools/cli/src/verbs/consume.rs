@@ -12,20 +12,22 @@ use std::time::Duration;
 use clap::Args;
 use indicatif::{HumanBytes, HumanCount};
 use keld_client::{
-    Admin, Client, Consumer, ConsumerConfig, ConsumerRecord, OffsetReset, OffsetSpec,
+    Admin, Assignor, Client, Consumer, ConsumerConfig, ConsumerRecord, OffsetReset, OffsetSpec,
 };
 use keld_config::Properties;
 use keld_env::Env;
-use keld_types::{GroupId, IsolationLevel, TopicPartition};
+use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
 
 pub(super) use keld_ops::positions::{Start, bounds, within};
 use keld_ops::positions::{at_time, offsets, partitions, position};
-use super::{Connect, Topics};
+use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{apply_settings, isolation_level};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::format::Format;
 use keld_ops::json_record::{self, Binary};
 use keld_ops::moment::{self, Moment};
+use keld_ops::records::{Encoding, sample_encoding};
+use keld_ops::text::{grouped_plural, shell_quote};
 use keld_ops::schemas::{Schemas, ValueFormat};
 use keld_ops::search::Search;
 use keld_ops::stop::Stop;
@@ -35,20 +37,21 @@ use keld_terminal::receiving::{self, Receiving};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  keld consume orders                                 # what comes from now on
-  keld consume orders -o beginning -e                 # all there is, then end
-  keld consume orders --last 10                       # the last ten of the topic
+  keld consume orders                                 # new records
+  keld consume orders -o beginning -e                 # all records, then exit
+  keld consume orders --last 10                       # the last ten records
   keld consume orders --since 1h --until 10m          # by time: yesterday, 14:30, 2026-05-01
   keld consume orders --grep 'card (declined|expired)'
   keld consume orders --where '.customer.id = 42 and header.source != web' --last 5 -J
-  keld consume orders -o -10 -e -f '%p@%o %k: %s\\n'   # ten of each partition
-  keld consume orders payments -g audit               # as a group, committing
-  keld consume jobs --share workers                   # one of many who share the records
-  keld consume orders --value-format avro             # values by their schemas
+  keld consume orders -o -10 -e -f '%p@%o %k: %s\\n'   # the last ten of each partition
+  keld consume orders payments -g audit               # in a group, committing offsets
+  keld consume jobs --share workers                   # as a queue worker, in a share group
+  keld consume orders --value-format avro             # decode values with their schemas
 
---grep and --where look through all there is, or from --since or -o on, and end there; with --follow
-they go on. --where knows key, value, topic, partition, offset, timestamp, size, header.NAME, and
-.FIELD.FIELD[0] of values in JSON; = != < <= > >=, ~ for patterns; and, or, not, parentheses.
+--grep and --where search from the beginning, or from --since or -o, and exit at the current end
+unless --follow is given. --where operands: key, value, topic, partition, offset, timestamp, size,
+header.NAME, and .FIELD.FIELD[0] of a JSON value. Operators: = != < <= > >=, ~ for a regular
+expression, and, or, not, parentheses.
 
 Formats: %t topic, %p partition, %o offset, %k key, %K its length, %s value, %S its length,
 %R its length in 4 bytes, %T timestamp, %h headers, %% percent, \\n \\t \\r \\0 \\xNN.";
@@ -116,11 +119,12 @@ pub(super) struct Consume {
     #[arg(short = 'J', long)]
     json: bool,
     /// Encoding that -J adds for non-UTF-8 bytes (value_base64 or value_hex).
-    #[arg(long, value_enum, default_value_t)]
+    #[arg(long, value_parser = value_enums::binary(), default_value = "base64")]
     binary: Binary,
-    /// Value decoding: raw bytes, avro as JSON, or auto for JSON if the value has a schema.
-    #[arg(long, value_enum, default_value_t)]
-    value_format: ValueFormat,
+    /// Value decoding: raw bytes, avro as JSON, or auto for JSON if the value has a schema [default:
+    /// auto if --where names a field of the value, otherwise raw]
+    #[arg(long, value_parser = value_enums::value_format())]
+    value_format: Option<ValueFormat>,
     /// Skip records of aborted and open transactions.
     #[arg(long)]
     read_committed: bool,
@@ -129,7 +133,7 @@ pub(super) struct Consume {
 }
 
 /// The range of the partitions to read.
-struct Stretch {
+struct ReadRange {
     start: Start,
     /// The exclusive end time. The command also stops at the current end offsets.
     until_ms: Option<i64>,
@@ -138,6 +142,28 @@ struct Stretch {
 }
 
 impl Consume {
+    fn value_format(&self) -> ValueFormat {
+        self.value_format.unwrap_or_default()
+    }
+
+    /// Treats `-X group.id` like `-g`. A `group.id` in a file is not used: the file may belong to an
+    /// application, whose group this command would disturb.
+    fn apply_group_id(&mut self, console: &mut Terminal) {
+        let Some(group) = self.connect.given("group.id") else { return };
+        let conflicts = [
+            ("-g", self.group.as_deref().is_some_and(|given| given != group)),
+            ("--share", self.share.is_some()),
+            ("--partition", self.partition.is_some()),
+            ("--since", self.since.is_some()),
+            ("--until", self.until.is_some()),
+            ("--last", self.last.is_some()),
+        ];
+        match conflicts.into_iter().find(|(_, is_given)| *is_given) {
+            Some((option, _)) => console.error(format!("warning: -X group.id has no effect with {option}")),
+            None => self.group = Some(group.to_owned()),
+        }
+    }
+
     /// Also accepts `-o json`, for consistency with other commands.
     fn is_json(&self) -> bool {
         self.json || self.offset.iter().any(|word| word == JSON_FORM)
@@ -148,18 +174,18 @@ impl Consume {
         let mut places = self.offset.iter().filter(|word| *word != JSON_FORM);
         match (places.next(), places.next()) {
             (Some(one), Some(two)) => Err(Failure::usage(format!(
-                "-o names two places, {one} and {two}: which is meant?"
+                "-o is given two start offsets, {one} and {two}: use only one"
             ))),
             (place, _) => Ok(place.map(String::as_str)),
         }
     }
 
-    fn stretch(
+    fn range(
         &self,
         console: &mut Terminal,
         env: &Env,
         settings: &Properties,
-    ) -> Result<Stretch, Failure> {
+    ) -> Result<ReadRange, Failure> {
         let now = moment::now(env.clock.wall_ms());
         let mut time = |text: &Option<String>, what: &str| -> Result<Option<i64>, Failure> {
             let Some(text) = text else { return Ok(None) };
@@ -174,11 +200,11 @@ impl Consume {
         if let (Some(since), Some(until)) = (since_ms, until_ms)
             && since >= until
         {
-            return Err(Failure::usage("--since is not before --until: nothing lies between them"));
+            return Err(Failure::usage("--since must be earlier than --until"));
         }
         let offset = self.offset()?;
         if offset.is_some() && since_ms.is_some() {
-            return Err(Failure::usage("--since and -o both say where to begin: leave one out"));
+            return Err(Failure::usage("--since and -o both set the start position: use only one"));
         }
         let is_search = !self.grep.is_empty() || !self.conditions.is_empty();
         let looks_back = self.group.is_none()
@@ -192,16 +218,16 @@ impl Consume {
             (None, None) => setting.map_or(Ok(Start::End), Start::parse)?,
         };
         let is_ending = self.exit || self.last.is_some() || looks_back && start != Start::End;
-        Ok(Stretch { start, until_ms, is_ending })
+        Ok(ReadRange { start, until_ms, is_ending })
     }
 
-    fn config(&self, settings: &Properties, stretch: &Stretch) -> Result<ConsumerConfig, Failure> {
+    fn config(&self, settings: &Properties, range: &ReadRange) -> Result<ConsumerConfig, Failure> {
         let may_commit =
             settings.get("enable.auto.commit").is_none_or(|text| text.trim() != "false");
         let mut config = ConsumerConfig {
             group: self.group.clone().map(GroupId::new),
             auto_commit: self.group.is_some() && may_commit,
-            offset_reset: match stretch.start {
+            offset_reset: match range.start {
                 Start::Beginning => OffsetReset::Earliest,
                 _ => OffsetReset::Latest,
             },
@@ -211,12 +237,22 @@ impl Consume {
         if let Some(level) = settings.get("isolation.level") {
             config.isolation = isolation_level(level)?;
         }
+        if let Some(names) = self.connect.given("partition.assignment.strategy") {
+            let assignor = |name: &str| {
+                Assignor::from_name(name.trim()).ok_or_else(|| {
+                    Failure::usage(format!(
+                        "unknown partition.assignment.strategy `{name}`: expected range, roundrobin or cooperative-sticky"
+                    ))
+                })
+            };
+            config.assignors = names.split(',').map(assignor).collect::<Result<_, _>>()?;
+        }
         if self.read_committed {
             config.isolation = IsolationLevel::ReadCommitted;
         }
         let mut settings = settings.clone();
         let all_at_once = [("max.partition.fetch.bytes", READ_ALL_BYTES)];
-        let defaults = all_at_once.into_iter().filter(|_| stretch.is_ending);
+        let defaults = all_at_once.into_iter().filter(|_| range.is_ending);
         for (name, value) in defaults.chain([("max.poll.records", POLL_RECORDS)]) {
             if !settings.contains(name) {
                 settings.set(name, value);
@@ -235,7 +271,8 @@ impl Consume {
     }
 }
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Consume) -> Outcome {
+pub(super) async fn run(console: &mut Terminal, env: &Env, mut verb: Consume) -> Outcome {
+    verb.apply_group_id(console);
     let format = Format::parse(verb.format.as_deref().unwrap_or("%s\\n"))?;
     let search = Search::new(&verb.grep, verb.ignore_case, &verb.conditions)?;
     let settings = verb.connect.settings()?;
@@ -243,38 +280,43 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Consume) -> Out
     if let Some(group) = &verb.share {
         return share::run(console, env, (&verb, group), (&settings, &format), topics).await;
     }
-    let stretch = verb.stretch(console, env, &settings)?;
-    if let Some(warning) = unused(verb.group.as_deref(), verb.offset()?, stretch.start) {
+    let range = verb.range(console, env, &settings)?;
+    if let Some(warning) = unused(verb.group.as_deref(), verb.offset()?, range.start) {
         console.error(warning);
     }
-    let config = verb.config(&settings, &stretch)?;
+    let config = verb.config(&settings, &range)?;
     let isolation = config.isolation;
     let client = Client::lazy(env.clone(), verb.connect.config(&settings)?);
     let admin = Admin::new(client.clone());
     let partitions = partitions(&admin, &topics, verb.partition).await?;
-    let ends = if stretch.is_ending {
-        ends(&admin, &partitions, stretch.until_ms, isolation).await?
+    let ends = if range.is_ending {
+        ends(&admin, &partitions, range.until_ms, isolation).await?
     } else {
         BTreeMap::new()
     };
+    if verb.value_format.is_none() && search.as_ref().is_some_and(Search::reads_value_fields) {
+        // Decoding rules out the faster scan of raw batches, which only a bounded search uses.
+        let is_decoded = !range.is_ending || has_schemas(console, &client, &topics).await?;
+        verb.value_format = is_decoded.then_some(ValueFormat::Auto);
+    }
     let mut consumer = Consumer::new(&client, config)?;
     if verb.group.is_some() {
         consumer.subscribe(topics)?;
     } else {
         consumer.assign(partitions.iter().cloned())?;
-        position(&mut consumer, &admin, &partitions, (stretch.start, isolation)).await?;
+        position(&mut consumer, &admin, &partitions, (range.start, isolation)).await?;
     }
-    let schemas = Schemas::new(&client, verb.value_format);
+    let schemas = Schemas::new(&client, verb.value_format());
     let mut stop = Stop::on_signals(env)?;
     let scan =
-        Scan { is_told: search.is_some(), records: 0, bytes: 0, left: BTreeMap::new(), all: 0 };
+        ScanTotals { is_reported: search.is_some(), records: 0, bytes: 0, left: BTreeMap::new(), all: 0 };
     let progress = Progress::new(&env.clock);
     let receiving = Receiving::new(env, console, &mut consumer);
     let mut reading = Reading {
         receiving,
         format: &format,
         verb: &verb,
-        is_ending: stretch.is_ending,
+        is_ending: range.is_ending,
         ends,
         schemas,
         search: search.map(Arc::new),
@@ -282,7 +324,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Consume) -> Out
         progress,
     };
     // With a schema, filters apply to the decoded value, so raw batches cannot be scanned.
-    let is_scan = reading.search.is_some() && stretch.is_ending && reading.schemas.is_none();
+    let is_scan = reading.search.is_some() && range.is_ending && reading.schemas.is_none();
     let work = async {
         match verb.last {
             Some(count) => reading.read_latest(count).await,
@@ -295,13 +337,27 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Consume) -> Out
         () = stop.wished() => Ok(()),
     };
     let settled = reading.receiving.settle().await;
-    reading.tell_result();
+    reading.report_totals();
     let closed = consumer.close(Duration::from_secs(10)).await;
     outcome.and(settled)?;
     if let Some(group) = &verb.group {
         receiving::check_written(console, group)?;
     }
     Ok(closed?)
+}
+
+/// Whether the newest records of any topic are encoded with a schema.
+async fn has_schemas(console: &mut Terminal, client: &Client, topics: &[TopicName]) -> Result<bool, Failure> {
+    for topic in topics {
+        match sample_encoding(client, topic.as_str()).await? {
+            Encoding::Schema => return Ok(true),
+            Encoding::Plain => {}
+            Encoding::Undecodable(reason) => console.error(format!(
+                "warning: --where cannot read the fields of some records in {topic}: {reason}"
+            )),
+        }
+    }
+    Ok(false)
 }
 
 /// The end offsets: the first record at or after `until_ms`, or else the current end.
@@ -318,10 +374,10 @@ async fn ends(
     }
 }
 
-/// Scan statistics.
-struct Scan {
+/// ScanTotals statistics.
+struct ScanTotals {
     /// Whether to report the statistics. True when a filter is set.
-    is_told: bool,
+    is_reported: bool,
     records: u64,
     bytes: u64,
     /// Remaining offsets by partition. `all` is the initial total.
@@ -338,7 +394,7 @@ struct Reading<'a> {
     ends: BTreeMap<TopicPartition, i64>,
     schemas: Option<Schemas>,
     search: Option<Arc<Search>>,
-    scan: Scan,
+    scan: ScanTotals,
     progress: Progress,
 }
 
@@ -361,7 +417,7 @@ impl Reading<'_> {
                 is_shown.then(|| verb.print(format, record))
             };
             receiving.write(&records, limit, print).await?;
-            self.tell_progress();
+            self.report_progress();
         }
     }
 
@@ -374,7 +430,7 @@ impl Reading<'_> {
         if let Some(schemas) = &mut self.schemas {
             for record in &mut records {
                 if let Some(value) = &record.value {
-                    let shown = schemas.shown(self.verb.value_format, value.clone()).await?;
+                    let shown = schemas.shown(self.verb.value_format(), value.clone()).await?;
                     record.value = Some(shown);
                 }
             }
@@ -409,15 +465,15 @@ impl Reading<'_> {
         Ok(done.len() == count)
     }
 
-    fn tell_progress(&mut self) {
-        if !self.scan.is_told {
+    fn report_progress(&mut self) {
+        if !self.scan.is_reported {
             return;
         }
         let (scan, found) = (&self.scan, self.receiving.count);
         self.progress.tell(self.receiving.console, |elapsed| {
             let looked = format!(
-                "{} records looked at, {} found, {}",
-                HumanCount(scan.records),
+                "{} scanned, {} found, {}",
+                grouped_plural(scan.records, "record"),
                 HumanCount(found),
                 rate(scan.bytes, elapsed)
             );
@@ -430,16 +486,16 @@ impl Reading<'_> {
     }
 
     /// Prints the final scan statistics if a filter is set.
-    fn tell_result(&mut self) {
+    fn report_totals(&mut self) {
         self.receiving.console.clear_status();
-        if !self.scan.is_told || self.receiving.console.is_closed {
+        if !self.scan.is_reported || self.receiving.console.is_closed {
             return;
         }
         let elapsed = self.progress.elapsed();
         self.receiving.console.error(format!(
-            "{} of {} records found, {} looked through in {:.1} s",
+            "{} of {} found, {} scanned in {:.1} s",
             HumanCount(self.receiving.count),
-            HumanCount(self.scan.records),
+            grouped_plural(self.scan.records, "record"),
             HumanBytes(self.scan.bytes),
             elapsed.as_secs_f64()
         ));
@@ -451,8 +507,10 @@ fn unused(group: Option<&str>, offset: Option<&str>, start: Start) -> Option<Str
     let is_used = matches!(start, Start::Beginning | Start::End);
     let (group, offset) = (group.filter(|_| !is_used)?, offset?);
     Some(format!(
-        "warning: -o {offset} has no effect with -g, as a group goes on where it was; `keld group \
-         reset {group} --to {offset}` moves it"
+        "warning: -o {offset} has no effect with -g, because a group resumes at its committed \
+         offsets; `keld group reset {} --to {}` changes them",
+        shell_quote(group),
+        shell_quote(offset)
     ))
 }
 
@@ -461,7 +519,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_that_a_group_does_not_go_to_is_told_of() {
+    fn an_offset_that_a_group_ignores_causes_a_warning() {
         let warning = unused(Some("g"), Some("-10"), Start::FromEnd(-10)).expect("a warning");
         assert!(warning.contains("`keld group reset g --to -10`"), "{warning}");
         assert_eq!(unused(Some("g"), Some("beginning"), Start::Beginning), None);

@@ -13,12 +13,13 @@ use keld_types::{PartitionIndex, TransactionalId};
 use serde_json::json;
 
 use self::records::Records;
-use super::{Connect, Topics};
+use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{compression, producer_config};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::format::unescape;
 use keld_ops::schemas::{Schemas, ValueFormat};
 use keld_ops::shared::number;
+use keld_ops::text::plural;
 use keld_terminal::console::Terminal;
 use keld_terminal::input::Pieces;
 use keld_terminal::output::{Form, Rows};
@@ -32,12 +33,11 @@ Examples:
   keld produce orders -K '\\t' < orders.tsv           # \\n \\r \\t \\0 \\xNN as in a format
   keld produce orders -k 42 -H source=cli -Z <<< ''  # a tombstone for key 42
   keld consume orders -o beginning -e -J > orders.json
-  keld produce copy -J -f orders.json                # the same records, bytes for bytes
-  keld produce orders -f orders.txt --transactional-id load   # all of the file or nothing
+  keld produce copy -J -f orders.json                # the same records, byte for byte
+  keld produce orders -f orders.txt --transactional-id load   # the whole file or nothing
 
-Records are bytes and are written as they stand. Only a byte-order mark at the very beginning is
-no part of the first one: that of UTF-8 is left out, and after that of UTF-16 all of the input is
-converted to UTF-8. With -J nothing depends on it.";
+Records are written as raw bytes. The exception is a byte-order mark at the start of the input: a
+UTF-8 mark is removed, and input with a UTF-16 mark is converted to UTF-8.";
 
 #[derive(Debug, Args)]
 pub(super) struct Produce {
@@ -75,7 +75,7 @@ pub(super) struct Produce {
     same_partitions: bool,
     /// Value encoding: raw bytes, or avro or auto to encode JSON with the latest schema of
     /// TOPIC-value.
-    #[arg(long, value_enum, default_value_t)]
+    #[arg(long, value_parser = value_enums::value_format(), default_value = "raw")]
     value_format: ValueFormat,
     /// Wait for each record's ack before sending the next.
     #[arg(long)]
@@ -114,6 +114,11 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Produce) -> Out
     let mut records = Records::new(&verb, template)?;
     let settings = verb.connect.settings()?;
     let mut config = producer_config(&settings)?;
+    if let Some(text) = verb.connect.given("allow.auto.create.topics") {
+        config.create_topics = text.to_lowercase().parse().map_err(|_| {
+            Failure::usage(format!("allow.auto.create.topics={text} must be true or false"))
+        })?;
+    }
     if settings.get("compression.type").is_none() {
         config.compression = compression(&verb.compression)?;
     }
@@ -144,15 +149,15 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Produce) -> Out
     };
     let mut pieces = Pieces::start(env, input, delimiter);
     let outcome = send_all(console, &mut pieces, &mut records, &mut sending, by).await;
-    if let Some(doubt) = records.doubt() {
-        console.error(doubt);
+    if let Some(warning) = records.warning() {
+        console.error(warning);
     }
     let is_whole = outcome.is_ok() && !pieces.is_cut();
     let written = sending.finish(console, is_whole).await;
     outcome?;
     let written = written?;
     if verb.verbose {
-        console.error(format!("wrote {written} records to {topic}"));
+        console.error(format!("wrote {} to {topic}", plural(written, "record")));
     }
     if let Some(form) = verb.output {
         let mut rows = Rows::new(&["topic", "written"]);

@@ -57,6 +57,13 @@ fn misspelt_verbs_and_flags_get_a_suggestion() {
 }
 
 #[test]
+fn rpk_commands_get_a_pointer() {
+    let (code, _, err) = call(&["keld", "topic", "produce", "orders"]);
+    let expected = "error: `keld topic produce` is not a command\nhint: use `keld produce TOPIC`\n";
+    assert_eq!((code, &*err), (2, expected));
+}
+
+#[test]
 fn settings_are_explained_without_a_broker() {
     let (code, out, _) = call(&["keld", "config", "explain", "retention.ms"]);
     assert_eq!(code, 0);
@@ -98,23 +105,25 @@ fn the_cluster_that_a_command_names_is_asked() {
         (&["-X", "bootstrap.servers=x:2", "--command-config", file], "x:2"),
         (&["-b", "b:3", "--command-config", file], "b:3"),
         (&["-b", "b:3"], "b:3"),
+        (&["-X", "metadata.broker.list=x:2", "--command-config", file], "x:2"),
     ] {
         assert_eq!(config(words).expect("valid"), expected, "{words:?}");
     }
     let failure = config(&["-b", "b:3", "-X", "bootstrap.servers=x:2"]).expect_err("two clusters");
-    assert!(failure.message().contains("which cluster is meant?"), "{}", failure.message());
+    assert!(failure.message().contains("conflicts with -X"), "{}", failure.message());
 }
 
 #[test]
-fn settings_that_nobody_reads_are_told_of() {
+fn settings_without_effect_cause_a_warning() {
     let unread = |setting| {
         let words = ["keld", "group", "list", "-X", setting];
         unread_settings(&Line::command().try_get_matches_from(words).expect("valid"))
     };
     assert_eq!(
         unread("reqest.timeout.ms=5"),
-        ["warning: -X reqest.timeout.ms is not read; did you mean request.timeout.ms?"]
+        ["warning: -X reqest.timeout.ms has no effect; did you mean request.timeout.ms?"]
     );
-    assert_eq!(unread("ssl.ca.location=x"), ["warning: -X ssl.ca.location is not read"]);
+    assert_eq!(unread("group.id=x"), ["warning: -X group.id has no effect"]);
+    assert_eq!(unread("ssl.ca.location=x"), [""; 0]);
     assert_eq!(unread("linger.ms=5"), [""; 0]);
 }

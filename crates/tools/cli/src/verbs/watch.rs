@@ -53,7 +53,9 @@ impl Watching {
         let Some((every, _)) = &self.again else { return };
         let wall_ms = self.clock.wall_ms();
         let time = moment::shown(wall_ms, &moment::now(wall_ms));
-        console.print(if console.is_watched { CLEAR } else { "" });
+        if console.is_watched {
+            console.write(CLEAR.as_bytes());
+        }
         console.line(format!("{time}, every {} s", every.as_secs()));
     }
 

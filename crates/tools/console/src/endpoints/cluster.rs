@@ -1,15 +1,40 @@
-//! Endpoints that describe the cluster.
+//! Endpoints that describe and diagnose the cluster and its reassignments.
 
-use keld_ops::cluster::info;
+use keld_ops::cluster::health::{self, FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
+use keld_ops::cluster::reassign::ReassignmentPlan;
+use keld_ops::cluster::{info, reassignments};
+use keld_ops::failure::Failure;
+use keld_ops::slow;
+use keld_ops::why::{self, WhyRequest};
 
-use crate::endpoint::{Call, Endpoint, Handled, get, reply};
+use crate::endpoint::{Call, Endpoint, Handled, Param, get, option, positional, post, reply};
+use crate::rebalance::MOVES_STOP;
+
+const WHY: &[Param] = &[positional("name"), option("is", "--is"), option("watch", "--watch")];
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
+    get("health", "cluster health", &[], |call| Box::pin(check_health(call))),
     get("brokers", "cluster info", &[], |call| Box::pin(brokers(call))),
     get("quorum", "cluster quorum", &[], |call| Box::pin(quorum(call))),
     get("features", "cluster features", &[], |call| Box::pin(features(call))),
     get("disks", "cluster dirs", &[], |call| Box::pin(log_dirs(call))),
+    get("slow", "cluster slow", &[], |call| Box::pin(slow_requests(call))),
+    get("why", "why", WHY, |call| Box::pin(diagnose(call))),
+    get("moves", "cluster moves", &[], |call| Box::pin(list_moves(call))),
+    get("plan", "cluster rebalance", &[option("throttle", "--throttle")], |call| Box::pin(plan(call))),
+    post(MOVES_STOP, "cluster moves --cancel", &[], |call| Box::pin(cancel_moves(call))),
 ];
+
+/// The free-space threshold comes from the node's environment.
+async fn check_health(call: Call) -> Handled {
+    let free_min = match std::env::var(FREE_PERCENT_VARIABLE) {
+        Err(_) => FREE_PERCENT_MIN,
+        Ok(text) => text.parse().ok().filter(|percent| *percent <= 100).ok_or_else(|| {
+            Failure::usage(format!("{FREE_PERCENT_VARIABLE}={text} is not a percentage"))
+        })?,
+    };
+    reply(health::check(&call.admin_with_request_timeout(health::REQUEST_TIMEOUT), free_min).await?)
+}
 
 async fn brokers(call: Call) -> Handled {
     reply(info::brokers(&call.admin).await?.brokers)
@@ -25,4 +50,29 @@ async fn features(call: Call) -> Handled {
 
 async fn log_dirs(call: Call) -> Handled {
     reply(info::log_dirs(&call.admin).await?)
+}
+
+async fn slow_requests(call: Call) -> Handled {
+    reply(slow::slowest(&call.admin).await?)
+}
+
+async fn diagnose(call: Call) -> Handled {
+    let request = WhyRequest {
+        name: call.params.optional("name")?,
+        kind: call.params.optional("is")?,
+        sample_seconds: call.params.optional("watch")?.unwrap_or(why::SAMPLE_SECONDS),
+    };
+    reply(why::explain(&call.admin_with_request_timeout(request.timeout()), &request).await?)
+}
+
+async fn list_moves(call: Call) -> Handled {
+    reply(reassignments::list(&call.admin).await?)
+}
+
+async fn plan(Call { admin, params }: Call) -> Handled {
+    reply(ReassignmentPlan::rebalance(&admin, params.optional("throttle")?).await?.report())
+}
+
+async fn cancel_moves(call: Call) -> Handled {
+    reply(reassignments::cancel(&call.admin, &[]).await?)
 }

@@ -32,7 +32,7 @@ impl Writer {
             && !damage.is_cut
         {
             return Err(io::Error::other(format!(
-                "{damage}: save to another file, and keep this one for what it has"
+                "{damage}: save to another file, and keep this one for the records that it has"
             )));
         }
         let metadata = file.metadata()?;

@@ -10,6 +10,7 @@ mod quorum;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join;
 use keld_client::{Admin, ClientError, ConfigResource, ConfigResourceType};
@@ -27,6 +28,9 @@ pub const FREE_PERCENT_MIN: u8 = 10;
 
 /// The environment variable that overrides [`FREE_PERCENT_MIN`].
 pub const FREE_PERCENT_VARIABLE: &str = "KELD_FREE_MIN";
+
+/// The request timeout after which a broker or controller is reported as unresponsive.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of a health check.
 #[derive(Clone, Debug, Serialize)]

@@ -139,8 +139,9 @@ impl Source {
         Ok((part, scanned))
     }
 
-    /// Whether any of the newest records is encoded with a registered schema.
-    async fn uses_schemas(&self, parts: &[PartitionScan]) -> Result<bool, Failure> {
+    /// Checks whether any of the newest records is encoded with a schema.
+    async fn sample_encoding(&self, parts: &[PartitionScan]) -> Result<Encoding, Failure> {
+        let mut encoding = Encoding::Plain;
         for part in parts.iter().filter(|part| !part.left.is_empty()).take(CONNECTIONS) {
             let end = part.left.end;
             let left = end.saturating_sub(SAMPLED).max(part.left.start)..end;
@@ -148,13 +149,15 @@ impl Source {
                 PartitionScan { name: part.name.clone(), left, length: SAMPLED, found: VecDeque::new() };
             for record in self.scan_window(sample).await?.0.found {
                 for data in [&record.key, &record.value] {
-                    if matches!(self.renderer.read(data.as_ref()).await, Some((_, Ok(_)))) {
-                        return Ok(true);
+                    match self.renderer.read(data.as_ref()).await {
+                        Some((_, Ok(_))) => return Ok(Encoding::Schema),
+                        Some((_, Err(reason))) => encoding = Encoding::Undecodable(reason),
+                        None => {}
                     }
                 }
             }
         }
-        Ok(false)
+        Ok(encoding)
     }
 }
 
@@ -225,7 +228,7 @@ impl Records {
         };
         if let Some(search) = search.map(Arc::new) {
             // The raw bytes of a schema-encoded value do not contain its numbers as text.
-            match !query.is_raw && source.uses_schemas(&parts).await? {
+            match !query.is_raw && source.sample_encoding(&parts).await? == Encoding::Schema {
                 true => source.in_text = Some(search),
                 false => source.search = search,
             }
@@ -309,8 +312,19 @@ impl Records {
     }
 }
 
-/// Whether any of the topic's newest records has a key or value that is encoded with a registered schema.
-pub async fn uses_schemas(client: &Client, topic: &str) -> Result<bool, Failure> {
+/// The encoding of a sample of keys and values.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Encoding {
+    /// None starts with a schema ID.
+    Plain,
+    /// At least one was decoded with a registered schema.
+    Schema,
+    /// Some start with a schema ID, but could not be decoded for this reason.
+    Undecodable(String),
+}
+
+/// Determines the encoding of a topic's newest records.
+pub async fn sample_encoding(client: &Client, topic: &str) -> Result<Encoding, Failure> {
     let query = RecordQuery {
         topic: topic.to_owned(),
         from: "newest".to_owned(),
@@ -318,7 +332,7 @@ pub async fn uses_schemas(client: &Client, topic: &str) -> Result<bool, Failure>
         ..RecordQuery::default()
     };
     let page = Records::open(client, &query).await?;
-    page.source.uses_schemas(&page.parts).await
+    page.source.sample_encoding(&page.parts).await
 }
 
 /// Parses a position in the syntax of `-o`, or a time in the syntax of `--since`.

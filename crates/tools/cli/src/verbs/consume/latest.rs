@@ -77,9 +77,9 @@ impl Reading<'_> {
         while !reading.is_empty() {
             for record in self.poll().await? {
                 let Some((_, to)) = stretches.get(&record.partition) else { continue };
-                let is_sought = record.offset.get() < *to
+                let is_match = record.offset.get() < *to
                     && self.search.as_ref().is_none_or(|search| search.finds(&record));
-                if is_sought && let Some(left) = open.get_mut(&record.partition) {
+                if is_match && let Some(left) = open.get_mut(&record.partition) {
                     left.found += 1;
                     kept.push(detached(record));
                 }
@@ -97,7 +97,7 @@ impl Reading<'_> {
                 }
             }
             reading = rest;
-            self.tell_progress();
+            self.report_progress();
         }
         for (name, (from, _)) in stretches {
             if let Some(left) = open.get_mut(&name) {

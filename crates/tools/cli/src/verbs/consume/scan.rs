@@ -45,7 +45,7 @@ impl Reading<'_> {
             self.receiving
                 .write(&looked.found, limit, |record| Some(verb.print(format, record)))
                 .await?;
-            self.tell_progress();
+            self.report_progress();
         }
         Ok(())
     }

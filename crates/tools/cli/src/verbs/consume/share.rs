@@ -26,15 +26,15 @@ pub(super) async fn run(
 ) -> Outcome {
     if let Some(place) = verb.offset()? {
         return Err(Failure::usage(format!(
-            "-o {place} has no effect with --share: `share.auto.offset.reset` of the group says where \
-             it begins"
+            "-o {place} has no effect with --share: the group's `share.auto.offset.reset` sets the \
+             start position"
         )));
     }
     let mut config = ShareConsumerConfig::new(GroupId::new(group));
     apply_share_settings(&mut config, settings)?;
     take_no_more_than(&mut config, verb.count);
     let client = Client::lazy(env.clone(), verb.connect.config(settings)?);
-    let mut schemas = Schemas::new(&client, verb.value_format);
+    let mut schemas = Schemas::new(&client, verb.value_format());
     let mut consumer = ShareConsumer::new(&client, config)?;
     consumer.subscribe(topics);
     let (kind, limit) = (AcknowledgeType::Accept, verb.count);
@@ -45,7 +45,7 @@ pub(super) async fn run(
             let mut records = sharing.poll(Duration::from_millis(500)).await?;
             for ShareRecord { record, .. } in &mut records {
                 if let (Some(schemas), Some(value)) = (&mut schemas, &record.value) {
-                    record.value = Some(schemas.shown(verb.value_format, value.clone()).await?);
+                    record.value = Some(schemas.shown(verb.value_format(), value.clone()).await?);
                 }
             }
             sharing.write(&records, |it| verb.print(format, &it.record)).await;

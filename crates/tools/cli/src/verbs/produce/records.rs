@@ -40,7 +40,7 @@ impl<'a> Records<'a> {
         }
         self.json(&piece).map(Some).map_err(|reason| {
             Failure::failed(format!("line {}: {reason}", self.number))
-                .with_hint("-J reads what `keld consume -J` writes: a JSON object a line")
+                .with_hint("-J reads what `keld consume -J` writes: one JSON object per line")
         })
     }
 
@@ -87,7 +87,7 @@ impl<'a> Records<'a> {
     }
 
     /// A warning about lines without a key, to print after all input is read.
-    pub(super) fn doubt(&self) -> Option<String> {
+    pub(super) fn warning(&self) -> Option<String> {
         let (count, first) = self.without_key?;
         let delimiter = self.verb.key_delimiter.as_deref().unwrap_or_default();
         let (number, have) = (self.number, if count == 1 { "has" } else { "have" });
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_without_their_delimiter_are_told_of() {
+    fn lines_without_a_key_delimiter_cause_a_warning() {
         let verb = verb(&["-K", ":"]);
         let template = ProducerRecord::new(TopicName::new("t"), Bytes::new());
         let mut records = Records::new(&verb, template).expect("valid");
@@ -154,7 +154,7 @@ mod tests {
             records.read(line.into()).expect("valid");
         }
         assert_eq!(
-            records.doubt().as_deref(),
+            records.warning().as_deref(),
             Some("warning: 2 of 3 lines have no `:`, first line 2: written without a key")
         );
     }

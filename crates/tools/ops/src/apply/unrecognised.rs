@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 
 use keld_config::nearest;
 
-use super::folder::Folder;
+use super::desired::DesiredState;
 use super::names::is_skipped;
 use super::users::Secret;
-use keld_ops::failure::Failure;
+use crate::failure::Failure;
 
 /// Subdirectories with one file per resource.
 const RESOURCE_DIRECTORIES: [&str; 5] = ["topics", "users", "clients", "schemas", "pipes"];
@@ -31,7 +31,7 @@ const COMPANIONS: [(&str, &str); 7] =
     [("", "~"), ("#", "#"), (".#", ""), (".", ".swp"), (".", ".swo"), (".", ".un~"), ("._", "")];
 
 /// Describes each entry of `root` that is not read, in path order.
-pub(super) fn entries(root: &Path, folder: &Folder) -> Result<Vec<String>, Failure> {
+pub(super) fn entries(root: &Path, folder: &DesiredState) -> Result<Vec<String>, Failure> {
     let users = folder.users.iter().flat_map(|users| users.values());
     let password_files: Vec<&PathBuf> = users
         .filter_map(|user| match &user.password.as_ref()?.secret {
@@ -116,7 +116,7 @@ mod tests {
             fs::create_dir_all(path.parent().expect("a parent")).expect("created");
             fs::write(path, text).expect("written");
         }
-        let found = entries(dir.path(), &Folder::read(dir.path()).expect("valid")).expect("listed");
+        let found = entries(dir.path(), &DesiredState::read(dir.path()).expect("valid")).expect("listed");
         let prefix = format!("{}/", dir.path().display());
         found.iter().map(|entry| entry.replace(&prefix, "")).collect()
     }
@@ -154,7 +154,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         fs::create_dir(dir.path().join("topics")).expect("created");
         std::os::unix::fs::symlink("moved", dir.path().join("owned")).expect("a link");
-        let failure = Folder::read(dir.path()).expect_err("`owned` is unreadable");
+        let failure = DesiredState::read(dir.path()).expect_err("`owned` is unreadable");
         assert!(failure.message().contains("cannot read"), "{}", failure.message());
     }
 }

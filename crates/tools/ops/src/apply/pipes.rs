@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use keld_pipes::{Change, Classes, ConnectorTypes, Pipe, State};
 
 use super::setting::Setting;
-use keld_ops::failure::Failure;
+use crate::failure::Failure;
 
 type Settings = BTreeMap<String, String>;
 
@@ -37,24 +37,24 @@ pub(super) struct Differences {
 pub(super) fn differences(
     pipes: Option<&BTreeMap<String, Settings>>,
     classes: Option<&Settings>,
-    there: &State,
+    current: &State,
     kinds: ConnectorTypes,
 ) -> Result<Differences, Failure> {
     let mut found = Differences::default();
     if let Some(settings) = classes {
         let wanted = Classes::parse(settings)
             .map_err(|reason| Failure::failed(format!("classes.properties: {reason}")))?;
-        let details = compared(&there.classes.settings(), &wanted.settings());
+        let details = compared(&current.classes.settings(), &wanted.settings());
         if !details.is_empty() {
             let (what, change) =
-                ("classes of events".to_owned(), Change::Classes(settings.clone()));
+                ("event classes".to_owned(), Change::Classes(settings.clone()));
             found.changes.push(PipeChange { what, verb: "change", settings: details, change });
         }
     }
     for (name, settings) in pipes.into_iter().flatten() {
         let wrong = |reason| Failure::failed(format!("pipes/{name}.properties: {reason}"));
         let wanted = Pipe::parse(name, settings, kinds).map_err(wrong)?;
-        let present = there.pipes.get(name);
+        let present = current.pipes.get(name);
         if present.is_some_and(|present| present.settings == *settings) {
             continue;
         }
@@ -72,7 +72,7 @@ pub(super) fn differences(
         });
     }
     if let Some(pipes) = pipes {
-        let others = there.pipes.keys().filter(|name| !pipes.contains_key(*name));
+        let others = current.pipes.keys().filter(|name| !pipes.contains_key(*name));
         found.others = others.cloned().collect();
     }
     Ok(found)
@@ -113,25 +113,25 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_is_changed_and_secrets_are_not_told() {
+    fn only_what_differs_is_changed_and_secrets_are_hidden() {
         let declared = |text| PipeDefinition { settings: settings(text), is_paused: false };
         let pipes = [("same", "source=web"), ("other", "source=web"), ("old", "source=web to=a")];
         let pipes = pipes.map(|(name, text)| (name.to_owned(), declared(text)));
-        let there = State { pipes: pipes.into(), ..State::default() };
+        let current = State { pipes: pipes.into(), ..State::default() };
         let files = [
             ("same", settings("source=web")),
             ("old", settings("source=web to=b source.token=very-secret")),
         ];
         let files = files.map(|(name, settings)| (name.to_owned(), settings)).into();
         let classes = settings("debug.overload=shed");
-        let found = differences(Some(&files), Some(&classes), &there, KINDS).expect("valid");
+        let found = differences(Some(&files), Some(&classes), &current, KINDS).expect("valid");
         let told: Vec<(&str, usize)> =
             found.changes.iter().map(|change| (&*change.what, change.settings.len())).collect();
-        assert_eq!(told, [("classes of events", 1), ("pipe old", 2)]);
+        assert_eq!(told, [("event classes", 1), ("pipe old", 2)]);
         assert!(!format!("{:?}", found.changes[1].settings).contains("very-secret"));
         assert_eq!(found.others, ["other"]);
         let wrong = [("x".to_owned(), settings("source=wbe"))].into();
-        let refused = differences(Some(&wrong), None, &there, KINDS).expect_err("no such source");
+        let refused = differences(Some(&wrong), None, &current, KINDS).expect_err("no such source");
         assert!(refused.message().starts_with("pipes/x.properties: "), "{}", refused.message());
     }
 }

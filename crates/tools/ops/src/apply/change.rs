@@ -10,9 +10,9 @@ use keld_security::acl::Acl;
 use keld_security::sasl::scram::ScramHash;
 use keld_types::TopicName;
 
-use super::super::confirm::deletes;
 use super::pipes::PipeChange;
 use super::schemas::Schema;
+use crate::shared::deletes_records;
 pub(super) use super::setting::Setting;
 use super::users::Password;
 
@@ -21,7 +21,7 @@ const HIDDEN: &str = "(hidden)";
 
 /// A quota entity. `kind` is the protocol's entity type, and the name `*` is the default entity.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Entity {
+pub(super) struct QuotaOwner {
     pub(super) kind: &'static str,
     pub(super) name: String,
 }
@@ -36,11 +36,11 @@ pub(super) enum Change {
     Schema { subject: String, from: Option<i64>, schema: Schema },
     Compatibility { subject: String, from: Option<String>, to: String },
     DeleteSubject(String),
-    Password { user: String, hash: ScramHash, password: Password, is_there: bool },
+    Password { user: String, hash: ScramHash, password: Password, exists: bool },
     DeletePassword { user: String, hash: ScramHash },
-    Allow(Acl),
-    Forget(Acl),
-    Quotas { of: Entity, settings: Vec<Setting> },
+    Grant(Acl),
+    Revoke(Acl),
+    Quotas { of: QuotaOwner, settings: Vec<Setting> },
     Pipes(PipeChange),
 }
 
@@ -52,11 +52,11 @@ pub(super) fn name_of(resource: &ConfigResource) -> String {
     }
 }
 
-impl fmt::Display for Entity {
+impl fmt::Display for QuotaOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.kind == "user" { "user" } else { "client" };
         match self.name.as_str() {
-            "*" => write!(f, "{kind}s without their own"),
+            "*" => write!(f, "the default {kind}"),
             name => write!(f, "{kind} {name}"),
         }
     }
@@ -67,8 +67,8 @@ impl Change {
         match self {
             Self::Create(_)
             | Self::Schema { from: None, .. }
-            | Self::Password { is_there: false, .. }
-            | Self::Allow(_) => "create",
+            | Self::Password { exists: false, .. }
+            | Self::Grant(_) => "create",
             Self::Grow { .. }
             | Self::Settings { .. }
             | Self::Schema { .. }
@@ -78,7 +78,7 @@ impl Change {
             Self::Delete(_)
             | Self::DeleteSubject(_)
             | Self::DeletePassword { .. }
-            | Self::Forget(_) => "delete",
+            | Self::Revoke(_) => "delete",
             Self::Pipes(change) => change.verb,
         }
     }
@@ -90,13 +90,13 @@ impl Change {
             | Self::Delete(name) => format!("topic {name}"),
             Self::Settings { of, .. } => name_of(of),
             Self::Schema { subject, .. } => format!("schema of {subject}"),
-            Self::Compatibility { subject, .. } => format!("what may follow in {subject}"),
+            Self::Compatibility { subject, .. } => format!("compatibility level of {subject}"),
             Self::DeleteSubject(subject) => format!("subject {subject}"),
             Self::Password { user, .. } => format!("password of user {user}"),
             Self::DeletePassword { user, hash } => {
                 format!("{} password of user {user}", hash.mechanism())
             }
-            Self::Allow(acl) | Self::Forget(acl) => format!("ACL {acl}"),
+            Self::Grant(acl) | Self::Revoke(acl) => format!("ACL {acl}"),
             Self::Quotas { of, .. } => format!("quotas of {of}"),
             Self::Pipes(change) => change.what.clone(),
         }
@@ -146,23 +146,23 @@ impl Change {
             Self::Delete(_)
             | Self::DeleteSubject(_)
             | Self::DeletePassword { .. }
-            | Self::Allow(_)
-            | Self::Forget(_) => Vec::new(),
+            | Self::Grant(_)
+            | Self::Revoke(_) => Vec::new(),
         }
     }
 
     /// Whether the change can destroy something that a later apply cannot restore.
     pub(super) fn is_destructive(&self) -> bool {
         match self {
-            Self::Settings { settings, .. } => settings.iter().any(|each| deletes(&each.name)),
+            Self::Settings { settings, .. } => settings.iter().any(|each| deletes_records(&each.name)),
             Self::Delete(_) | Self::DeleteSubject(_) | Self::DeletePassword { .. } => true,
             Self::Create(_)
             | Self::Grow { .. }
             | Self::Schema { .. }
             | Self::Compatibility { .. }
             | Self::Password { .. }
-            | Self::Allow(_)
-            | Self::Forget(_)
+            | Self::Grant(_)
+            | Self::Revoke(_)
             | Self::Quotas { .. }
             // A deleted pipe keeps its topics and can be recreated from its file.
             | Self::Pipes(_) => false,
@@ -178,8 +178,8 @@ impl fmt::Display for Change {
             match (from, to) {
                 (None, Some(to)) => write!(f, "{name}={to}")?,
                 (Some(from), Some(to)) => write!(f, "{name}={to} (was {from})")?,
-                (Some(from), None) => write!(f, "{name} as by default (was {from})")?,
-                (None, None) => write!(f, "{name} as by default")?,
+                (Some(from), None) => write!(f, "{name} reset to default (was {from})")?,
+                (None, None) => write!(f, "{name} reset to default")?,
             }
         }
         Ok(())

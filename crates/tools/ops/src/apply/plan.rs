@@ -8,17 +8,18 @@ use keld_security::sasl::scram::ScramHash;
 use keld_types::TopicName;
 use ring::digest::{SHA256, digest};
 
-use super::change::{Change, Entity, Setting, name_of};
-use super::folder::{Folder, Topic};
+use super::change::{Change, QuotaOwner, Setting, name_of};
+use super::desired::{DesiredState, Topic};
 use super::names::is_misnamed;
 use super::owned::Kind;
 use super::pipes::{self, Differences};
 use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
-use keld_ops::failure::Failure;
+use crate::failure::Failure;
+use crate::text::{plural, shell_quote};
 
 /// The prefix of internal topics and subjects, such as `_schemas`. They are never pruned.
-const OF_PROGRAMS: char = '_';
+const INTERNAL_PREFIX: char = '_';
 
 /// The cluster's current state.
 #[derive(Default, Debug)]
@@ -56,11 +57,11 @@ pub(super) struct Present {
 
 /// Planning options.
 #[derive(Clone, Copy, Default, Debug)]
-pub(super) struct PlanOptions {
+pub struct PlanOptions {
     /// Whether to delete undeclared resources.
-    pub(super) prune: bool,
+    pub prune: bool,
     /// Whether to overwrite existing secrets, which cannot be read back for comparison.
-    pub(super) secrets: bool,
+    pub secrets: bool,
 }
 
 /// The changes to apply, and the undeclared resources that are left in place.
@@ -74,31 +75,31 @@ pub(super) struct Plan {
 
 /// Compares the desired state with the current state.
 pub(super) fn plan(
-    wanted: &Folder,
-    there: &ClusterState,
-    aim: PlanOptions,
+    wanted: &DesiredState,
+    current: &ClusterState,
+    options: PlanOptions,
 ) -> Result<Plan, Failure> {
     let mut plan = Plan::default();
     if let Some(settings) = &wanted.brokers {
         let all = ConfigResource::new(ConfigResourceType::Broker, "");
-        plan.settings(all, settings, &there.brokers, aim);
+        plan.settings(all, settings, &current.brokers, options);
     }
     if let Some(subjects) = &wanted.subjects {
-        plan.subjects(subjects, there)?;
+        plan.subjects(subjects, current)?;
     }
     if let Some(topics) = &wanted.topics {
-        plan.topics(topics, there, aim)?;
+        plan.topics(topics, current, options)?;
     }
     if let Some(users) = &wanted.users {
-        plan.users(users, there, aim);
+        plan.users(users, current, options);
     }
     if let Some(clients) = &wanted.clients {
         for (name, quotas) in clients {
-            plan.quotas("client-id", name, quotas, &there.client_quotas, aim);
+            plan.quotas("client-id", name, quotas, &current.client_quotas, options);
         }
     }
-    plan.changes.extend(there.pipes.changes.iter().cloned().map(Change::Pipes));
-    plan.others(wanted, there, aim)?;
+    plan.changes.extend(current.pipes.changes.iter().cloned().map(Change::Pipes));
+    plan.others(wanted, current, options)?;
     Ok(plan)
 }
 
@@ -113,12 +114,12 @@ impl Plan {
     fn topics(
         &mut self,
         topics: &BTreeMap<TopicName, Topic>,
-        there: &ClusterState,
-        aim: PlanOptions,
+        current: &ClusterState,
+        options: PlanOptions,
     ) -> Result<(), Failure> {
         for (name, topic) in topics {
-            match there.topics.get(name) {
-                Some(present) => self.topic(name, topic, present, aim)?,
+            match current.topics.get(name) {
+                Some(present) => self.topic(name, topic, present, options)?,
                 None => self.changes.push(Change::Create(NewTopic {
                     partitions: topic.partitions.and_then(|count| i32::try_from(count).ok()),
                     replication_factor: topic.replicas.and_then(|count| i16::try_from(count).ok()),
@@ -134,32 +135,32 @@ impl Plan {
         &mut self,
         name: &TopicName,
         wanted: &Topic,
-        there: &Present,
-        aim: PlanOptions,
+        current: &Present,
+        options: PlanOptions,
     ) -> Result<(), Failure> {
         match wanted.partitions {
-            Some(to) if to < there.partitions => {
+            Some(to) if to < current.partitions => {
                 return Err(Failure::failed(format!(
-                    "topic {name} has {} partitions, and its file says {to}",
-                    there.partitions
+                    "topic {name} has {}, but its file has partitions={to}",
+                    plural(current.partitions, "partition")
                 ))
                 .with_hint("partitions can only be added"));
             }
-            Some(to) if to > there.partitions => {
-                let from = there.partitions;
+            Some(to) if to > current.partitions => {
+                let from = current.partitions;
                 self.changes.push(Change::Grow { topic: name.clone(), from, to });
             }
             _ => {}
         }
-        if let Some(replicas) = wanted.replicas.filter(|replicas| *replicas != there.replicas) {
+        if let Some(replicas) = wanted.replicas.filter(|replicas| *replicas != current.replicas) {
             return Err(Failure::failed(format!(
-                "topic {name} has {} replicas, and its file says {replicas}",
-                there.replicas
+                "topic {name} has {}, but its file has replicas={replicas}",
+                plural(current.replicas, "replica")
             ))
-            .with_hint("kafka-reassign-partitions changes that; then apply again"));
+            .with_hint("change the replication factor with `kafka-reassign-partitions`, then apply again"));
         }
         let of = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
-        self.settings(of, &wanted.settings, &there.settings, aim);
+        self.settings(of, &wanted.settings, &current.settings, options);
         Ok(())
     }
 
@@ -167,23 +168,23 @@ impl Plan {
         &mut self,
         of: ConfigResource,
         wanted: &BTreeMap<String, String>,
-        there: &BTreeMap<String, Option<String>>,
-        aim: PlanOptions,
+        current: &BTreeMap<String, Option<String>>,
+        options: PlanOptions,
     ) {
         let mut settings = Vec::new();
         for (name, value) in wanted {
-            let is_same = match there.get(name) {
-                Some(None) => !aim.secrets,
+            let is_same = match current.get(name) {
+                Some(None) => !options.secrets,
                 Some(from) => from.as_ref() == Some(value),
                 None => false,
             };
             if !is_same {
-                let from = there.get(name).cloned().flatten();
+                let from = current.get(name).cloned().flatten();
                 settings.push(Setting { name: name.clone(), from, to: Some(value.clone()) });
             }
         }
-        for (name, value) in there.iter().filter(|(name, _)| !wanted.contains_key(*name)) {
-            if aim.prune {
+        for (name, value) in current.iter().filter(|(name, _)| !wanted.contains_key(*name)) {
+            if options.prune {
                 settings.push(Setting { name: name.clone(), from: value.clone(), to: None });
             } else {
                 self.left.push(format!("{name} of {}", name_of(&of)));
@@ -197,12 +198,12 @@ impl Plan {
     fn subjects(
         &mut self,
         subjects: &BTreeMap<String, Subject>,
-        there: &ClusterState,
+        current: &ClusterState,
     ) -> Result<(), Failure> {
         let unknown = schemas::Present::default();
         for name in schemas::ordered(subjects)? {
             let Some(subject) = subjects.get(name) else { continue };
-            let present = there.subjects.get(name).unwrap_or(&unknown);
+            let present = current.subjects.get(name).unwrap_or(&unknown);
             if let Some(level) = &subject.compatibility
                 && present.compatibility.as_ref() != Some(level)
             {
@@ -224,8 +225,8 @@ impl Plan {
                     let later = present.latest.filter(|latest| *latest > same);
                     self.notes.extend(later.map(|latest| {
                         format!(
-                            "the file of {name} has its version {same}, and version {latest} came after \
-                             it: `keld schema get {name}` shows that"
+                            "the file of {name} matches version {same}, but the latest is version \
+                             {latest}: `keld schema get {}` shows it", shell_quote(name)
                         )
                     }));
                 }
@@ -234,35 +235,35 @@ impl Plan {
         Ok(())
     }
 
-    fn users(&mut self, users: &BTreeMap<String, User>, there: &ClusterState, aim: PlanOptions) {
-        let mut forgotten = Vec::new();
+    fn users(&mut self, users: &BTreeMap<String, User>, current: &ClusterState, options: PlanOptions) {
+        let mut revocations = Vec::new();
         for (name, user) in users {
-            self.password(name, user.password.as_ref(), there, aim);
-            let all = there.acls.iter().filter(|acl| acl.principal == principal(name));
+            self.password(name, user.password.as_ref(), current, options);
+            let all = current.acls.iter().filter(|acl| acl.principal == principal(name));
             let all: BTreeSet<&Acl> = all.collect();
-            let new = user.rights.iter().filter(|acl| !all.contains(acl));
-            self.changes.extend(new.cloned().map(Change::Allow));
-            for acl in all.into_iter().filter(|acl| !user.rights.contains(acl)) {
-                if aim.prune {
-                    forgotten.push(Change::Forget(acl.clone()));
+            let new = user.acls.iter().filter(|acl| !all.contains(acl));
+            self.changes.extend(new.cloned().map(Change::Grant));
+            for acl in all.into_iter().filter(|acl| !user.acls.contains(acl)) {
+                if options.prune {
+                    revocations.push(Change::Revoke(acl.clone()));
                 } else {
                     self.left.push(format!("ACL {acl}"));
                 }
             }
-            self.quotas("user", name, &user.quotas, &there.user_quotas, aim);
+            self.quotas("user", name, &user.quotas, &current.user_quotas, options);
         }
         // Grant before revoking, so that a user never has neither the old nor the new ACL.
-        self.changes.append(&mut forgotten);
+        self.changes.append(&mut revocations);
     }
 
     fn password(
         &mut self,
         user: &str,
         wanted: Option<&Password>,
-        there: &ClusterState,
-        aim: PlanOptions,
+        current: &ClusterState,
+        options: PlanOptions,
     ) {
-        let present = there.passwords.get(user).map(Vec::as_slice).unwrap_or_default();
+        let present = current.passwords.get(user).map(Vec::as_slice).unwrap_or_default();
         for hash in ScramHash::ALL {
             let known = present.iter().find(|(id, _)| *id == hash.id());
             let wanted = wanted.filter(|wanted| wanted.hashes.contains(&hash));
@@ -272,16 +273,16 @@ impl Plan {
                         let wanted = password.iterations.map(std::num::NonZeroU32::get);
                         wanted.is_some_and(|wanted| u32::try_from(*count) != Ok(wanted))
                     };
-                    if aim.secrets || known.is_none_or(has_changed) {
+                    if options.secrets || known.is_none_or(has_changed) {
                         self.changes.push(Change::Password {
                             user: user.to_owned(),
                             hash,
                             password: password.clone(),
-                            is_there: known.is_some(),
+                            exists: known.is_some(),
                         });
                     }
                 }
-                (None, Some(_)) if aim.prune => {
+                (None, Some(_)) if options.prune => {
                     self.changes.push(Change::DeletePassword { user: user.to_owned(), hash });
                 }
                 (None, Some(_)) => {
@@ -297,12 +298,12 @@ impl Plan {
         kind: &'static str,
         name: &str,
         wanted: &Quotas,
-        there: &BTreeMap<String, Quotas>,
-        aim: PlanOptions,
+        current: &BTreeMap<String, Quotas>,
+        options: PlanOptions,
     ) {
         let none = Quotas::new();
-        let present = there.get(name).unwrap_or(&none);
-        let of = Entity { kind, name: name.to_owned() };
+        let present = current.get(name).unwrap_or(&none);
+        let of = QuotaOwner { kind, name: name.to_owned() };
         let setting = |name: &str, from: Option<f64>, to: Option<f64>| Setting {
             name: name.to_owned(),
             from: from.map(|number| number.to_string()),
@@ -316,7 +317,7 @@ impl Plan {
             }
         }
         for (name, from) in present.iter().filter(|(name, _)| !wanted.contains_key(*name)) {
-            if aim.prune {
+            if options.prune {
                 settings.push(setting(name, Some(*from), None));
             } else {
                 self.left.push(format!("{name} of {of}"));
@@ -330,24 +331,24 @@ impl Plan {
     /// Prunes or lists the resources that no file declares.
     fn others(
         &mut self,
-        wanted: &Folder,
-        there: &ClusterState,
-        aim: PlanOptions,
+        wanted: &DesiredState,
+        current: &ClusterState,
+        options: PlanOptions,
     ) -> Result<(), Failure> {
-        let goes = |kind, name: &str| match aim.prune && wanted.owned.has(kind, name) {
+        let goes = |kind, name: &str| match options.prune && wanted.owned.has(kind, name) {
             true => check_not_misnamed(wanted, kind, name).map(|()| true),
             false => Ok(false),
         };
         if let Some(topics) = &wanted.topics {
-            let is_own = |name: &&TopicName| !name.as_str().starts_with(OF_PROGRAMS);
-            for topic in there.others.iter().filter(is_own) {
+            let is_own = |name: &&TopicName| !name.as_str().starts_with(INTERNAL_PREFIX);
+            for topic in current.others.iter().filter(is_own) {
                 if !goes(Kind::Topic, topic.as_str())? {
                     self.left.push(format!("topic {topic}"));
                 } else if topics.is_empty() {
                     return Err(Failure::failed(
-                        "the folder has no topic, and --prune would delete all",
+                        "the directory declares no topics, so --prune would delete all of them",
                     )
-                    .with_hint("remove the folder `topics` if it shall say nothing of them"));
+                    .with_hint("remove the directory `topics` to leave topics unmanaged"));
                 } else {
                     self.changes.push(Change::Delete(topic.clone()));
                 }
@@ -355,8 +356,8 @@ impl Plan {
         }
         if let Some(subjects) = &wanted.subjects {
             let is_other =
-                |name: &&String| !name.starts_with(OF_PROGRAMS) && !subjects.contains_key(*name);
-            for subject in there.all_subjects.iter().filter(is_other) {
+                |name: &&String| !name.starts_with(INTERNAL_PREFIX) && !subjects.contains_key(*name);
+            for subject in current.all_subjects.iter().filter(is_other) {
                 if goes(Kind::Subject, subject)? {
                     self.changes.push(Change::DeleteSubject(subject.clone()));
                 } else {
@@ -364,7 +365,7 @@ impl Plan {
                 }
             }
         }
-        for pipe in &there.pipes.others {
+        for pipe in &current.pipes.others {
             if goes(Kind::Pipe, pipe)? {
                 self.changes.push(Change::Pipes(pipes::deletion(pipe)));
             } else {
@@ -372,14 +373,14 @@ impl Plan {
             }
         }
         if let Some(users) = &wanted.users {
-            let of_acls = there.acls.iter().filter_map(|acl| acl.principal.strip_prefix("User:"));
-            let known = there.passwords.keys().chain(there.user_quotas.keys());
+            let of_acls = current.acls.iter().filter_map(|acl| acl.principal.strip_prefix("User:"));
+            let known = current.passwords.keys().chain(current.user_quotas.keys());
             let known: BTreeSet<&str> = known.map(String::as_str).chain(of_acls).collect();
             for user in known.into_iter().filter(|name| !users.contains_key(*name)) {
-                if there.super_users.contains(&principal(user)) {
+                if current.super_users.contains(&principal(user)) {
                     // Keep super users: the nodes may need them to reach each other.
                 } else if goes(Kind::User, user)? {
-                    self.users(&BTreeMap::from([(user.to_owned(), User::default())]), there, aim);
+                    self.users(&BTreeMap::from([(user.to_owned(), User::default())]), current, options);
                 } else {
                     self.left.push(format!("user {user}"));
                 }
@@ -387,9 +388,9 @@ impl Plan {
         }
         if let Some(clients) = &wanted.clients {
             let is_other = |name: &&String| !clients.contains_key(*name);
-            for client in there.client_quotas.keys().filter(is_other) {
+            for client in current.client_quotas.keys().filter(is_other) {
                 if goes(Kind::Client, client)? {
-                    self.quotas("client-id", client, &Quotas::new(), &there.client_quotas, aim);
+                    self.quotas("client-id", client, &Quotas::new(), &current.client_quotas, options);
                 } else {
                     self.left.push(format!("client {client}"));
                 }
@@ -400,7 +401,7 @@ impl Plan {
 }
 
 /// Fails if the resource that is about to be deleted has a file under a slightly different name.
-fn check_not_misnamed(wanted: &Folder, kind: Kind, existing: &str) -> Result<(), Failure> {
+fn check_not_misnamed(wanted: &DesiredState, kind: Kind, existing: &str) -> Result<(), Failure> {
     let Some(declared) = wanted.names(kind).into_iter().find(|name| is_misnamed(name, existing))
     else {
         return Ok(());
@@ -426,7 +427,7 @@ mod tests {
         name.parse().expect("valid")
     }
 
-    fn wanted(names: &[(&str, usize)]) -> Folder {
+    fn wanted(names: &[(&str, usize)]) -> DesiredState {
         let settings = BTreeMap::from([("retention.ms".to_owned(), "5".to_owned())]);
         let file = |partitions| Topic {
             partitions: Some(partitions),
@@ -434,10 +435,10 @@ mod tests {
             settings: settings.clone(),
         };
         let topics = names.iter().map(|(name, partitions)| (topic(name), file(*partitions)));
-        Folder { topics: Some(topics.collect()), ..Folder::default() }
+        DesiredState { topics: Some(topics.collect()), ..DesiredState::default() }
     }
 
-    fn there() -> ClusterState {
+    fn current() -> ClusterState {
         let settings = [("retention.ms", "4"), ("segment.bytes", "9")];
         let settings = settings.map(|(name, value)| (name.to_owned(), Some(value.to_owned())));
         let present = Present { partitions: 2, replicas: 1, settings: settings.into() };
@@ -455,7 +456,7 @@ mod tests {
     #[test]
     fn only_what_differs_changes_and_the_rest_is_named() {
         let folder = wanted(&[("clicks", 1), ("orders", 3)]);
-        let plan = plan(&folder, &there(), PlanOptions::default()).expect("valid");
+        let plan = plan(&folder, &current(), PlanOptions::default()).expect("valid");
         assert_eq!(
             lines(&plan),
             [
@@ -468,40 +469,40 @@ mod tests {
     }
 
     #[test]
-    fn pruning_spares_what_belongs_to_programs_and_needs_a_topic() {
-        let pruned = plan(&wanted(&[("orders", 2)]), &there(), PRUNING).expect("valid");
+    fn pruning_spares_internal_topics_and_needs_a_declared_topic() {
+        let pruned = plan(&wanted(&[("orders", 2)]), &current(), PRUNING).expect("valid");
         assert_eq!(
             lines(&pruned),
             [
-                "change topic orders: retention.ms=5 (was 4), segment.bytes as by default (was 9)",
+                "change topic orders: retention.ms=5 (was 4), segment.bytes reset to default (was 9)",
                 "delete topic old",
             ]
         );
         assert!(pruned.left.is_empty() && pruned.changes.iter().all(Change::is_destructive));
-        assert!(plan(&wanted(&[]), &there(), PRUNING).is_err());
-        assert!(plan(&wanted(&[("orders", 1)]), &there(), PlanOptions::default()).is_err());
+        assert!(plan(&wanted(&[]), &current(), PRUNING).is_err());
+        assert!(plan(&wanted(&[("orders", 1)]), &current(), PlanOptions::default()).is_err());
     }
 
     #[test]
     fn a_misnamed_file_does_not_delete_its_topic() {
         for name in ["Old", "old.properties", "old.txt"] {
             let folder = wanted(&[("orders", 2), (name, 1)]);
-            let failure = plan(&folder, &there(), PRUNING).expect_err(name);
+            let failure = plan(&folder, &current(), PRUNING).expect_err(name);
             assert!(failure.message().contains("would delete topic old"), "{}", failure.message());
         }
-        assert!(plan(&wanted(&[("orders", 2), ("old.v2", 1)]), &there(), PRUNING).is_ok());
+        assert!(plan(&wanted(&[("orders", 2), ("old.v2", 1)]), &current(), PRUNING).is_ok());
     }
 
-    fn anna(rights: &str) -> Folder {
-        let text = format!("password=env:ANNA\niterations=8192\nconsumer_byte_rate=5\n{rights}");
+    fn anna(acls: &str) -> DesiredState {
+        let text = format!("password=env:ANNA\niterations=8192\nconsumer_byte_rate=5\n{acls}");
         let settings = keld_config::Properties::parse(&text).expect("syntax");
         let user = User::read("anna", settings.as_map(), "".as_ref()).expect("valid");
-        Folder { users: Some([("anna".to_owned(), user)].into()), ..Folder::default() }
+        DesiredState { users: Some([("anna".to_owned(), user)].into()), ..DesiredState::default() }
     }
 
-    fn people(folder: &Folder) -> ClusterState {
+    fn people(folder: &DesiredState) -> ClusterState {
         let anna = &folder.users.as_ref().expect("users")["anna"];
-        let bob = anna.rights.iter().cloned().map(|mut acl| {
+        let bob = anna.acls.iter().cloned().map(|mut acl| {
             acl.principal = "User:bob".to_owned();
             acl
         });
@@ -511,7 +512,7 @@ mod tests {
                 ("bob".to_owned(), vec![(ScramHash::Sha256.id(), 4096)]),
                 ("node".to_owned(), vec![(ScramHash::Sha512.id(), 4096)]),
             ]),
-            acls: anna.rights.iter().cloned().chain(bob).collect(),
+            acls: anna.acls.iter().cloned().chain(bob).collect(),
             user_quotas: BTreeMap::from([("anna".to_owned(), anna.quotas.clone())]),
             super_users: ["User:node".to_owned()].into(),
             ..ClusterState::default()
@@ -530,16 +531,16 @@ mod tests {
                 "change quotas of user anna: consumer_byte_rate=5",
             ]
         );
-        let there = people(&folder);
-        let same = plan(&folder, &there, PlanOptions::default()).expect("valid");
+        let current = people(&folder);
+        let same = plan(&folder, &current, PlanOptions::default()).expect("valid");
         assert_eq!((same.changes.len(), &same.left[..]), (0, &["user bob".to_owned()][..]));
         let secrets = PlanOptions { secrets: true, ..PlanOptions::default() };
-        let again = plan(&folder, &there, secrets).expect("valid");
+        let again = plan(&folder, &current, secrets).expect("valid");
         assert_eq!(lines(&again), ["change password of user anna: scram=SCRAM-SHA-512"]);
         assert_ne!(new.id(), again.id());
 
         let moved = anna("write=topic:orders");
-        let changed = plan(&moved, &there, PRUNING).expect("valid");
+        let changed = plan(&moved, &current, PRUNING).expect("valid");
         assert_eq!(
             lines(&changed),
             [
@@ -555,9 +556,9 @@ mod tests {
         let path = dir.path().join("owned");
         std::fs::write(&path, "user:*\n").expect("written");
         let folder =
-            Folder { owned: Owned::read(&path).expect("valid"), ..anna("describe=cluster") };
-        let there = people(&anna("read=topic:orders"));
-        let pruned = plan(&folder, &there, PRUNING).expect("valid");
+            DesiredState { owned: Owned::read(&path).expect("valid"), ..anna("describe=cluster") };
+        let current = people(&anna("read=topic:orders"));
+        let pruned = plan(&folder, &current, PRUNING).expect("valid");
         let lines = lines(&pruned);
         assert!(lines.contains(&"delete SCRAM-SHA-256 password of user bob".to_owned()));
         assert!(lines.contains(&"delete ACL User:bob may READ topic orders".to_owned()));
@@ -565,16 +566,16 @@ mod tests {
     }
 
     #[test]
-    fn a_password_is_set_again_when_it_shall_be_hashed_more_often() {
+    fn a_password_is_set_again_when_its_iteration_count_changes() {
         let mut folder = anna("");
-        let there = people(&folder);
+        let current = people(&folder);
         let user = folder.users.as_mut().and_then(|users| users.get_mut("anna")).expect("anna");
         user.password = Some(Password {
             secret: Secret::Variable("ANNA".to_owned()),
             hashes: vec![ScramHash::Sha512],
             iterations: NonZeroU32::new(16384),
         });
-        let changed = plan(&folder, &there, PlanOptions::default()).expect("valid");
+        let changed = plan(&folder, &current, PlanOptions::default()).expect("valid");
         assert_eq!(lines(&changed), ["change password of user anna: scram=SCRAM-SHA-512"]);
     }
 }

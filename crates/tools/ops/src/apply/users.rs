@@ -16,8 +16,10 @@ use keld_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramHash};
 
 use super::super::acl::{fitting, pattern};
 use super::names::decoded;
-use keld_kafka_tools::scripts::QUOTAS_OF_CLIENTS;
-use keld_ops::failure::Failure;
+use crate::failure::Failure;
+
+/// The quotas that a user or client ID can have.
+const QUOTAS_OF_CLIENTS: [&str; 4] = ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
 
 /// Quota values by Kafka's quota names.
 pub(super) type Quotas = BTreeMap<String, f64>;
@@ -26,7 +28,7 @@ pub(super) type Quotas = BTreeMap<String, f64>;
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(super) struct User {
     pub(super) password: Option<Password>,
-    pub(super) rights: BTreeSet<Acl>,
+    pub(super) acls: BTreeSet<Acl>,
     pub(super) quotas: Quotas,
 }
 
@@ -100,12 +102,12 @@ impl User {
                 }
                 "scram" | "iterations" if settings.contains_key("password") => {}
                 "scram" | "iterations" => {
-                    return Err(Failure::failed(format!("{key} says nothing without password")));
+                    return Err(Failure::failed(format!("{key} requires password")));
                 }
                 quota if QUOTAS_OF_CLIENTS.contains(&quota) => {
                     user.quotas.insert(key.clone(), number(key, value)?);
                 }
-                _right => user.rights.extend(rights(name, key, value)?),
+                _right => user.acls.extend(parse_acls(name, key, value)?),
             }
         }
         Ok(user)
@@ -118,14 +120,14 @@ fn password(
     folder: &Path,
 ) -> Result<Password, Failure> {
     let secret = Secret::parse(value.trim(), folder).ok_or_else(|| {
-        Failure::failed("password is no place of one").with_hint(
-            "write password=env:VARIABLE or password=file:PATH: the folder has no secrets",
+        Failure::failed("password must name a variable or a file").with_hint(
+            "write password=env:VARIABLE or password=file:PATH: a password cannot be written in this file",
         )
     })?;
     let names = settings.get("scram").map_or("SCRAM-SHA-512", String::as_str).split(',');
     let hashes = names.map(|name| {
         ScramHash::of_mechanism(name.trim()).ok_or_else(|| {
-            Failure::failed(format!("scram={name}: there are SCRAM-SHA-256 and SCRAM-SHA-512"))
+            Failure::failed(format!("scram={name}: expected SCRAM-SHA-256 or SCRAM-SHA-512"))
         })
     });
     let iterations = settings.get("iterations").map(|text| {
@@ -133,7 +135,7 @@ fn password(
         let count = count.filter(|count| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(count));
         count.and_then(NonZeroU32::new).ok_or_else(|| {
             Failure::failed(format!(
-                "iterations={text} is no number from {ITERATIONS_MIN} to {ITERATIONS_MAX}"
+                "iterations={text} is not a number from {ITERATIONS_MIN} to {ITERATIONS_MAX}"
             ))
         })
     });
@@ -153,8 +155,8 @@ fn number(name: &str, text: &str) -> Result<f64, Failure> {
 pub(super) fn quotas(settings: &BTreeMap<String, String>) -> Result<Quotas, Failure> {
     let read = |(name, value): (&String, &String)| {
         if !QUOTAS_OF_CLIENTS.contains(&name.as_str()) {
-            let hint = format!("there are {}", QUOTAS_OF_CLIENTS.join(", "));
-            return Err(Failure::failed(format!("{name} is no quota")).with_hint(hint));
+            let hint = format!("the quotas are {}", QUOTAS_OF_CLIENTS.join(", "));
+            return Err(Failure::failed(format!("unknown quota {name}")).with_hint(hint));
         }
         Ok((name.clone(), number(name, value)?))
     };
@@ -162,19 +164,19 @@ pub(super) fn quotas(settings: &BTreeMap<String, String>) -> Result<Quotas, Fail
 }
 
 /// `[deny.]OPERATION,...[@HOST]=KIND:NAME,...`
-fn rights(user: &str, key: &str, value: &str) -> Result<BTreeSet<Acl>, Failure> {
+fn parse_acls(user: &str, key: &str, value: &str) -> Result<BTreeSet<Acl>, Failure> {
     let (operations, host) = key.split_once('@').unwrap_or((key, WILDCARD));
     let (permission, operations) = match operations.strip_prefix("deny.") {
         Some(operations) => (Permission::Deny, operations),
         None => (Permission::Allow, operations),
     };
-    let mut rights = BTreeSet::new();
+    let mut acls = BTreeSet::new();
     for resource in value.split(',').map(str::trim) {
         let (resource_type, pattern, name) = read_resource(resource)?;
         for operation in operations.split(',') {
             let operation = fitting(operation, resource_type)
                 .map_err(|failure| Failure::failed(failure.message()))?;
-            rights.insert(Acl {
+            acls.insert(Acl {
                 resource_type,
                 pattern,
                 name: name.clone(),
@@ -185,12 +187,12 @@ fn rights(user: &str, key: &str, value: &str) -> Result<BTreeSet<Acl>, Failure> 
             });
         }
     }
-    Ok(rights)
+    Ok(acls)
 }
 
 fn read_resource(text: &str) -> Result<(ResourceType, PatternType, String), Failure> {
     let wrong = || {
-        Failure::failed(format!("`{text}` is nothing that anybody has a right to")).with_hint(
+        Failure::failed(format!("invalid ACL resource `{text}`")).with_hint(
             "write topic:NAME, group:NAME, transactional-id:NAME or cluster; a NAME may end in *",
         )
     };
@@ -231,9 +233,9 @@ mod tests {
         assert_eq!(password.secret, Secret::File("/cluster/secrets/anna".into()));
         assert_eq!((password.hashes.len(), password.iterations), (2, NonZeroU32::new(8192)));
         assert_eq!(user.quotas, Quotas::from([("producer_byte_rate".to_owned(), 1e6)]));
-        let rights: Vec<String> = user.rights.iter().map(ToString::to_string).collect();
+        let acls: Vec<String> = user.acls.iter().map(ToString::to_string).collect();
         assert_eq!(
-            rights,
+            acls,
             [
                 "User:anna may READ topic orders",
                 "User:anna may WRITE topic orders....",
@@ -245,15 +247,15 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_and_no_secret_is_repeated() {
+    fn invalid_files_are_rejected_without_echoing_secrets() {
         for (text, reason) in [
-            ("password=hush", "password is no place of one"),
-            ("scram=SCRAM-SHA-256", "scram says nothing without password"),
-            ("password=env:X\nscram=MD5", "scram=MD5: there are"),
-            ("password=env:X\niterations=5", "iterations=5 is no number from 4096 to 16384"),
+            ("password=hush", "password must name a variable or a file"),
+            ("scram=SCRAM-SHA-256", "scram requires password"),
+            ("password=env:X\nscram=MD5", "scram=MD5: expected"),
+            ("password=env:X\niterations=5", "iterations=5 is not a number from 4096 to 16384"),
             ("producer_byte_rate=much", "producer_byte_rate=much is not a number above 0"),
             ("raed=topic:orders", "raed is no operation"),
-            ("read=orders", "`orders` is nothing that anybody has a right to"),
+            ("read=orders", "invalid ACL resource `orders`"),
             ("write=group:billing", "nobody can write a group"),
         ] {
             let failure = read(text).expect_err(text);
@@ -266,8 +268,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("temporary directory");
         std::fs::write(dir.path().join("anna"), "hush\r\n").expect("written");
         let at = |text: &str| Secret::parse(text, dir.path()).expect("a place").read();
-        assert_eq!(at("file:anna").expect("there"), "hush");
-        assert_eq!(at("env:CARGO_PKG_NAME").expect("Cargo sets it"), "keld-cli");
+        assert_eq!(at("file:anna").expect("readable"), "hush");
+        assert_eq!(at("env:CARGO_PKG_NAME").expect("Cargo sets it"), env!("CARGO_PKG_NAME"));
         let missing = at("env:KELD_NOT_THERE").expect_err("missing");
         assert!(missing.message().contains("the variable KELD_NOT_THERE has no password"));
         assert!(at("file:bob").is_err());

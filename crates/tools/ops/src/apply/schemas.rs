@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 
 use super::super::schema::{Format, may_follow};
 use super::names;
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::files;
-use keld_ops::registry::{RegistryRefusal, SchemaRegistry, ask};
+use crate::failure::{Failure, Outcome};
+use crate::files;
+use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
 
 /// A subject's declaration.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -55,16 +55,16 @@ pub(super) struct Present {
 }
 
 /// The extension of a subject's settings file.
-const MORE: &str = "properties";
+const SETTINGS_EXTENSION: &str = "properties";
 
 /// Reads the `schemas` directory.
 pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> {
     let mut subjects: BTreeMap<String, Subject> = BTreeMap::new();
     let mut references = BTreeMap::new();
-    for file in names::files(folder, &["avsc", "json", "proto", MORE])? {
+    for file in names::files(folder, &["avsc", "json", "proto", SETTINGS_EXTENSION])? {
         let shown = file.path.display().to_string();
         let subject = subjects.entry(file.name.clone()).or_default();
-        if file.ending == MORE {
+        if file.ending == SETTINGS_EXTENSION {
             let settings = files::properties(Some(&shown))?;
             for (key, value) in settings.iter() {
                 match key.strip_prefix("reference.") {
@@ -76,15 +76,15 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> 
                         subject.compatibility = Some(value.trim().to_uppercase());
                     }
                     None => {
-                        return Err(Failure::failed(format!("{shown}: {key} is not known"))
-                            .with_hint("there are compatibility and reference.NAME"));
+                        return Err(Failure::failed(format!("{shown}: unknown setting {key}"))
+                            .with_hint("expected compatibility or reference.NAME"));
                     }
                 }
             }
         } else if let Some(other) = &subject.schema {
-            return Err(Failure::failed(format!("{shown} and {} are one subject", other.file)));
+            return Err(Failure::failed(format!("{shown} and {} declare the same subject", other.file)));
         } else {
-            let format = Format::of(&file.path).ok_or(Failure::Silent)?;
+            let format = Format::of(&file.path).ok_or_else(|| Failure::failed(format!("{shown}: unknown schema format")))?;
             let text = files::text(&shown)?;
             let file = file.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             subject.schema = Some(Schema { file, format, text, references: Vec::new() });
@@ -93,7 +93,7 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> 
     for (subject, references) in references {
         let schema = subjects.get_mut(&subject).and_then(|subject| subject.schema.as_mut());
         let schema = schema.ok_or_else(|| {
-            Failure::failed(format!("{subject}.{MORE} has references, and there is no schema"))
+            Failure::failed(format!("{subject}.{SETTINGS_EXTENSION} has references but no schema file"))
         })?;
         schema.references = references;
     }
@@ -122,7 +122,7 @@ pub(super) fn ordered(subjects: &BTreeMap<String, Subject>) -> Result<Vec<&Strin
         let (later, now): (Vec<_>, Vec<_>) = left.iter().copied().partition(waits);
         if now.is_empty() {
             let names = later.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
-            return Err(Failure::failed(format!("schemas refer to each other: {names}")));
+            return Err(Failure::failed(format!("schema references form a cycle: {names}")));
         }
         order.extend(now);
         left = later;
@@ -139,19 +139,19 @@ fn found(answer: Result<Value, RegistryRefusal>) -> Result<Option<Value>, Failur
 }
 
 /// The names of all subjects.
-pub(super) async fn names_of_all(registry: &dyn SchemaRegistry) -> Result<Vec<String>, Failure> {
+pub(super) async fn names_of_all(registry: &SchemaRegistry) -> Result<Vec<String>, Failure> {
     let names = ask(registry, "GET", &["subjects"], &[], Value::Null).await?;
     let names = names.as_array().into_iter().flatten().filter_map(Value::as_str);
     Ok(names.map(str::to_owned).collect())
 }
 
 /// Reads the current state of the declared subjects.
-pub(super) async fn look(
-    registry: &dyn SchemaRegistry,
+pub(super) async fn read_state(
+    registry: &SchemaRegistry,
     subjects: &BTreeMap<String, Subject>,
 ) -> Result<BTreeMap<String, Present>, Failure> {
     let mut changing = BTreeSet::new();
-    let mut there = BTreeMap::new();
+    let mut current = BTreeMap::new();
     for name in ordered(subjects)? {
         let Some(subject) = subjects.get(name) else { continue };
         let latest = ["subjects", name, "versions", "latest"];
@@ -175,13 +175,13 @@ pub(super) async fn look(
                 changing.insert(name.clone());
             }
         }
-        there.insert(name.clone(), present);
+        current.insert(name.clone(), present);
     }
-    Ok(there)
+    Ok(current)
 }
 
 impl Schema {
-    async fn body(&self, registry: &dyn SchemaRegistry) -> Result<Value, Failure> {
+    async fn body(&self, registry: &SchemaRegistry) -> Result<Value, Failure> {
         let mut references = Vec::new();
         for Reference { name, subject, version } in &self.references {
             let version = match version {
@@ -209,7 +209,7 @@ impl Schema {
 
     /// Checks compatibility. Schemas with references are skipped, because those may not be
     /// registered yet.
-    pub(super) async fn check(&self, registry: &dyn SchemaRegistry, subject: &str) -> Outcome {
+    pub(super) async fn check(&self, registry: &SchemaRegistry, subject: &str) -> Outcome {
         if !self.references.is_empty() {
             return Ok(());
         }
@@ -220,10 +220,10 @@ impl Schema {
         }
         let reasons = answer["messages"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let reasons = reasons.collect::<Vec<_>>().join("; ");
-        Err(self.refused(&format!("it may not follow those of {subject}: {reasons}")))
+        Err(self.refused(&format!("incompatible with subject {subject}: {reasons}")))
     }
 
-    pub(super) async fn register(&self, registry: &dyn SchemaRegistry, subject: &str) -> Outcome {
+    pub(super) async fn register(&self, registry: &SchemaRegistry, subject: &str) -> Outcome {
         let body = self.body(registry).await?;
         let registered = ask(registry, "POST", &["subjects", subject, "versions"], &[], body).await;
         registered.map(drop).map_err(|refusal| self.refused(&refusal.message))
@@ -256,10 +256,10 @@ mod tests {
             assert!(failure.message().contains(reason), "{}", failure.message());
             std::fs::remove_file(dir.path().join(name)).expect("removed");
         };
-        refused("z-value.properties", "reference.x=a-value", "schemas refer to each other");
-        refused("z-value.properties", "compatability=NONE", "compatability is not known");
-        refused("z-value.proto", "", "are one subject");
-        refused("b.properties", "reference.x=z-value", "there is no schema");
-        refused("notes.txt", "", "is not named like a file of");
+        refused("z-value.properties", "reference.x=a-value", "schema references form a cycle");
+        refused("z-value.properties", "compatability=NONE", "unknown setting compatability");
+        refused("z-value.proto", "", "declare the same subject");
+        refused("b.properties", "reference.x=z-value", "no schema file");
+        refused("notes.txt", "", "has an unexpected extension");
     }
 }

@@ -3,11 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use keld_ops::failure::Failure;
+use percent_encoding::percent_decode_str;
+
+use crate::failure::Failure;
 
 /// A file with its parsed name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Named {
+pub(super) struct DeclarationFile {
     /// The decoded resource name.
     pub(super) name: String,
     /// The file extension.
@@ -34,7 +36,7 @@ pub(super) fn is_misnamed(declared: &str, existing: &str) -> bool {
 
 /// The files of a directory, sorted. A file with another extension is an error, because `--prune`
 /// would delete the resource that it declares.
-pub(super) fn files(folder: &Path, endings: &[&str]) -> Result<Vec<Named>, Failure> {
+pub(super) fn files(folder: &Path, endings: &[&str]) -> Result<Vec<DeclarationFile>, Failure> {
     let wrong = |error| Failure::failed(format!("cannot read {}: {error}", folder.display()));
     let mut files = Vec::new();
     for entry in folder.read_dir().map_err(wrong)? {
@@ -45,16 +47,15 @@ pub(super) fn files(folder: &Path, endings: &[&str]) -> Result<Vec<Named>, Failu
         }
         let named = file.rsplit_once('.').filter(|(_, ending)| endings.contains(ending));
         let (name, ending) = named.ok_or_else(|| {
-            let kind = folder.file_name().unwrap_or_default().to_string_lossy();
             let known = endings.iter().map(|ending| format!("NAME.{ending}"));
             let known = known.collect::<Vec<_>>().join(" or ");
-            Failure::failed(format!("{} is not named like a file of {kind}", path.display()))
-                .with_hint(format!("call it {known}, or keep it elsewhere"))
+            Failure::failed(format!("{} has an unexpected extension", path.display()))
+                .with_hint(format!("rename it to {known}, or move it elsewhere"))
         })?;
         let name = decoded(name).ok_or_else(|| {
             Failure::failed(format!("{}: write % as %25 in names", path.display()))
         })?;
-        files.push(Named { name, ending: ending.to_owned(), path });
+        files.push(DeclarationFile { name, ending: ending.to_owned(), path });
     }
     files.sort();
     Ok(files)
@@ -62,15 +63,10 @@ pub(super) fn files(folder: &Path, endings: &[&str]) -> Result<Vec<Named>, Failu
 
 /// Percent-decodes a name. Returns `None` for a malformed escape or invalid UTF-8.
 pub(super) fn decoded(text: &str) -> Option<String> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        let is_hex = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-        bytes.push(u8::from_str_radix(digits, 16).ok().filter(|_| is_hex)?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8(bytes).ok()
+    // The decoder itself keeps malformed escapes as they are.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    let is_valid = text.split('%').skip(1).all(is_escape);
+    percent_decode_str(text).decode_utf8().ok().filter(|_| is_valid).map(String::from)
 }
 
 #[cfg(test)]
@@ -78,7 +74,7 @@ mod tests {
     use super::decoded;
 
     #[test]
-    fn letters_that_no_file_may_have_are_written_as_numbers() {
+    fn names_are_percent_decoded_strictly() {
         assert_eq!(decoded("CN=anna%2Cou=a%2fb").as_deref(), Some("CN=anna,ou=a/b"));
         assert_eq!(decoded("100%25").as_deref(), Some("100%"));
         for wrong in ["%", "%2", "%xy", "%+1", "%ff"] {

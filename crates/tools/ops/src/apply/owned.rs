@@ -8,8 +8,8 @@
 
 use std::path::Path;
 
-use keld_ops::failure::Failure;
-use keld_ops::files;
+use crate::failure::Failure;
+use crate::files;
 
 /// A type of resource that can be pruned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,7 +57,7 @@ impl Owned {
             let known = Kind::ALL.into_iter().find(|known| known.name() == kind);
             known.filter(|_| !name.is_empty()).map(|kind| (kind, name.to_owned())).ok_or_else(
                 || {
-                    Failure::failed(format!("{shown}: line {}: `{line}` is no KIND:NAME", at + 1))
+                    Failure::failed(format!("{shown}: line {}: expected KIND:NAME, found `{line}`", at + 1))
                         .with_hint(
                             "kinds are topic, user, client, subject and pipe; NAME may end in *",
                         )

@@ -6,17 +6,17 @@ use std::path::Path;
 
 use keld_types::TopicName;
 
-use super::names::{self, Named};
+use super::names::{self, DeclarationFile};
 use super::owned::{Kind, Owned};
 use super::schemas::{self, Subject};
 use super::users::{self, Quotas, User};
-use keld_ops::failure::Failure;
-use keld_ops::files::properties;
-use keld_ops::shared::topic_name;
+use crate::failure::Failure;
+use crate::files::properties;
+use crate::shared::topic_name;
 
 /// The desired state. A part that is `None` is absent from the directory and left unmanaged.
 #[derive(Default, Debug)]
-pub(super) struct Folder {
+pub(super) struct DesiredState {
     pub(super) topics: Option<BTreeMap<TopicName, Topic>>,
     pub(super) brokers: Option<BTreeMap<String, String>>,
     pub(super) users: Option<BTreeMap<String, User>>,
@@ -35,46 +35,46 @@ pub(super) struct Topic {
     pub(super) settings: BTreeMap<String, String>,
 }
 
-impl Folder {
+impl DesiredState {
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         // A dangling link or an unreadable entry is not absent: reading it reports the error.
         let is_absent =
             |path: &Path| path.symlink_metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound);
-        let there = |name: &str| Some(path.join(name)).filter(|path| !is_absent(path));
+        let existing = |name: &str| Some(path.join(name)).filter(|path| !is_absent(path));
         let folder = Self {
-            topics: there("topics").map(|path| each(&path, read_topic)).transpose()?,
-            brokers: there("brokers.properties").map(|path| read_settings(&path)).transpose()?,
-            users: there("users")
+            topics: existing("topics").map(|path| each(&path, read_topic)).transpose()?,
+            brokers: existing("brokers.properties").map(|path| read_settings(&path)).transpose()?,
+            users: existing("users")
                 .map(|users| {
                     each(&users, |name, settings| {
                         Ok((name.to_owned(), User::read(name, &settings, path)?))
                     })
                 })
                 .transpose()?,
-            clients: there("clients")
+            clients: existing("clients")
                 .map(|clients| {
                     each(&clients, |name, settings| {
                         Ok((name.to_owned(), users::quotas(&settings)?))
                     })
                 })
                 .transpose()?,
-            subjects: there("schemas").map(|path| schemas::read(&path)).transpose()?,
-            pipes: there("pipes")
+            subjects: existing("schemas").map(|path| schemas::read(&path)).transpose()?,
+            pipes: existing("pipes")
                 .map(|pipes| each(&pipes, |name, settings| Ok((name.to_owned(), settings))))
                 .transpose()?,
-            classes: there("classes.properties").map(|path| read_settings(&path)).transpose()?,
-            owned: there("owned").map(|path| Owned::read(&path)).transpose()?.unwrap_or_default(),
+            classes: existing("classes.properties").map(|path| read_settings(&path)).transpose()?,
+            owned: existing("owned").map(|path| Owned::read(&path)).transpose()?.unwrap_or_default(),
         };
-        let is_silent = folder.topics.is_none()
+        let is_empty = folder.topics.is_none()
             && folder.brokers.is_none()
             && folder.users.is_none()
             && folder.clients.is_none()
             && folder.subjects.is_none()
             && folder.pipes.is_none()
             && folder.classes.is_none();
-        if is_silent {
-            return Err(Failure::failed(format!("{} says nothing", path.display()))
-                .with_hint("write topics/NAME.properties in it; `keld help apply` has more"));
+        if is_empty {
+            return Err(Failure::failed(format!("{} declares no resources", path.display()))
+                .with_hint("add a file such as topics/NAME.properties; `keld help apply` lists the others"));
         }
         Ok(folder)
     }
@@ -99,7 +99,7 @@ fn each<K: Ord, V>(
     folder: &Path,
     read: impl Fn(&str, BTreeMap<String, String>) -> Result<(K, V), Failure>,
 ) -> Result<BTreeMap<K, V>, Failure> {
-    let read = |Named { name, path, .. }| {
+    let read = |DeclarationFile { name, path, .. }| {
         let settings = read_settings(&path)?;
         read(&name, settings).map_err(|failure| match failure {
             Failure::Failed { message, hint } => {
@@ -133,7 +133,7 @@ fn read_topic(
 fn read_settings(file: &Path) -> Result<BTreeMap<String, String>, Failure> {
     let name = file
         .to_str()
-        .ok_or_else(|| Failure::failed(format!("the name of {} cannot be read", file.display())))?;
+        .ok_or_else(|| Failure::failed(format!("the name of {} is not UTF-8", file.display())))?;
     Ok(properties(Some(name))?.as_map().clone())
 }
 
@@ -144,8 +144,8 @@ mod tests {
     #[test]
     fn files_are_read_and_what_is_no_topic_is_refused() {
         let dir = tempfile::tempdir().expect("temporary directory");
-        let read = || Folder::read(dir.path());
-        assert!(read().expect_err("empty").message().contains("says nothing"));
+        let read = || DesiredState::read(dir.path());
+        assert!(read().expect_err("empty").message().contains("declares no resources"));
         let topics = dir.path().join("topics");
         std::fs::create_dir(&topics).expect("made");
         let write =
@@ -162,6 +162,6 @@ mod tests {
         assert!(refused.message().contains(reason), "{}", refused.message());
         write("clicks.properties", "");
         write("views.yaml", "");
-        assert!(read().expect_err("no topic").message().contains("views.yaml is not named"));
+        assert!(read().expect_err("no topic").message().contains("views.yaml has an unexpected extension"));
     }
 }

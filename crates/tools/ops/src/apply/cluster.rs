@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
-use std::sync::Arc;
 
 use keld_client::{
     Admin, ApiError, ClientError, ConfigOperation, ConfigResource, ConfigResourceType, QuotaEntity,
@@ -14,64 +13,65 @@ use keld_security::sasl::scram::ITERATIONS_MIN;
 use keld_types::ErrorCode;
 use serde_json::{Value, json};
 
-use super::change::{Change, Entity, Setting, name_of};
-use super::folder::Folder;
+use super::change::{Change, QuotaOwner, Setting, name_of};
+use super::desired::DesiredState;
 use super::pipes::{self, PipeChange};
 use super::plan::{ClusterState, Present};
 use super::schemas;
 use super::users::{Quotas, User};
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::pipes::Pipes;
-use keld_ops::registry::{SchemaRegistry, ask};
-use keld_ops::shared::words;
+use crate::failure::{Failure, Outcome};
+use crate::pipes::Pipes;
+use crate::registry::{SchemaRegistry, ask};
+use crate::shared::words;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// The clients through which the target cluster is read and changed.
-pub(super) struct Cluster {
+#[derive(Debug)]
+pub(super) struct TargetCluster {
     pub(super) admin: Admin,
     /// Present only if the directory declares schemas.
-    pub(super) registry: Option<Arc<dyn SchemaRegistry>>,
+    pub(super) registry: Option<SchemaRegistry>,
     /// Present only if the directory declares pipes or classes.
-    pub(super) pipes: Option<Arc<dyn Pipes>>,
+    pub(super) pipes: Option<Pipes>,
 }
 
-impl Cluster {
+impl TargetCluster {
     /// Reads the current state of the resource types that the directory declares.
-    pub(super) async fn look(&self, wanted: &Folder) -> Result<ClusterState, Failure> {
-        let mut there = ClusterState::default();
-        self.look_at_settings(wanted, &mut there).await?;
+    pub(super) async fn read_state(&self, wanted: &DesiredState) -> Result<ClusterState, Failure> {
+        let mut current = ClusterState::default();
+        self.read_configs(wanted, &mut current).await?;
         if let (Some(subjects), Some(registry)) = (&wanted.subjects, &self.registry) {
-            there.subjects = schemas::look(&**registry, subjects).await?;
-            there.all_subjects = schemas::names_of_all(&**registry).await?;
+            current.subjects = schemas::read_state(registry, subjects).await?;
+            current.all_subjects = schemas::names_of_all(registry).await?;
         }
         if let Some(users) = &wanted.users {
-            there.passwords = self.admin.describe_scram_credentials(&[]).await?;
-            there.acls = self.acls(users).await?;
-            there.user_quotas = self.quotas("user").await?;
-            there.super_users = self.super_users().await?;
+            current.passwords = self.admin.describe_scram_credentials(&[]).await?;
+            current.acls = self.acls(users).await?;
+            current.user_quotas = self.quotas("user").await?;
+            current.super_users = self.super_users().await?;
         }
         if let Some(pipes) = &self.pipes {
             let (state, kinds) = (pipes.state().await?, pipes.kinds());
             let (files, classes) = (wanted.pipes.as_ref(), wanted.classes.as_ref());
-            there.pipes = pipes::differences(files, classes, &state, kinds)?;
+            current.pipes = pipes::differences(files, classes, &state, kinds)?;
         }
         if wanted.clients.is_some() {
-            there.client_quotas = self.quotas("client-id").await?;
+            current.client_quotas = self.quotas("client-id").await?;
         }
-        Ok(there)
+        Ok(current)
     }
 
-    async fn look_at_settings(&self, wanted: &Folder, there: &mut ClusterState) -> Outcome {
+    async fn read_configs(&self, wanted: &DesiredState, current: &mut ClusterState) -> Outcome {
         let mut resources = Vec::new();
         if let Some(topics) = &wanted.topics {
             let listed = self.admin.list_topics(false).await?.into_iter().map(|topic| topic.name);
             let (named, others): (Vec<_>, Vec<_>) =
                 listed.partition(|name| topics.contains_key(name));
-            there.others = others;
+            current.others = others;
             for (name, described) in self.admin.describe_topics(&named).await? {
                 let described =
-                    described.map_err(|error| told(&format!("topic {name}"), &error))?;
+                    described.map_err(|error| named_error(&format!("topic {name}"), &error))?;
                 let replicas =
                     described.partitions.iter().map(|partition| partition.replicas.len());
                 let present = Present {
@@ -80,22 +80,22 @@ impl Cluster {
                     settings: BTreeMap::new(),
                 };
                 resources.push(ConfigResource::new(ConfigResourceType::Topic, name.as_str()));
-                there.topics.insert(name, present);
+                current.topics.insert(name, present);
             }
         }
         if wanted.brokers.is_some() {
             resources.push(ConfigResource::new(ConfigResourceType::Broker, ""));
         }
         for (resource, entries) in self.admin.describe_configs(&resources, false, false).await? {
-            let entries = entries.map_err(|error| told(&name_of(&resource), &error))?;
+            let entries = entries.map_err(|error| named_error(&name_of(&resource), &error))?;
             // Config source 1 is a topic override; 3 is a dynamic cluster-wide broker default.
             let own = if resource.resource_type == ConfigResourceType::Topic { 1 } else { 3 };
             let entries =
                 entries.into_iter().filter(|it| it.source == own && !is_link_option(&it.name));
             let settings = entries.map(|entry| (entry.name, entry.value)).collect();
-            match there.topics.iter_mut().find(|(name, _)| name.as_str() == resource.name) {
+            match current.topics.iter_mut().find(|(name, _)| name.as_str() == resource.name) {
                 Some((_, present)) => present.settings = settings,
-                None => there.brokers = settings,
+                None => current.brokers = settings,
             }
         }
         // With eligible leader replicas, the cluster sets this config itself and refuses to delete
@@ -103,7 +103,7 @@ impl Cluster {
         let is_named =
             |settings: &BTreeMap<String, String>| settings.contains_key(MIN_INSYNC_REPLICAS);
         if !wanted.brokers.as_ref().is_some_and(is_named) {
-            there.brokers.remove(MIN_INSYNC_REPLICAS);
+            current.brokers.remove(MIN_INSYNC_REPLICAS);
         }
         Ok(())
     }
@@ -114,7 +114,7 @@ impl Cluster {
             // Without an authorizer there are no ACLs, which is fine if none are declared.
             Err(ClientError::Api { error, .. })
                 if error.code == ErrorCode::SECURITY_DISABLED
-                    && users.values().all(|user| user.rights.is_empty()) =>
+                    && users.values().all(|user| user.acls.is_empty()) =>
             {
                 Ok(BTreeSet::new())
             }
@@ -146,7 +146,7 @@ impl Cluster {
     }
 
     /// Applies a change, or only validates it if `is_check`.
-    pub(super) async fn carry(&self, change: &Change, is_check: bool) -> Outcome {
+    pub(super) async fn apply(&self, change: &Change, is_check: bool) -> Outcome {
         let admin = &self.admin;
         let result = match change {
             Change::Create(topic) => {
@@ -206,15 +206,15 @@ impl Cluster {
                 }
                 Ok(())
             }
-            Change::Allow(acl) => {
+            Change::Grant(acl) => {
                 admin.create_acls(std::slice::from_ref(acl)).await?.into_iter().collect()
             }
-            Change::Forget(acl) => {
+            Change::Revoke(acl) => {
                 let deleted = admin.delete_acls(&[AclFilter::just(acl)]).await?;
                 deleted.into_iter().try_for_each(|result| result.map(drop))
             }
             Change::Quotas { of, settings } => {
-                let Entity { kind, name } = of;
+                let QuotaOwner { kind, name } = of;
                 let name = Some(name.clone()).filter(|name| name != "*");
                 let entity = QuotaEntity::from([((*kind).to_owned(), name)]);
                 let number = |Setting { name, to, .. }: &Setting| {
@@ -223,15 +223,15 @@ impl Cluster {
                 admin.alter_client_quotas(&entity, &settings.iter().map(number).collect()).await?
             }
         };
-        result.map_err(|error| told(&change.what(), &error))
+        result.map_err(|error| named_error(&change.what(), &error))
     }
 
-    fn registry(&self) -> Result<&dyn SchemaRegistry, Failure> {
-        self.registry.as_deref().ok_or_else(|| Failure::failed("there is no schema registry"))
+    fn registry(&self) -> Result<&SchemaRegistry, Failure> {
+        self.registry.as_ref().ok_or_else(|| Failure::failed("the schema registry is not open"))
     }
 }
 
-fn told(what: &str, error: &ApiError) -> Failure {
+fn named_error(what: &str, error: &ApiError) -> Failure {
     let failure = Failure::failed(format!("{what}: {}", words(error)));
     match error.advice() {
         Some(advice) => failure.with_hint(advice),

@@ -1,0 +1,31 @@
+//! Parses option values into the enums of `keld-ops`, which does not depend on clap.
+
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use keld_ops::json_record::Binary;
+use keld_ops::schemas::ValueFormat;
+
+/// A parser for a list of names with their help texts and values.
+fn one_of<T: Copy + Send + Sync + 'static>(
+    choices: &'static [(&'static str, &'static str, T)],
+) -> impl TypedValueParser<Value = T> {
+    let names = choices.iter().map(|(name, help, _)| PossibleValue::new(name).help(help));
+    PossibleValuesParser::new(names).try_map(|given| {
+        let choice = choices.iter().find(|(name, ..)| *name == given);
+        choice.map(|(.., value)| *value).ok_or("unknown value")
+    })
+}
+
+pub(super) fn value_format() -> impl TypedValueParser<Value = ValueFormat> {
+    one_of(&[
+        ("raw", "Raw bytes", ValueFormat::Raw),
+        ("avro", "Avro with a registered schema, written as JSON", ValueFormat::Avro),
+        ("auto", "Use the registered schema. Consumed values without one are printed raw", ValueFormat::Auto),
+    ])
+}
+
+pub(super) fn binary() -> impl TypedValueParser<Value = Binary> {
+    one_of(&[
+        ("base64", "In `key_base64` and `value_base64`", Binary::Base64),
+        ("hex", "In `key_hex` and `value_hex`", Binary::Hex),
+    ])
+}

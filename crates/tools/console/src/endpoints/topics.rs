@@ -1,0 +1,91 @@
+//! Endpoints that list, describe and change topics.
+
+use keld_ops::shared::topic_name;
+use keld_ops::topics::trim::{TrimPlan, TrimRequest};
+use keld_ops::topics::usage::{self, UsageRequest};
+use keld_ops::topics::{self, CreateRequest, readers};
+
+use crate::endpoint::{
+    Call, Endpoint, Handled, Param, flag, get, option, positional, post, reply, reply_with_notes,
+};
+
+const TOPIC: Param = positional("topic");
+const ALL: Param = flag("all", "--all");
+const PARTITIONS: Param = option("partitions", "--partitions");
+
+const USAGE: &[Param] = &[TOPIC, ALL, option("over", "--over")];
+const CREATE: &[Param] = &[TOPIC, PARTITIONS, option("replicas", "--replicas"), option("config", "--config")];
+const TRIM: &[Param] = &[TOPIC, option("to", "--to"), flag("execute", "--execute")];
+
+pub(super) const ENDPOINTS: &[Endpoint] = &[
+    get("topics", "topic list", &[ALL], |call| Box::pin(list(call))),
+    get("usage", "topic usage", USAGE, |call| Box::pin(measure(call))),
+    get("partitions", "topic describe", &[TOPIC], |call| Box::pin(describe(call))),
+    get("readers", "topic readers", &[TOPIC], |call| Box::pin(list_readers(call))),
+    post("topics/create", "topic create", CREATE, |call| Box::pin(create(call))),
+    post("topics/grow", "topic grow", &[TOPIC, PARTITIONS], |call| Box::pin(grow(call))),
+    post("topics/delete", "topic delete", &[TOPIC], |call| Box::pin(delete(call))),
+    post("topics/trim", "topic trim", TRIM, |call| Box::pin(trim(call))),
+];
+
+async fn list(Call { admin, params }: Call) -> Handled {
+    reply(topics::list(&admin, params.flag("all")?).await?)
+}
+
+async fn measure(Call { admin, params }: Call) -> Handled {
+    let request = UsageRequest {
+        sample_seconds: params.optional("over")?.unwrap_or(usage::SAMPLE_SECONDS),
+        names: topics::names(params.texts("topic"))?,
+        include_internal: params.flag("all")?,
+    };
+    let report = usage::measure(&admin, &request).await?;
+    reply_with_notes(report.topics, report.warnings)
+}
+
+async fn describe(Call { admin, params }: Call) -> Handled {
+    let names = topics::names(&params.non_empty("topic")?)?;
+    reply(topics::describe(&admin, &names).await?)
+}
+
+async fn list_readers(Call { admin, params }: Call) -> Handled {
+    let topic = topic_name(&params.required::<String>("topic")?)?;
+    let groups = readers::list(&admin, &topic).await?;
+    let note = groups.is_empty().then(|| readers::none_found(&topic));
+    reply_with_notes(groups, note.into_iter().collect())
+}
+
+async fn create(Call { admin, params }: Call) -> Handled {
+    let request = CreateRequest {
+        partitions: params.optional("partitions")?,
+        replicas: params.optional("replicas")?,
+        names: topics::names(&params.non_empty("topic")?)?,
+        configs: params.list("config")?,
+        if_not_exists: false,
+    };
+    reply(topics::create(&admin, &request).await?.into_result()?)
+}
+
+async fn grow(Call { admin, params }: Call) -> Handled {
+    let partitions = params.required("partitions")?;
+    let topic = topic_name(&params.required::<String>("topic")?)?;
+    reply(topics::grow(&admin, &topic, partitions).await?)
+}
+
+async fn delete(Call { admin, params }: Call) -> Handled {
+    let names = topics::names(&params.non_empty("topic")?)?;
+    reply(topics::delete(&admin, &names, false).await?.into_result()?)
+}
+
+async fn trim(Call { admin, params }: Call) -> Handled {
+    let request = TrimRequest {
+        to: params.required("to")?,
+        topic: topic_name(&params.required::<String>("topic")?)?,
+        partitions: Vec::new(),
+    };
+    let plan = TrimPlan::new(&admin, &request).await?;
+    if !params.flag("execute")? {
+        return reply_with_notes(plan.partitions(), vec![TrimPlan::PREVIEW_NOTE.to_owned()]);
+    }
+    plan.execute(&admin).await?;
+    reply(plan.partitions())
+}

@@ -1,0 +1,160 @@
+//! Reconciles a cluster's topics, configs, schemas, users, ACLs, quotas and pipes with a directory.
+
+mod change;
+mod cluster;
+mod desired;
+mod names;
+mod owned;
+mod pipes;
+mod plan;
+mod schemas;
+mod setting;
+mod unrecognised;
+mod users;
+
+use std::fmt;
+use std::path::Path;
+
+use keld_client::Admin;
+use serde::{Serialize, Serializer};
+
+use self::change::{Change, Setting};
+use self::cluster::TargetCluster;
+use self::desired::DesiredState;
+pub use self::plan::PlanOptions;
+use self::plan::{Plan, plan};
+use crate::failure::{Failure, Outcome};
+use crate::monitor::Monitor;
+use crate::pipes::Pipes;
+use crate::registry::SchemaRegistry;
+
+/// The description of one change. It never contains secrets.
+#[derive(Clone, Debug, Serialize)]
+pub struct ChangeReport {
+    /// `create`, `change` or `delete`.
+    change: &'static str,
+    what: String,
+    #[serde(serialize_with = "old_and_new")]
+    settings: Vec<Setting>,
+    #[serde(skip)]
+    line: String,
+}
+
+fn old_and_new<S: Serializer>(settings: &[Setting], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(settings.iter().map(|it| (&it.name, [&it.from, &it.to])))
+}
+
+impl fmt::Display for ChangeReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.line)
+    }
+}
+
+impl ChangeReport {
+    fn of(change: &Change) -> Self {
+        let (what, settings) = (change.what(), change.details());
+        Self { change: change.verb(), what, settings, line: change.to_string() }
+    }
+}
+
+/// The validated changes that make a cluster match a directory.
+#[derive(Debug)]
+pub struct ApplyPlan {
+    desired: DesiredState,
+    cluster: TargetCluster,
+    options: PlanOptions,
+    plan: Plan,
+}
+
+impl ApplyPlan {
+    /// Compares the directory with the cluster, and has the cluster validate every change.
+    pub async fn new(
+        admin: Admin,
+        directory: &Path,
+        options: PlanOptions,
+        monitor: &mut dyn Monitor,
+    ) -> Result<Self, Failure> {
+        let desired = DesiredState::read(directory)?;
+        let unrecognised = unrecognised::entries(directory, &desired)?.join(", ");
+        if !unrecognised.is_empty() {
+            if options.prune {
+                return Err(Failure::failed(format!(
+                    "nothing was changed: --prune does not run with unrecognised files: {unrecognised}"
+                ))
+                .with_hint("rename them or move them elsewhere; `keld help apply` lists the names"));
+            }
+            monitor.note(&format!("warning: unrecognised files are ignored: {unrecognised}"));
+        }
+        let client = admin.client();
+        let registry = match desired.subjects {
+            Some(_) => {
+                // Fail fast if no broker is reachable.
+                admin.describe_cluster(false).await?;
+                Some(SchemaRegistry::open(client.env(), client.clone()))
+            }
+            None => None,
+        };
+        let has_pipes = desired.pipes.is_some() || desired.classes.is_some();
+        let pipes = has_pipes.then(|| Pipes::open(client.env(), client.clone()));
+        let cluster = TargetCluster { admin, registry, pipes };
+        let plan = plan(&desired, &cluster.read_state(&desired).await?, options)?;
+        for change in &plan.changes {
+            cluster.apply(change, true).await?;
+        }
+        Ok(Self { desired, cluster, options, plan })
+    }
+
+    /// A short hash that identifies the changes.
+    pub fn id(&self) -> String {
+        self.plan.id()
+    }
+
+    /// The changes, in the order in which they are applied.
+    pub fn changes(&self) -> Vec<ChangeReport> {
+        self.plan.changes.iter().map(ChangeReport::of).collect()
+    }
+
+    /// The first change that can destroy something that a later apply cannot restore.
+    pub fn first_destructive(&self) -> Option<ChangeReport> {
+        self.plan.changes.iter().find(|change| change.is_destructive()).map(ChangeReport::of)
+    }
+
+    /// Notes about the differences that the plan leaves in place.
+    pub fn notes(&self) -> Vec<String> {
+        let mut notes = self.plan.notes.clone();
+        if !self.plan.left.is_empty() {
+            let reason = if self.options.prune { "not owned" } else { "kept without --prune" };
+            notes.push(format!("not declared, and {reason}: {}", self.plan.left.join(", ")));
+        }
+        notes
+    }
+
+    /// Fails if a password that the plan sets cannot be read. Call it before `execute`.
+    pub fn check_passwords(&self) -> Outcome {
+        for change in &self.plan.changes {
+            if let Change::Password { password, .. } = change {
+                password.secret.read()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the cluster has changed since planning, for example during a confirmation prompt.
+    pub async fn check_current(&self) -> Outcome {
+        let state = self.cluster.read_state(&self.desired).await?;
+        if plan(&self.desired, &state, self.options)?.id() == self.id() {
+            return Ok(());
+        }
+        Err(Failure::failed("nothing was changed: another client changed the cluster meanwhile")
+            .with_hint("run it with --dry-run to see the current plan"))
+    }
+
+    /// Applies the changes in order and passes each to `on_applied`. Stops at the first failure.
+    pub async fn execute(&self, mut on_applied: impl FnMut(ChangeReport)) -> Outcome {
+        for change in &self.plan.changes {
+            self.cluster.apply(change, false).await?;
+            on_applied(ChangeReport::of(change));
+        }
+        Ok(())
+    }
+}
