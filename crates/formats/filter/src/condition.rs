@@ -272,7 +272,9 @@ impl InvalidCondition {
         // The last line of the error has the cause. Earlier lines show the position.
         let reason = error.to_string();
         let reason = reason.lines().last().unwrap_or_default().trim_start_matches("error: ");
-        Self(format!("invalid regular expression `{text}`: {reason}; escape a literal ( [ {{ . * + ? with \\"))
+        Self(format!(
+            "invalid regular expression `{text}`: {reason}; escape a literal ( [ {{ . * + ? with \\"
+        ))
     }
 }
 

@@ -43,7 +43,7 @@ fn a_folder_is_applied_and_applied_again() {
     assert!(planned.contains("change all brokers: log.retention.ms=172800000"), "{planned}");
     assert_eq!(ok(&dev, "topic list -o json", ""), "[]\n");
     apply("");
-    assert_eq!(apply(""), "everything is as the folder says\n");
+    assert_eq!(apply(""), "no changes: the cluster matches the directory\n");
 
     ok(&dev, "topic create clicks", "");
     ok(&dev, "config set topic:orders segment.bytes=2000000", "");
@@ -56,7 +56,7 @@ fn a_folder_is_applied_and_applied_again() {
     let done = apply(" --prune -o json");
     assert!(done.contains("delete") && done.contains("segment.bytes"), "{done}");
     assert!(!ok(&dev, "topic list", "").contains("clicks"));
-    assert_eq!(apply(" --prune"), "everything is as the folder says\n");
+    assert_eq!(apply(" --prune"), "no changes: the cluster matches the directory\n");
     dev.stop();
 }
 
@@ -110,7 +110,7 @@ fn users_rights_quotas_and_schemas_are_applied() {
     let plan = plan_of(&apply(" --dry-run"));
     let done = apply(&format!(" --plan {plan}"));
     assert!(!done.contains("hush") && !done.contains("READ topic"), "{done}");
-    assert_eq!(apply(""), "everything is as the folder says\n");
+    assert_eq!(apply(""), "no changes: the cluster matches the directory\n");
     let users = ok(
         &dev,
         &format!("kafka-configs --bootstrap-server {} --describe --entity-type users", dev.address),
@@ -135,7 +135,7 @@ fn users_rights_quotas_and_schemas_are_applied() {
     folder.write("schemas/orders-value.avsc", &order.replace("int", "string"));
     folder.write("users/anna.properties", "read=topic:orders\n");
     let told = refused(&dev, &folder.line(" --prune"));
-    assert!(told.contains("orders-value.avsc: it may not follow those of orders-value"), "{told}");
+    assert!(told.contains("orders-value.avsc: incompatible with subject orders-value"), "{told}");
     assert!(ok(&dev, "acl list", "").contains("WRITE"), "nothing is changed");
     dev.stop();
 }

@@ -116,13 +116,16 @@ fn records_are_found_by_time_and_by_what_is_in_them() {
     assert!(json.starts_with(r#"{"topic":"orders","partition":1,"offset":11,"#), "{json}");
 
     for (line, reason) in [
-        ("consume", "no topic is named"),
+        ("consume", "a topic is required"),
         ("consume orders --since 90", "write 90m or 90h"),
-        ("consume orders --since 1h --until 2h", "nothing lies between them"),
-        ("consume orders --since 1h -o 5", "leave one out"),
+        ("consume orders --since 1h --until 2h", "--since must be earlier than --until"),
+        ("consume orders --since 1h -o 5", "both set the start position"),
         ("consume orders --where vlaue=1", "did you mean value?"),
         ("consume orders --grep (", "unclosed group"),
-        ("consume nothing", "hint: "),
+        ("consume nothing", "topic nothing does not exist\nhint: "),
+        ("topic describe nothing", "topic nothing does not exist"),
+        ("topic grow nothing -p 2", "topic nothing does not exist"),
+        ("topic delete nothing", "topic nothing does not exist"),
     ] {
         let told = refused(&dev, line);
         assert!(told.contains(reason), "{line}: {told}");
@@ -194,8 +197,8 @@ fn a_cluster_of_production_is_asked_for_by_name() {
         ["topic delete orders -P prod", "topic delete orders -P prod --yes test", &by_address]
     {
         let (is_done, told) = with_profiles(line);
-        assert!(!is_done && told.contains("prod is a cluster of production"), "{line}: {told}");
-        assert!(told.contains("hint: add --yes prod if it is meant"), "{told}");
+        assert!(!is_done && told.contains("prod is a production cluster"), "{line}: {told}");
+        assert!(told.contains("hint: add --yes prod to confirm"), "{told}");
     }
     assert!(with_profiles("topic list -P prod").1.contains("orders"));
     assert!(with_profiles("config set topic:orders segment.bytes=2000000 -P prod").0);

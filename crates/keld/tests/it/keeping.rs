@@ -43,7 +43,7 @@ fn a_topic_is_saved_and_brought_back() {
     let saved = ok(&dev, &format!("topic save orders {path}"), "");
     assert!(saved.starts_with("saved 3,001 records ("), "{saved}");
     let loaded = ok(&dev, &format!("topic load {path} --as copy"), "");
-    assert!(loaded.contains("every record has the offset that it had"), "{loaded}");
+    assert!(loaded.contains("all offsets are preserved"), "{loaded}");
     assert_eq!(records(&dev, "copy"), before);
     let settings = ok(&dev, "config get topic:copy", "");
     assert!(settings.contains("retention.ms") && settings.contains("CreateTime"), "{settings}");
@@ -54,9 +54,9 @@ fn a_topic_is_saved_and_brought_back() {
     let added = ok(&dev, &format!("topic save orders {path} -o json"), "");
     assert!(added.contains("\"added\": 10") && added.contains("\"records\": 3011"), "{added}");
     let again = ok(&dev, &format!("topic save orders {path}"), "");
-    assert!(again.contains("it had everything"), "{again}");
+    assert!(again.contains("it was up to date"), "{again}");
     let told = refused(&dev, &format!("topic save copy {path}"));
-    assert!(told.contains("has topic orders, not copy"), "{told}");
+    assert!(told.contains("contains topic orders, not copy"), "{told}");
 
     let told = refused(&dev, &format!("topic load {path} --as copy"));
     assert!(told.contains("topic copy is not empty: it has 3,001 records"), "{told}");
@@ -87,8 +87,8 @@ fn a_topic_is_saved_and_brought_back() {
     assert!((1_000..3_001).contains(&count), "{count}");
 
     let told = refused(&dev, "topic save orders /dev/full");
-    assert!(told.contains("No space left on device") && told.contains("goes on"), "{told}");
+    assert!(told.contains("No space left on device") && told.contains("again to resume"), "{told}");
     let told = refused(&dev, "topic load /etc/passwd");
-    assert!(told.contains("does not say which topic it has"), "{told}");
+    assert!(told.contains("has no topic description"), "{told}");
     dev.stop();
 }

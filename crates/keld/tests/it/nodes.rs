@@ -177,7 +177,7 @@ fn three_nodes_lose_one_and_say_so_and_keep_everything() {
     kill_process(nodes.all[2].process, Signal::KILL).expect("killed");
     let health = nodes.until("cluster health", |ok, text| !ok && text.contains("is fenced"));
     assert!(health.contains("broker 3 is fenced"), "{health}");
-    assert!(health.contains("do: start it, or look into its log"), "{health}");
+    assert!(health.contains("do: start it, or check its log"), "{health}");
     nodes.produce("orders", 300);
     assert_eq!(nodes.consumed("orders"), 600);
 
@@ -222,7 +222,7 @@ fn a_broker_is_drained_and_filled_again() {
     let held = |nodes: &Nodes, id: i64| {
         replicas(nodes).iter().filter(|replicas| replicas.contains(&id)).count()
     };
-    assert!(nodes.refused("cluster drain 9").contains("there is no broker 9"));
+    assert!(nodes.refused("cluster drain 9").contains("broker 9 does not exist"));
     assert!(held(&nodes, 4) > 0);
     let before = replicas(&nodes);
     let plan = nodes.ok("cluster drain 4 --dry-run");
@@ -265,7 +265,7 @@ fn a_drain_that_would_cost_replicas_is_refused_before_anything_changes() {
     nodes.ok("topic create orders -p 2");
     let before = nodes.ok("topic describe orders");
     let refused = nodes.refused("cluster drain 2");
-    assert!(refused.contains("has 3 replicas, but only 2 other brokers can hold one"), "{refused}");
+    assert!(refused.contains("has replication factor 3, but only 2 of the other brokers can take a replica"), "{refused}");
     assert!(refused.contains("hint: add a broker first"), "{refused}");
     assert_eq!(nodes.ok("topic describe orders"), before);
 

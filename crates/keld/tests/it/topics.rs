@@ -35,7 +35,7 @@ fn a_topic_gets_another_name_and_its_readers_go_on() {
     };
     let before = sorted("orders");
     let told = ok(&dev, "topic rename orders purchases", "");
-    assert_eq!(told, "orders is purchases now, with 40 records and 1 groups\n");
+    assert_eq!(told, "renamed orders to purchases, with 40 records and the offsets of 1 group\n");
     assert_eq!(sorted("purchases"), before);
     let lag: serde_json::Value =
         serde_json::from_str(&ok(&dev, "group lag billing -o json", "")).expect("JSON");
@@ -53,7 +53,7 @@ fn a_topic_gets_another_name_and_its_readers_go_on() {
     let trimmed = ok(&dev, "topic trim copied -p 1 --to latest --execute -o json", "");
     assert!(trimmed.contains("\"partition\": 1") && !trimmed.contains("\"partition\": 0"));
     assert!(sorted("copied").iter().all(|record| record.starts_with("0/")));
-    assert_eq!(ok(&dev, "cluster moves", ""), "nothing is being moved\n");
+    assert_eq!(ok(&dev, "cluster moves", ""), "no reassignments are in progress\n");
     dev.stop();
 }
 

@@ -39,7 +39,7 @@ fn each_trouble_has_its_word() {
         (&["topic", "list", "-P", "odd"], 1, "odd.properties: "),
         (&["topic", "list", "-P", "a b"], 2, "`a b` is no name of a profile"),
         (&["topic", "create", "two words"], 1, "two words"),
-        (&["apply", "-f", "no such folder"], 1, "no such folder says nothing"),
+        (&["apply", "-f", "no such folder"], 1, "no such folder declares no resources"),
         (&["topic", "load", "no such file"], 1, "no such file"),
         (&["topic", "lost"], 2, "unrecognized subcommand"),
     ] {

@@ -215,12 +215,11 @@ impl Connect {
     /// The bootstrap addresses of the selected cluster.
     fn servers<'a>(&'a self, settings: &'a Properties) -> Result<&'a str, Failure> {
         let by_setting = settings.get(BOOTSTRAP_SERVERS).map(str::trim);
-        let is_typed = self.given(BOOTSTRAP_SERVERS).or(self.given("metadata.broker.list")).is_some();
+        let is_typed =
+            self.given(BOOTSTRAP_SERVERS).or(self.given("metadata.broker.list")).is_some();
         Ok(match by_setting {
             Some(servers) if !self.bootstrap.is_typed => servers,
-            Some(servers)
-                if servers != self.bootstrap.servers && is_typed =>
-            {
+            Some(servers) if servers != self.bootstrap.servers && is_typed => {
                 return Err(Failure::usage(format!(
                     "-b {} conflicts with -X {BOOTSTRAP_SERVERS}={servers}: use only one",
                     self.bootstrap.servers
@@ -449,7 +448,9 @@ fn unread_settings(matches: &ArgMatches) -> Vec<String> {
     let names = pairs.map(|pair| pair.split_once('=').map_or(&**pair, |(name, _)| name));
     let is_read = |name: &str| {
         SETTINGS.contains(&name)
-            || COMMAND_SETTINGS.iter().any(|it| Some(it.0) == matches.subcommand_name() && it.1 == name)
+            || COMMAND_SETTINGS
+                .iter()
+                .any(|it| Some(it.0) == matches.subcommand_name() && it.1 == name)
             || is_protection(name)
             || librdkafka::is_translated(name)
     };

@@ -228,7 +228,12 @@ async fn api(
     let is_change = match head.method {
         Method::GET => false,
         Method::POST => true,
-        _ => return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "the method must be GET or POST")),
+        _ => {
+            return Err(HttpError::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "the method must be GET or POST",
+            ));
+        }
     };
     if let Some(reason) = refusal(&head.headers, &console.names, broker_access.has_login()) {
         return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
@@ -248,7 +253,9 @@ async fn api(
         session.ok_or_else(|| HttpError::new(StatusCode::UNAUTHORIZED, "log in first"))?;
     let token = head.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
     if !token.is_some_and(|token| is_same(token, &session.token)) {
-        let error = format!("the {TOKEN_HEADER} header is missing or wrong: get the token from api/session");
+        let error = format!(
+            "the {TOKEN_HEADER} header is missing or wrong: get the token from api/session"
+        );
         return Err(HttpError::new(StatusCode::FORBIDDEN, error));
     }
     let params = read_params(at, &head, body).await?;
@@ -402,7 +409,11 @@ impl Caller<'_> {
             let error = "a rebalance is already running: stop it or wait for it to finish";
             HttpError::new(StatusCode::CONFLICT, error)
         })?;
-        env.spawn.spawn_on(0, "moves", Box::pin(handle.run(Admin::new(self.client()), params, stop)));
+        env.spawn.spawn_on(
+            0,
+            "moves",
+            Box::pin(handle.run(Admin::new(self.client()), params, stop)),
+        );
         Ok(json!({ "command": command, "answer": Done::new("the rebalance has started") }))
     }
 
@@ -483,7 +494,8 @@ impl Caller<'_> {
         let command =
             format!("keld produce {} -J{bootstrap} <<< {}", quoted(&topic), quoted(&line));
         let is_asked = |name: &str| params.get(name) == Some(&json!(true));
-        let encoding = SchemaEncoding { key: is_asked("key_by_schema"), value: is_asked("by_schema") };
+        let encoding =
+            SchemaEncoding { key: is_asked("key_by_schema"), value: is_asked("by_schema") };
         let client = self.client();
         let work = async move { write_record(&client, &topic, line.as_bytes(), encoding).await };
         Ok(json!({ "command": command, "answer": self.runtime.run(work).await?? }))

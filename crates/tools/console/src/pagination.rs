@@ -53,7 +53,8 @@ impl Pagination {
         let (matching, sort, skip, limit) =
             (text("match"), text("sort"), text("skip"), text("limit"));
         let number = |name: &str, text: Option<String>| {
-            let read = |text: String| text.parse().map_err(|_| format!("`{name}` must be a number"));
+            let read =
+                |text: String| text.parse().map_err(|_| format!("`{name}` must be a number"));
             text.map(read).transpose()
         };
         let skip = number("skip", skip)?.unwrap_or_default();

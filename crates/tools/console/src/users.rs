@@ -162,7 +162,9 @@ fn entity(params: &Map<String, Value>) -> Result<QuotaEntity, HttpError> {
     });
     let entity: QuotaEntity = named.collect();
     if entity.is_empty() {
-        return Err(HttpError::bad_request("the quota needs an entity: `user`, `client_id` or `ip`"));
+        return Err(HttpError::bad_request(
+            "the quota needs an entity: `user`, `client_id` or `ip`",
+        ));
     }
     Ok(entity)
 }

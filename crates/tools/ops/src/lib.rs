@@ -1,7 +1,7 @@
 //! Cluster operations that the command line and the console share, with typed reports.
 
-pub mod archive;
 pub mod apply;
+pub mod archive;
 pub mod backup;
 pub mod cluster;
 pub mod diagnostics;

@@ -73,8 +73,10 @@ impl Schemas {
         value: &[u8],
     ) -> Result<Bytes, Failure> {
         let id = self.0.latest(subject).await?.ok_or_else(|| {
-            Failure::failed(format!("{subject} has no schema"))
-                .with_hint(format!("register one: keld schema register {} FILE", shell_quote(subject)))
+            Failure::failed(format!("{subject} has no schema")).with_hint(format!(
+                "register one: keld schema register {} FILE",
+                shell_quote(subject)
+            ))
         })?;
         let text = String::from_utf8_lossy(value);
         let json = Json::parse(&text)

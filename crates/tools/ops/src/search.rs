@@ -97,6 +97,9 @@ mod tests {
         }
         assert!(Search::new(&[], false, &[]).expect("valid").is_none());
         let failure = Search::new(&["(a".to_owned()], false, &[]).expect_err("no pattern");
-        assert!(failure.message().starts_with("invalid regular expression `(a`: unclosed group"), "{failure:?}");
+        assert!(
+            failure.message().starts_with("invalid regular expression `(a`: unclosed group"),
+            "{failure:?}"
+        );
     }
 }

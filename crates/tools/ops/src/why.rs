@@ -28,8 +28,8 @@ pub use self::cause::Cause;
 use self::history::Histories;
 pub use self::history::MetricHistory;
 use self::samples::Samples;
-use crate::groups::{self as group, Measure};
 use crate::failure::Failure;
+use crate::groups::{self as group, Measure};
 use crate::slow::{self, SlowRequest};
 use crate::text::plural;
 

@@ -94,7 +94,12 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, apply: Apply) -> Outc
     Ok(())
 }
 
-async fn execute(console: &mut Terminal, plan: &ApplyPlan, connect: &Connect, form: Form) -> Outcome {
+async fn execute(
+    console: &mut Terminal,
+    plan: &ApplyPlan,
+    connect: &Connect,
+    form: Form,
+) -> Outcome {
     plan.check_passwords()?;
     if let Some(change) = plan.first_destructive() {
         connect.confirm(console, &change.to_string())?;

@@ -121,7 +121,8 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
     match verb {
         Cluster::Health { free_min, connect, shown, watch } => {
             // Each call has time for one retry.
-            let [request, api] = [1, 2].map(|times| (REQUEST_TIMEOUT * times).as_millis().to_string());
+            let [request, api] =
+                [1, 2].map(|times| (REQUEST_TIMEOUT * times).as_millis().to_string());
             let timeouts = [("request.timeout.ms", &*request), ("default.api.timeout.ms", &*api)];
             let admin = connect.admin_with(env, &timeouts)?;
             let form = shown.form();

@@ -28,7 +28,9 @@ impl Connect {
         match &self.yes {
             Some(given) if *given == name => return Ok(()),
             Some(given) => return Err(wrong(&format!("--yes names {given}"))),
-            None if !console.is_interactive => return Err(wrong("there is no terminal to ask for confirmation")),
+            None if !console.is_interactive => {
+                return Err(wrong("there is no terminal to ask for confirmation"));
+            }
             None => {}
         }
         console.error(format!("{what}, on {name} ({servers}). Type {name} to confirm:"));

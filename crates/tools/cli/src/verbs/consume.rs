@@ -18,19 +18,19 @@ use keld_config::Properties;
 use keld_env::Env;
 use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
 
-pub(super) use keld_ops::positions::{Start, bounds, within};
-use keld_ops::positions::{at_time, offsets, partitions, position};
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{apply_settings, isolation_level};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::format::Format;
 use keld_ops::json_record::{self, Binary};
 use keld_ops::moment::{self, Moment};
+pub(super) use keld_ops::positions::{Start, bounds, within};
+use keld_ops::positions::{at_time, offsets, partitions, position};
 use keld_ops::records::{Encoding, sample_encoding};
-use keld_ops::text::{grouped_plural, shell_quote};
 use keld_ops::schemas::{Schemas, ValueFormat};
 use keld_ops::search::Search;
 use keld_ops::stop::Stop;
+use keld_ops::text::{grouped_plural, shell_quote};
 use keld_terminal::console::Terminal;
 use keld_terminal::progress::{Progress, part, rate};
 use keld_terminal::receiving::{self, Receiving};
@@ -159,7 +159,9 @@ impl Consume {
             ("--last", self.last.is_some()),
         ];
         match conflicts.into_iter().find(|(_, is_given)| *is_given) {
-            Some((option, _)) => console.error(format!("warning: -X group.id has no effect with {option}")),
+            Some((option, _)) => {
+                console.error(format!("warning: -X group.id has no effect with {option}"))
+            }
             None => self.group = Some(group.to_owned()),
         }
     }
@@ -308,8 +310,13 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, mut verb: Consume) ->
     }
     let schemas = Schemas::new(&client, verb.value_format());
     let mut stop = Stop::on_signals(env)?;
-    let scan =
-        ScanTotals { is_reported: search.is_some(), records: 0, bytes: 0, left: BTreeMap::new(), all: 0 };
+    let scan = ScanTotals {
+        is_reported: search.is_some(),
+        records: 0,
+        bytes: 0,
+        left: BTreeMap::new(),
+        all: 0,
+    };
     let progress = Progress::new(&env.clock);
     let receiving = Receiving::new(env, console, &mut consumer);
     let mut reading = Reading {
@@ -347,7 +354,11 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, mut verb: Consume) ->
 }
 
 /// Whether the newest records of any topic are encoded with a schema.
-async fn has_schemas(console: &mut Terminal, client: &Client, topics: &[TopicName]) -> Result<bool, Failure> {
+async fn has_schemas(
+    console: &mut Terminal,
+    client: &Client,
+    topics: &[TopicName],
+) -> Result<bool, Failure> {
     for topic in topics {
         match sample_encoding(client, topic.as_str()).await? {
             Encoding::Schema => return Ok(true),

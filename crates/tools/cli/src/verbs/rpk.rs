@@ -12,7 +12,11 @@ const EQUIVALENTS: [(&str, &str, &str); 27] = [
     ("topic", "info", "keld topic describe TOPIC"),
     ("topic", "ls", "keld topic list"),
     ("group", "seek", "keld group reset GROUP TOPIC --to OFFSET"),
-    ("group", "offset-delete", "keld kafka-consumer-groups --delete-offsets --group GROUP --topic TOPIC"),
+    (
+        "group",
+        "offset-delete",
+        "keld kafka-consumer-groups --delete-offsets --group GROUP --topic TOPIC",
+    ),
     ("group", "ls", "keld group list"),
     ("cluster", "metadata", "keld cluster info"),
     ("cluster", "status", "keld cluster info"),

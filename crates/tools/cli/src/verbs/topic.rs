@@ -174,10 +174,12 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Topic) -> Outco
         Topic::Trim(verb) => trim(console, env, verb).await?,
         Topic::Create { names, partitions, replicas, config, if_not_exists, connect, shown } => {
             let names = topics::names(&names)?;
-            let request = CreateRequest { names, partitions, replicas, configs: config, if_not_exists };
+            let request =
+                CreateRequest { names, partitions, replicas, configs: config, if_not_exists };
             let created = topics::create(&connect.admin(env)?, &request).await?;
             print_lines(console, shown.form(), &created.report, |it| {
-                let (partitions, replicas) = (plural(it.partitions, "partition"), plural(it.replicas, "replica"));
+                let (partitions, replicas) =
+                    (plural(it.partitions, "partition"), plural(it.replicas, "replica"));
                 format!("created topic {} with {partitions}, {replicas}", it.topic)
             });
             created.outcome?;
@@ -191,12 +193,16 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Topic) -> Outco
         }
         Topic::Grow { name, partitions, connect, shown } => {
             let topic = topic_name(&name)?;
-            shown.done(console, &topics::grow(&connect.admin(env)?, &topic, partitions).await?.done);
+            shown
+                .done(console, &topics::grow(&connect.admin(env)?, &topic, partitions).await?.done);
         }
         Topic::Delete { names, if_exists, connect, shown } => {
             connect.confirm(console, &format!("delete {}", names.join(", ")))?;
-            let deleted = topics::delete(&connect.admin(env)?, &topics::names(&names)?, if_exists).await?;
-            print_lines(console, shown.form(), &deleted.report, |it| format!("deleted topic {}", it.topic));
+            let deleted =
+                topics::delete(&connect.admin(env)?, &topics::names(&names)?, if_exists).await?;
+            print_lines(console, shown.form(), &deleted.report, |it| {
+                format!("deleted topic {}", it.topic)
+            });
             deleted.outcome?;
         }
         Topic::Readers { topic, connect, shown } => {
@@ -256,7 +262,8 @@ async fn describe(console: &mut Terminal, admin: &Admin, names: &[String], form:
 
 async fn trim(console: &mut Terminal, env: &Env, verb: Trim) -> Outcome {
     let admin = verb.connect.admin(env)?;
-    let request = TrimRequest { topic: topic_name(&verb.topic)?, partitions: verb.partition, to: verb.to };
+    let request =
+        TrimRequest { topic: topic_name(&verb.topic)?, partitions: verb.partition, to: verb.to };
     let plan = TrimPlan::new(&admin, &request).await?;
     if verb.execute {
         let TrimRequest { topic, to, .. } = &request;

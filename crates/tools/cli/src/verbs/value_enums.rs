@@ -19,7 +19,11 @@ pub(super) fn value_format() -> impl TypedValueParser<Value = ValueFormat> {
     one_of(&[
         ("raw", "Raw bytes", ValueFormat::Raw),
         ("avro", "Avro with a registered schema, written as JSON", ValueFormat::Avro),
-        ("auto", "Use the registered schema. Consumed values without one are printed raw", ValueFormat::Auto),
+        (
+            "auto",
+            "Use the registered schema. Consumed values without one are printed raw",
+            ValueFormat::Auto,
+        ),
     ])
 }
 

@@ -5,7 +5,9 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use keld_env::Env;
 use keld_ops::failure::Outcome;
 use keld_ops::moment;
-use keld_ops::why::{self, Diagnosis, ResourceKind, SAMPLE_SECONDS, SAMPLE_SECONDS_MAX, WhyRequest};
+use keld_ops::why::{
+    self, Diagnosis, ResourceKind, SAMPLE_SECONDS, SAMPLE_SECONDS_MAX, WhyRequest,
+};
 use keld_terminal::console::Terminal;
 use keld_terminal::output::{Form, beside};
 
@@ -52,7 +54,8 @@ fn print(console: &mut Terminal, diagnosis: &Diagnosis, wall_ms: i64) {
     let Diagnosis { kind, name, causes, summary, history, slow } = diagnosis;
     let (now, columns) = (moment::now(wall_ms), console.columns);
     if causes.is_empty() {
-        let name = name.as_ref().map_or_else(|| "the cluster".to_owned(), |name| format!("{kind} {name}"));
+        let name =
+            name.as_ref().map_or_else(|| "the cluster".to_owned(), |name| format!("{kind} {name}"));
         console.line(format!("no bottleneck found for {name}: {summary}"));
     }
     for cause in causes {

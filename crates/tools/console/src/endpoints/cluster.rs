@@ -21,7 +21,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     get("slow", "cluster slow", &[], |call| Box::pin(slow_requests(call))),
     get("why", "why", WHY, |call| Box::pin(diagnose(call))),
     get("moves", "cluster moves", &[], |call| Box::pin(list_moves(call))),
-    get("plan", "cluster rebalance", &[option("throttle", "--throttle")], |call| Box::pin(plan(call))),
+    get("plan", "cluster rebalance", &[option("throttle", "--throttle")], |call| {
+        Box::pin(plan(call))
+    }),
     post(MOVES_STOP, "cluster moves --cancel", &[], |call| Box::pin(cancel_moves(call))),
 ];
 

@@ -14,7 +14,8 @@ const ALL: Param = flag("all", "--all");
 const PARTITIONS: Param = option("partitions", "--partitions");
 
 const USAGE: &[Param] = &[TOPIC, ALL, option("over", "--over")];
-const CREATE: &[Param] = &[TOPIC, PARTITIONS, option("replicas", "--replicas"), option("config", "--config")];
+const CREATE: &[Param] =
+    &[TOPIC, PARTITIONS, option("replicas", "--replicas"), option("config", "--config")];
 const TRIM: &[Param] = &[TOPIC, option("to", "--to"), flag("execute", "--execute")];
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[

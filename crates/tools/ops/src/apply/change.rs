@@ -12,9 +12,9 @@ use keld_types::TopicName;
 
 use super::pipes::PipeChange;
 use super::schemas::Schema;
-use crate::shared::deletes_records;
 pub(super) use super::setting::Setting;
 use super::users::Password;
+use crate::shared::deletes_records;
 
 /// Placeholder for a secret.
 const HIDDEN: &str = "(hidden)";

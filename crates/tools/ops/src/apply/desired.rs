@@ -63,7 +63,10 @@ impl DesiredState {
                 .map(|pipes| each(&pipes, |name, settings| Ok((name.to_owned(), settings))))
                 .transpose()?,
             classes: existing("classes.properties").map(|path| read_settings(&path)).transpose()?,
-            owned: existing("owned").map(|path| Owned::read(&path)).transpose()?.unwrap_or_default(),
+            owned: existing("owned")
+                .map(|path| Owned::read(&path))
+                .transpose()?
+                .unwrap_or_default(),
         };
         let is_empty = folder.topics.is_none()
             && folder.brokers.is_none()
@@ -74,7 +77,9 @@ impl DesiredState {
             && folder.classes.is_none();
         if is_empty {
             return Err(Failure::failed(format!("{} declares no resources", path.display()))
-                .with_hint("add a file such as topics/NAME.properties; `keld help apply` lists the others"));
+                .with_hint(
+                    "add a file such as topics/NAME.properties; `keld help apply` lists the others",
+                ));
         }
         Ok(folder)
     }
@@ -162,6 +167,11 @@ mod tests {
         assert!(refused.message().contains(reason), "{}", refused.message());
         write("clicks.properties", "");
         write("views.yaml", "");
-        assert!(read().expect_err("no topic").message().contains("views.yaml has an unexpected extension"));
+        assert!(
+            read()
+                .expect_err("no topic")
+                .message()
+                .contains("views.yaml has an unexpected extension")
+        );
     }
 }

@@ -57,10 +57,11 @@ impl Owned {
             let known = Kind::ALL.into_iter().find(|known| known.name() == kind);
             known.filter(|_| !name.is_empty()).map(|kind| (kind, name.to_owned())).ok_or_else(
                 || {
-                    Failure::failed(format!("{shown}: line {}: expected KIND:NAME, found `{line}`", at + 1))
-                        .with_hint(
-                            "kinds are topic, user, client, subject and pipe; NAME may end in *",
-                        )
+                    Failure::failed(format!(
+                        "{shown}: line {}: expected KIND:NAME, found `{line}`",
+                        at + 1
+                    ))
+                    .with_hint("kinds are topic, user, client, subject and pipe; NAME may end in *")
                 },
             )
         });

@@ -46,8 +46,7 @@ pub(super) fn differences(
             .map_err(|reason| Failure::failed(format!("classes.properties: {reason}")))?;
         let details = compared(&current.classes.settings(), &wanted.settings());
         if !details.is_empty() {
-            let (what, change) =
-                ("event classes".to_owned(), Change::Classes(settings.clone()));
+            let (what, change) = ("event classes".to_owned(), Change::Classes(settings.clone()));
             found.changes.push(PipeChange { what, verb: "change", settings: details, change });
         }
     }

@@ -157,7 +157,9 @@ impl Plan {
                 "topic {name} has {}, but its file has replicas={replicas}",
                 plural(current.replicas, "replica")
             ))
-            .with_hint("change the replication factor with `kafka-reassign-partitions`, then apply again"));
+            .with_hint(
+                "change the replication factor with `kafka-reassign-partitions`, then apply again",
+            ));
         }
         let of = ConfigResource::new(ConfigResourceType::Topic, name.as_str());
         self.settings(of, &wanted.settings, &current.settings, options);
@@ -226,7 +228,8 @@ impl Plan {
                     self.notes.extend(later.map(|latest| {
                         format!(
                             "the file of {name} matches version {same}, but the latest is version \
-                             {latest}: `keld schema get {}` shows it", shell_quote(name)
+                             {latest}: `keld schema get {}` shows it",
+                            shell_quote(name)
                         )
                     }));
                 }
@@ -235,7 +238,12 @@ impl Plan {
         Ok(())
     }
 
-    fn users(&mut self, users: &BTreeMap<String, User>, current: &ClusterState, options: PlanOptions) {
+    fn users(
+        &mut self,
+        users: &BTreeMap<String, User>,
+        current: &ClusterState,
+        options: PlanOptions,
+    ) {
         let mut revocations = Vec::new();
         for (name, user) in users {
             self.password(name, user.password.as_ref(), current, options);
@@ -355,8 +363,9 @@ impl Plan {
             }
         }
         if let Some(subjects) = &wanted.subjects {
-            let is_other =
-                |name: &&String| !name.starts_with(INTERNAL_PREFIX) && !subjects.contains_key(*name);
+            let is_other = |name: &&String| {
+                !name.starts_with(INTERNAL_PREFIX) && !subjects.contains_key(*name)
+            };
             for subject in current.all_subjects.iter().filter(is_other) {
                 if goes(Kind::Subject, subject)? {
                     self.changes.push(Change::DeleteSubject(subject.clone()));
@@ -380,7 +389,11 @@ impl Plan {
                 if current.super_users.contains(&principal(user)) {
                     // Keep super users: the nodes may need them to reach each other.
                 } else if goes(Kind::User, user)? {
-                    self.users(&BTreeMap::from([(user.to_owned(), User::default())]), current, options);
+                    self.users(
+                        &BTreeMap::from([(user.to_owned(), User::default())]),
+                        current,
+                        options,
+                    );
                 } else {
                     self.left.push(format!("user {user}"));
                 }
@@ -390,7 +403,13 @@ impl Plan {
             let is_other = |name: &&String| !clients.contains_key(*name);
             for client in current.client_quotas.keys().filter(is_other) {
                 if goes(Kind::Client, client)? {
-                    self.quotas("client-id", client, &Quotas::new(), &current.client_quotas, options);
+                    self.quotas(
+                        "client-id",
+                        client,
+                        &Quotas::new(),
+                        &current.client_quotas,
+                        options,
+                    );
                 } else {
                     self.left.push(format!("client {client}"));
                 }

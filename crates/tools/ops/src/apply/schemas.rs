@@ -82,9 +82,13 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> 
                 }
             }
         } else if let Some(other) = &subject.schema {
-            return Err(Failure::failed(format!("{shown} and {} declare the same subject", other.file)));
+            return Err(Failure::failed(format!(
+                "{shown} and {} declare the same subject",
+                other.file
+            )));
         } else {
-            let format = Format::of(&file.path).ok_or_else(|| Failure::failed(format!("{shown}: unknown schema format")))?;
+            let format = Format::of(&file.path)
+                .ok_or_else(|| Failure::failed(format!("{shown}: unknown schema format")))?;
             let text = files::text(&shown)?;
             let file = file.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             subject.schema = Some(Schema { file, format, text, references: Vec::new() });
@@ -93,7 +97,9 @@ pub(super) fn read(folder: &Path) -> Result<BTreeMap<String, Subject>, Failure> 
     for (subject, references) in references {
         let schema = subjects.get_mut(&subject).and_then(|subject| subject.schema.as_mut());
         let schema = schema.ok_or_else(|| {
-            Failure::failed(format!("{subject}.{SETTINGS_EXTENSION} has references but no schema file"))
+            Failure::failed(format!(
+                "{subject}.{SETTINGS_EXTENSION} has references but no schema file"
+            ))
         })?;
         schema.references = references;
     }

@@ -116,7 +116,8 @@ mod tests {
             fs::create_dir_all(path.parent().expect("a parent")).expect("created");
             fs::write(path, text).expect("written");
         }
-        let found = entries(dir.path(), &DesiredState::read(dir.path()).expect("valid")).expect("listed");
+        let found =
+            entries(dir.path(), &DesiredState::read(dir.path()).expect("valid")).expect("listed");
         let prefix = format!("{}/", dir.path().display());
         found.iter().map(|entry| entry.replace(&prefix, "")).collect()
     }

@@ -19,7 +19,8 @@ use super::names::decoded;
 use crate::failure::Failure;
 
 /// The quotas that a user or client ID can have.
-const QUOTAS_OF_CLIENTS: [&str; 4] = ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
+const QUOTAS_OF_CLIENTS: [&str; 4] =
+    ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
 
 /// Quota values by Kafka's quota names.
 pub(super) type Quotas = BTreeMap<String, f64>;

@@ -134,12 +134,9 @@ impl BatchWriter {
     }
 
     /// Sends a partition's batches, holding back the last one.
-    pub(crate) async fn take(
-        &mut self,
-        partition: i32,
-        mut batches: &[RecordBatch],
-    ) -> Outcome {
-        while let Some(cursor) = self.cursors.get_mut(&partition).filter(|cursor| cursor.skipped > 0)
+    pub(crate) async fn take(&mut self, partition: i32, mut batches: &[RecordBatch]) -> Outcome {
+        while let Some(cursor) =
+            self.cursors.get_mut(&partition).filter(|cursor| cursor.skipped > 0)
             && let Some((batch, rest)) = batches.split_first()
         {
             cursor.skipped -= i64::from(batch.header().record_count);
@@ -170,7 +167,8 @@ impl BatchWriter {
         let delivery = producer.send_batch(&name, batch).await?;
         let header = batch.header();
         let count = i64::from(header.record_count);
-        let cursor = self.cursors.entry(partition).or_insert(PartitionCursor { next: 0, skipped: 0 });
+        let cursor =
+            self.cursors.entry(partition).or_insert(PartitionCursor { next: 0, skipped: 0 });
         let expected = cursor.next;
         cursor.next += count;
         if header.base_offset.get() != expected {

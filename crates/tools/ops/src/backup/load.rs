@@ -18,7 +18,7 @@ use keld_env::Env;
 use keld_types::{ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
-use super::batch_writer::{PartitionCursor, BatchWriter};
+use super::batch_writer::{BatchWriter, PartitionCursor};
 use crate::archive::{Contents, SavedTopic, survey};
 use crate::failure::{Failure, Outcome};
 use crate::monitor::{Monitor, PhaseProgress};
@@ -91,8 +91,9 @@ pub async fn load(
         () = stop.wished() => Err(Failure::failed("interrupted")),
     };
     sent.map_err(|failure| {
-        Failure::failed(format!("topic {name} is not complete: {}", failure.message()))
-            .with_hint("run the same command with --resume, before any other producer writes to the topic")
+        Failure::failed(format!("topic {name} is not complete: {}", failure.message())).with_hint(
+            "run the same command with --resume, before any other producer writes to the topic",
+        )
     })?;
     if let Some(kind) = topic.configs.get(TIMESTAMP_TYPE).filter(|_| is_new && !load.no_configs) {
         set_timestamp_type(admin, &name, kind).await?;
@@ -108,7 +109,11 @@ pub async fn load(
 }
 
 /// Verifies every checksum of the file and returns its contents. Needs no cluster.
-pub async fn verify(env: &Env, load: &LoadRequest, monitor: &mut dyn Monitor) -> Result<Contents, Failure> {
+pub async fn verify(
+    env: &Env,
+    load: &LoadRequest,
+    monitor: &mut dyn Monitor,
+) -> Result<Contents, Failure> {
     let file = load.file.display();
     monitor.start_phase();
     let label = &format!("checking {file}");
@@ -139,9 +144,7 @@ pub async fn verify(env: &Env, load: &LoadRequest, monitor: &mut dyn Monitor) ->
             true => "expected a file written by `keld topic save`",
             false => "its beginning is damaged; --salvage --as TOPIC restores the rest",
         };
-        return Err(
-            Failure::failed(format!("{file} has no topic description")).with_hint(hint)
-        );
+        return Err(Failure::failed(format!("{file} has no topic description")).with_hint(hint));
     }
     for damage in &contents.damages {
         monitor.note(&format!("{file}: {damage}"));
@@ -151,8 +154,10 @@ pub async fn verify(env: &Env, load: &LoadRequest, monitor: &mut dyn Monitor) ->
     }
     if (!contents.damages.is_empty() || !contents.is_complete) && !load.salvage {
         let left = grouped_plural(contents.records(), "readable record");
-        return Err(Failure::failed(format!("{file} is damaged or incomplete; nothing was loaded"))
-            .with_hint(format!("--salvage restores the {left}")));
+        return Err(Failure::failed(format!(
+            "{file} is damaged or incomplete; nothing was loaded"
+        ))
+        .with_hint(format!("--salvage restores the {left}")));
     }
     Ok(contents)
 }
@@ -172,9 +177,12 @@ async fn prepare(
         if i32::try_from(found).is_ok_and(|found| found < saved.partitions) {
             let wanted = saved.partitions;
             return Err(Failure::failed(format!(
-                "topic {name} has {}, but the file has {wanted}", plural(found, "partition")
+                "topic {name} has {}, but the file has {wanted}",
+                plural(found, "partition")
             ))
-            .with_hint(format!("run `keld topic grow {name} -p {wanted}`, or load into another topic with --as")));
+            .with_hint(format!(
+                "run `keld topic grow {name} -p {wanted}`, or load into another topic with --as"
+            )));
         }
         return Ok(false);
     }
@@ -201,8 +209,7 @@ pub(crate) async fn create(
     let mut partitions = saved.partitions;
     for result in admin.create_topics(&[topic], false).await?.into_values() {
         let made = result.map_err(|error| {
-            let failure =
-                Failure::failed(format!("cannot create topic {name}: {}", words(&error)));
+            let failure = Failure::failed(format!("cannot create topic {name}: {}", words(&error)));
             match error.code {
                 ErrorCode::TOPIC_ALREADY_EXISTS => failure,
                 _ => failure.with_hint("--no-configs skips the saved topic configs"),

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::future::join;
 use futures_util::stream::{self, StreamExt};
@@ -26,8 +26,8 @@ use tokio::sync::{mpsc, oneshot};
 use crate::archive::{Contents, SavedTopic, Writer};
 use crate::failure::{Failure, Outcome};
 use crate::monitor::{Monitor, PhaseProgress};
-use crate::text::grouped_plural;
 use crate::stop::Stop;
+use crate::text::grouped_plural;
 
 /// Maximum number of partitions read concurrently.
 const READERS_MAX: usize = 4;
@@ -261,12 +261,20 @@ impl Copying<'_> {
                 () = self.env.clock.sleep_until(tick) => {}
             }
             let (offsets, bytes) = (done.0.load(Ordering::Relaxed), done.1.load(Ordering::Relaxed));
-            monitor.progress(PhaseProgress { label: "saving", done: offsets, total: all, bytes: Some(bytes) });
+            monitor.progress(PhaseProgress {
+                label: "saving",
+                done: offsets,
+                total: all,
+                bytes: Some(bytes),
+            });
         }
         drop(reads);
         drop(frames);
         let Ok((mut writer, records, bytes, written)) = end.await else {
-            return (is_stopped, Written { records: 0, bytes: 0, outcome: Err(Failure::task_lost()) });
+            return (
+                is_stopped,
+                Written { records: 0, bytes: 0, outcome: Err(Failure::task_lost()) },
+            );
         };
         // A write error, such as a full disk, also stops the readers, so report it first.
         let mut outcome = written.map_err(Failure::from).and(outcome);

@@ -14,10 +14,10 @@ use serde::{Serialize, Serializer};
 
 use super::plan::Move;
 use crate::failure::{Failure, Outcome};
-use crate::shared::words;
-use crate::throttle;
 use crate::monitor::{Monitor, PhaseProgress};
+use crate::shared::words;
 use crate::text::plural;
+use crate::throttle;
 
 /// Maximum concurrent incoming replicas per broker. More would only compete for its disk and
 /// network.
@@ -144,7 +144,12 @@ impl PlanExecutor<'_> {
             }
             let copied_bytes = report.bytes.saturating_add(self.copied_bytes(&in_flight).await);
             let label = &format!("{} of {} done", report.moved, moves.len());
-            monitor.progress(PhaseProgress { label, done: copied_bytes.min(total), total, bytes: None });
+            monitor.progress(PhaseProgress {
+                label,
+                done: copied_bytes.min(total),
+                total,
+                bytes: None,
+            });
             let next = self.env.clock.monotonic() + POLL_INTERVAL;
             self.env.clock.sleep_until(next).await;
         }
@@ -204,7 +209,8 @@ impl PlanExecutor<'_> {
                 continue;
             };
             if !is_as_planned(found, change) {
-                let reason = "the reassignment was cancelled or changed by another client".to_owned();
+                let reason =
+                    "the reassignment was cancelled or changed by another client".to_owned();
                 report.failed.insert(change.partition.clone(), reason);
                 continue;
             }
@@ -220,7 +226,9 @@ impl PlanExecutor<'_> {
                 if let Err(error) = answer
                     && error.code != ErrorCode::ELECTION_NOT_NEEDED
                 {
-                    report.failed.insert(partition, format!("leader election failed: {}", words(&error)));
+                    report
+                        .failed
+                        .insert(partition, format!("leader election failed: {}", words(&error)));
                 }
             }
         }
@@ -325,7 +333,8 @@ mod tests {
         moves.push(to(7, 3));
         let mut waiting: VecDeque<&Move> = moves.iter().collect();
         let first = take_startable(&mut waiting, &[]);
-        let started: Vec<i32> = first.iter().map(|change| change.partition.partition.get()).collect();
+        let started: Vec<i32> =
+            first.iter().map(|change| change.partition.partition.get()).collect();
         assert_eq!(started, [0, 1, 2, 3, 4, 7]);
         assert!(take_startable(&mut waiting, &first).is_empty());
         assert_eq!(take_startable(&mut waiting, &first[..3]).len(), 2);

@@ -76,8 +76,11 @@ impl Layout {
     pub(super) fn of(snapshot: &ClusterSnapshot) -> Self {
         let sizes = snapshot.sizes();
         let racks = snapshot.brokers.iter().map(|(id, broker)| (*id, broker.rack.clone()));
-        let mut layout =
-            Self { racks: racks.collect(), eligible: snapshot.eligible(), partitions: BTreeMap::new() };
+        let mut layout = Self {
+            racks: racks.collect(),
+            eligible: snapshot.eligible(),
+            partitions: BTreeMap::new(),
+        };
         for topic in snapshot.topics.values() {
             for found in &topic.partitions {
                 let name = TopicPartition::new(topic.name.clone(), found.index);
@@ -189,7 +192,8 @@ impl Loads {
 /// Moves every replica off `node`, the largest first.
 pub(super) fn drain(layout: &Layout, node: BrokerId) -> Result<Vec<Move>, TooFewBrokers> {
     let mut loads = Loads::of(layout);
-    let eligible: Vec<BrokerId> = layout.eligible.iter().copied().filter(|id| *id != node).collect();
+    let eligible: Vec<BrokerId> =
+        layout.eligible.iter().copied().filter(|id| *id != node).collect();
     let mut leaving: Vec<(&TopicPartition, &Assignment)> =
         layout.partitions.iter().filter(|(_, placed)| placed.replicas.contains(&node)).collect();
     leaving.sort_by_key(|(name, placed)| (Reverse(placed.bytes), *name));

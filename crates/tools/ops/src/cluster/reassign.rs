@@ -88,7 +88,8 @@ impl ReassignmentPlan {
         plan.moves = ongoing_moves(&snapshot, |_| true);
         // A partition that is already being reassigned is left to the next run.
         let fresh = plan::rebalance(&plan.layout).into_iter();
-        plan.moves.extend(fresh.filter(|change| snapshot.reassignment(&change.partition).is_none()));
+        plan.moves
+            .extend(fresh.filter(|change| snapshot.reassignment(&change.partition).is_none()));
         Ok(plan)
     }
 

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use keld_client::{Admin};
+use keld_client::Admin;
 use keld_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::Serialize;
 
 use super::snapshot::sizes;
 use crate::failure::Failure;
 use crate::report::Done;
-use crate::text::plural;
 use crate::shared::words;
+use crate::text::plural;
 use crate::throttle;
 
 /// The message for a cluster without ongoing reassignments.
@@ -42,7 +42,13 @@ pub async fn list(admin: &Admin) -> Result<Vec<ReassignmentProgress>, Failure> {
     let progress = moving.iter().map(|(partition, change)| {
         let (bytes, copied_percent) = copied(&sizes, partition, &change.adding);
         let (adding, removing) = (ids(&change.adding), ids(&change.removing));
-        ReassignmentProgress { partition: partition.to_string(), adding, removing, bytes, copied_percent }
+        ReassignmentProgress {
+            partition: partition.to_string(),
+            adding,
+            removing,
+            bytes,
+            copied_percent,
+        }
     });
     Ok(progress.collect())
 }

@@ -46,7 +46,10 @@ impl ClusterSnapshot {
             .iter()
             .map(|broker| {
                 let rack = broker.rack.as_deref().map(str::to_owned);
-                (BrokerId::new(broker.broker_id), RegisteredBroker { rack, is_fenced: broker.is_fenced })
+                (
+                    BrokerId::new(broker.broker_id),
+                    RegisteredBroker { rack, is_fenced: broker.is_fenced },
+                )
             })
             .collect();
         let live = brokers.iter().filter(|(_, broker)| !broker.is_fenced).map(|(id, _)| *id);

@@ -14,10 +14,10 @@ use futures_util::stream::{self, StreamExt, TryStreamExt as _};
 use keld_client::{Admin, Client, ConsumerRecord, SharedLog};
 use keld_types::{IsolationLevel, TopicPartition};
 
-use crate::positions::{Bounds, Start, described, decode_cursor, encode_cursor};
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::failure::Failure;
 use crate::moment::{self, Moment};
+use crate::positions::{Bounds, Start, decode_cursor, described, encode_cursor};
 use crate::search::{Search, Stretch, stretches};
 use crate::shared::topic_name;
 
@@ -83,16 +83,22 @@ struct Source {
 
 impl Source {
     fn log(&self, partition: &TopicPartition) -> Option<SharedLog> {
-        let connection = usize::try_from(partition.partition.get()).ok()? % self.connections.len().max(1);
+        let connection =
+            usize::try_from(partition.partition.get()).ok()? % self.connections.len().max(1);
         let bytes = if self.is_search { SEARCH_BYTES } else { PAGE_FETCH_BYTES };
         Some(SharedLog::sharing(self.connections.get(connection)?, partition.clone(), bytes))
     }
 
     /// Scans a partition's next window, unless it still has buffered matches.
-    async fn scan_window(&self, mut part: PartitionScan) -> Result<(PartitionScan, ScanTotals), Failure> {
+    async fn scan_window(
+        &self,
+        mut part: PartitionScan,
+    ) -> Result<(PartitionScan, ScanTotals), Failure> {
         let mut scanned = ScanTotals::default();
         let log = self.log(&part.name).filter(|_| part.found.is_empty() && !part.left.is_empty());
-        let (Some(log), Some(connection)) = (log, self.connections.first()) else { return Ok((part, scanned)) };
+        let (Some(log), Some(connection)) = (log, self.connections.first()) else {
+            return Ok((part, scanned));
+        };
         let Range { start, end } = part.left;
         let window = match self.is_backwards {
             true => end.saturating_sub(part.length).max(start)..end,
@@ -145,8 +151,12 @@ impl Source {
         for part in parts.iter().filter(|part| !part.left.is_empty()).take(CONNECTIONS) {
             let end = part.left.end;
             let left = end.saturating_sub(SAMPLED).max(part.left.start)..end;
-            let sample =
-                PartitionScan { name: part.name.clone(), left, length: SAMPLED, found: VecDeque::new() };
+            let sample = PartitionScan {
+                name: part.name.clone(),
+                left,
+                length: SAMPLED,
+                found: VecDeque::new(),
+            };
             for record in self.scan_window(sample).await?.0.found {
                 for data in [&record.key, &record.value] {
                     match self.renderer.read(data.as_ref()).await {
@@ -218,7 +228,9 @@ impl Records {
         };
         let parts: Vec<PartitionScan> = names.into_iter().map(part).collect();
         let mut source = Source {
-            connections: (0..CONNECTIONS.min(parts.len().max(1))).map(|_| client.separate()).collect(),
+            connections: (0..CONNECTIONS.min(parts.len().max(1)))
+                .map(|_| client.separate())
+                .collect(),
             is_backwards,
             search: Arc::default(),
             in_text: None,

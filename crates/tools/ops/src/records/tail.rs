@@ -7,9 +7,9 @@ use std::time::Duration;
 use keld_client::{Admin, Client, Consumer, ConsumerConfig, OffsetSpec};
 use keld_types::Offset;
 
-use crate::positions::{partitions, decode_cursor, encode_cursor};
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::failure::Failure;
+use crate::positions::{decode_cursor, encode_cursor, partitions};
 use crate::search::Search;
 use crate::shared::topic_name;
 

@@ -39,7 +39,8 @@ pub async fn write_record(
     let read = json_record::read(line, &topic).map_err(Failure::usage)?;
     let mut record = read.record;
     record.partition = read.partition;
-    let parts = [("key", encoding.key, &mut record.key), ("value", encoding.value, &mut record.value)];
+    let parts =
+        [("key", encoding.key, &mut record.key), ("value", encoding.value, &mut record.value)];
     for (part, is_encoded, data) in parts {
         if let Some(data) = data.as_mut().filter(|_| is_encoded)
             && let Some(mut schemas) = Schemas::new(client, ValueFormat::Auto)

@@ -26,7 +26,12 @@ type Ends = BTreeMap<TopicPartition, i64>;
 type Committed = BTreeMap<GroupId, BTreeMap<TopicPartition, GroupOffset>>;
 
 /// Renames a topic that has no active producers or consumers. Committed offsets are translated.
-pub async fn rename(admin: &Admin, from: &TopicName, to: &TopicName, monitor: &mut dyn Monitor) -> Result<Done, Failure> {
+pub async fn rename(
+    admin: &Admin,
+    from: &TopicName,
+    to: &TopicName,
+    monitor: &mut dyn Monitor,
+) -> Result<Done, Failure> {
     let (saved, _) = save::describe(admin, from).await?;
     let committed = committed(admin, from).await?;
     let before = ends(admin, from).await?;
@@ -69,7 +74,12 @@ pub async fn rename(admin: &Admin, from: &TopicName, to: &TopicName, monitor: &m
 }
 
 /// Copies the records up to the current end offsets.
-pub async fn copy(admin: &Admin, from: &TopicName, to: &TopicName, monitor: &mut dyn Monitor) -> Result<Done, Failure> {
+pub async fn copy(
+    admin: &Admin,
+    from: &TopicName,
+    to: &TopicName,
+    monitor: &mut dyn Monitor,
+) -> Result<Done, Failure> {
     let (saved, _) = save::describe(admin, from).await?;
     let ends = ends(admin, from).await?;
     load::create(admin, to, &saved, None).await?;
@@ -108,7 +118,9 @@ async fn committed(admin: &Admin, topic: &TopicName) -> Result<Committed, Failur
         let group = reader.group.group;
         if reader.members > 0 || reader.group.group_type.eq_ignore_ascii_case("share") {
             let message = format!("group {group} is consuming {topic}");
-            return Err(Failure::failed(message).with_hint("stop or delete the group, then try again"));
+            return Err(
+                Failure::failed(message).with_hint("stop or delete the group, then try again")
+            );
         }
         let offsets = admin.list_group_offsets(&group, None).await?.into_iter();
         let offsets = offsets.filter(|(partition, _)| partition.topic == *topic);
@@ -151,7 +163,8 @@ async fn copy_records(
     ends: &Ends,
     committed: &Committed,
 ) -> Result<Copied, Failure> {
-    let cursors = ends.keys().map(|partition| (partition.partition.get(), PartitionCursor::default()));
+    let cursors =
+        ends.keys().map(|partition| (partition.partition.get(), PartitionCursor::default()));
     let mut writer = BatchWriter::new(admin, to.clone(), cursors.collect()).await?;
     monitor.start_phase();
     let all: u64 = ends.values().map(|end| u64::try_from(*end).unwrap_or(0)).sum();
@@ -169,7 +182,9 @@ async fn copy_records(
             batches.iter().try_for_each(|batch| offsets.pass(batch))?;
             writer.take(partition.partition.get(), &batches).await?;
             if read.next.get() <= at {
-                return Err(Failure::failed(format!("{partition} returned no records at offset {at}")));
+                return Err(Failure::failed(format!(
+                    "{partition} returned no records at offset {at}"
+                )));
             }
             done += u64::try_from(read.next.get() - at).unwrap_or(0);
             at = read.next.get();
@@ -211,7 +226,9 @@ impl OffsetTranslator {
         let (base, end) = (header.base_offset.get(), header.next_offset().get());
         let count = i64::from(header.record_count);
         let is_dense = end - base == count;
-        for (offset, translated) in self.wanted.range_mut(..end).filter(|(_, translated)| translated.is_none()) {
+        for (offset, translated) in
+            self.wanted.range_mut(..end).filter(|(_, translated)| translated.is_none())
+        {
             let before = match *offset - base {
                 ..=0 => 0,
                 before if is_dense => before,

@@ -75,7 +75,8 @@ pub async fn create(
                 replicas: created.replication_factor,
                 result: "created",
             }),
-            Err(error) if request.if_not_exists && error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
+            Err(error)
+                if request.if_not_exists && error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
             Err(error) => {
                 let pairs = configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
                 let hint = meant(ConfigResourceType::Topic, pairs)

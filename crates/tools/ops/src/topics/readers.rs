@@ -37,7 +37,9 @@ pub struct TopicReader {
 
 /// Lists the groups that consume a topic or have committed offsets for it.
 pub async fn list(admin: &Admin, topic: &TopicName) -> Result<Vec<TopicReader>, Failure> {
-    if let Some(Err(error)) = admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic) {
+    if let Some(Err(error)) =
+        admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic)
+    {
         return Err(Failure::of_topic(topic, &error));
     }
     let describe = |Reader { group, members, partitions, lag }| TopicReader {

@@ -49,12 +49,16 @@ impl TrimPlan {
     /// Resolves the request to an offset in each partition.
     pub async fn new(admin: &Admin, request: &TrimRequest) -> Result<Self, Failure> {
         let TrimRequest { topic, partitions: selected, to } = request;
-        let mut partitions = positions::partitions(admin, std::slice::from_ref(topic), None).await?;
+        let mut partitions =
+            positions::partitions(admin, std::slice::from_ref(topic), None).await?;
         let count = partitions.len();
         partitions.retain(|it| selected.is_empty() || selected.contains(&it.partition.get()));
         if partitions.len() < selected.len() {
-            return Err(Failure::failed(format!("topic {topic} has {}", plural(count, "partition")))
-                .with_hint("`keld topic describe` lists the partitions"));
+            return Err(Failure::failed(format!(
+                "topic {topic} has {}",
+                plural(count, "partition")
+            ))
+            .with_hint("`keld topic describe` lists the partitions"));
         }
         let starts = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Earliest));
         let starts = admin.list_offsets(&starts.collect(), IsolationLevel::ReadUncommitted).await?;

@@ -220,8 +220,10 @@ mod tests {
             .into(),
         };
         let start = Monotonic::default();
-        let (before, now) =
-            (sample(start, 1_000, 9_000_000), sample(start + Duration::from_secs(2), 5_000, 5_000_000));
+        let (before, now) = (
+            sample(start, 1_000, 9_000_000),
+            sample(start + Duration::from_secs(2), 5_000, 5_000_000),
+        );
         let rates = |it: TopicUsage| (it.topic, it.records_per_s, it.bytes_per_s);
         assert_eq!(
             compare(&before, &now).into_iter().map(rates).collect::<Vec<_>>(),

@@ -136,7 +136,9 @@ pub(super) fn quotas(samples: &Samples, history: &Histories) -> Vec<Cause> {
         if *percent >= QUOTA_PERCENT_MIN {
             causes.push(Cause {
                 kind: "quota",
-                what: format!("topic {topic} has reached its {quota} of {limit} bytes per second per broker"),
+                what: format!(
+                    "topic {topic} has reached its {quota} of {limit} bytes per second per broker"
+                ),
                 next: format!("`keld config get topic:{topic}` shows the limit"),
                 since_ms: None,
             });
@@ -151,17 +153,21 @@ fn hot(evidence: &TopicEvidence<'_>) -> Option<Cause> {
     let percent = hot.written * 100 / samples.written().max(1);
     let name = hot.of(&evidence.topic.name);
     let (kind, by_key) = match evidence.key {
-        Some(HotKey { key, percent }) => {
-            ("key", format!("; {percent} % have the key “{key}”"))
-        }
+        Some(HotKey { key, percent }) => ("key", format!("; {percent} % have the key “{key}”")),
         None => ("partition", String::new()),
     };
     Some(Cause {
         kind,
         what: format!("{name}, one of {partitions}, gets {percent} % of all records{by_key}"),
         next: match evidence.key {
-            Some(_) => "records with the same key always go to one partition: use a more specific key".to_owned(),
-            None => format!("`keld consume {} -p {} --last 100 -f '%k\\n'` shows their keys", name.topic, hot.index),
+            Some(_) => {
+                "records with the same key always go to one partition: use a more specific key"
+                    .to_owned()
+            }
+            None => format!(
+                "`keld consume {} -p {} --last 100 -f '%k\\n'` shows their keys",
+                name.topic, hot.index
+            ),
         },
         since_ms: None,
     })
@@ -197,7 +203,8 @@ fn transactions(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
 
 fn out_of_sync(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
     let mut behind: BTreeMap<i32, (usize, Option<i64>)> = BTreeMap::new();
-    for (id, ms) in evidence.samples.partitions.iter().flat_map(|partition| &partition.out_of_sync) {
+    for (id, ms) in evidence.samples.partitions.iter().flat_map(|partition| &partition.out_of_sync)
+    {
         let (count, longest) = behind.entry(*id).or_default();
         *count += 1;
         *longest = (*longest).max(*ms);
@@ -245,7 +252,11 @@ pub(super) fn cluster(samples: &Samples, history: &Histories) -> Vec<Cause> {
             what: format!("{whose} has reached its quota {name}={limit}"),
             next: format!(
                 "`keld why {}`",
-                shell_quote(topic.as_deref().unwrap_or(if client.is_empty() { user } else { client }))
+                shell_quote(topic.as_deref().unwrap_or(if client.is_empty() {
+                    user
+                } else {
+                    client
+                }))
             ),
             since_ms: None,
         });

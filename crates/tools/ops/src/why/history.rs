@@ -112,7 +112,8 @@ impl MetricHistory {
     pub fn sparkline(&self, now: &Zoned) -> String {
         let peak = self.values.iter().copied().max().unwrap_or_default();
         let at = self.values.iter().position(|value| *value == peak).unwrap_or_default();
-        let when = moment::shown(self.from_ms + i64::try_from(at).unwrap_or_default() * self.step_ms, now);
+        let when =
+            moment::shown(self.from_ms + i64::try_from(at).unwrap_or_default() * self.step_ms, now);
         let bar = |values: &[u64]| {
             let value = values.iter().copied().max().unwrap_or_default();
             let height = value.saturating_mul(BARS.len() as u64 - 1).div_ceil(peak.max(1));

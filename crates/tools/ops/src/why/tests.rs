@@ -52,8 +52,14 @@ fn causes_of(lines: &[Value], key: Option<&HotKey>) -> Vec<(&'static str, String
         Open { start: 5, producer: ProducerId::new(7), id: None, last_ms: 1_000, hangs: false },
     )];
     let open = if samples.held(&topic.name).is_empty() { BTreeMap::new() } else { open.into() };
-    let evidence =
-        TopicEvidence { topic: &topic, samples: &samples, open: &open, key, wall_ms: 90_000, cluster: &cluster };
+    let evidence = TopicEvidence {
+        topic: &topic,
+        samples: &samples,
+        open: &open,
+        key,
+        wall_ms: 90_000,
+        cluster: &cluster,
+    };
     diagnose::topic(&evidence).into_iter().map(|cause| (cause.kind, cause.what)).collect()
 }
 

@@ -10,7 +10,12 @@ use keld_terminal::output::{Form, beside};
 /// Maximum partitions listed per finding in text output. JSON output lists all.
 const NAMED_MAX: usize = 5;
 
-pub(super) async fn run(console: &mut Terminal, admin: &Admin, free_min: u8, form: Form) -> Outcome {
+pub(super) async fn run(
+    console: &mut Terminal,
+    admin: &Admin,
+    free_min: u8,
+    form: Form,
+) -> Outcome {
     let report = health::check(admin, free_min).await?;
     match form {
         Form::Json => console.report(&report),
@@ -34,15 +39,14 @@ fn print(console: &mut Terminal, report: &HealthReport) {
     console.line(format!("cluster {cluster_id} is {verdict}"));
     let quorum = report.quorum.as_ref().map_or_else(
         || "no quorum".to_owned(),
-        |quorum| format!("{} led by {}", plural(quorum.voters.len(), "quorum voter"), quorum.leader),
+        |quorum| {
+            format!("{} led by {}", plural(quorum.voters.len(), "quorum voter"), quorum.leader)
+        },
     );
     let fenced = if *fenced == 0 { String::new() } else { format!(" ({fenced} fenced)") };
     let columns = console.columns;
-    let rest = format!(
-        "{}, {}, {quorum}",
-        plural(topics, "topic"),
-        plural(partitions, "partition"),
-    );
+    let rest =
+        format!("{}, {}, {quorum}", plural(topics, "topic"), plural(partitions, "partition"),);
     console.line(beside(&format!("{}{fenced},", plural(brokers, "broker")), &rest, columns));
     for finding in findings {
         console.line("");

@@ -121,7 +121,8 @@ async fn execute(
         console.line(summary(&plan.report()));
         console.flush();
     }
-    let report = plan.execute(admin, &mut TerminalMonitor::new(console, admin.client().env())).await?;
+    let report =
+        plan.execute(admin, &mut TerminalMonitor::new(console, admin.client().env())).await?;
     if form == Form::Json {
         console.report(&report);
     } else {

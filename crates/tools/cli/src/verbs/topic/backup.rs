@@ -100,7 +100,8 @@ pub(super) async fn save(console: &mut Terminal, env: &Env, verb: Save) -> Outco
 }
 
 pub(super) async fn load(console: &mut Terminal, env: &Env, verb: Load) -> Outcome {
-    let Load { file, topic, check, resume, append, salvage, replicas, no_configs, connect, shown } = verb;
+    let Load { file, topic, check, resume, append, salvage, replicas, no_configs, connect, shown } =
+        verb;
     let request = LoadRequest { file, topic, resume, append, salvage, replicas, no_configs };
     let monitor = &mut TerminalMonitor::new(console, env);
     let contents = load::verify(env, &request, monitor).await?;

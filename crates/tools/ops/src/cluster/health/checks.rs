@@ -35,7 +35,9 @@ pub(super) fn damaged(snapshot: &ClusterSnapshot) -> Vec<Finding> {
 }
 
 /// Every partition with its name.
-pub(super) fn partitions(snapshot: &ClusterSnapshot) -> impl Iterator<Item = (TopicPartition, &PartitionDescription)> {
+pub(super) fn partitions(
+    snapshot: &ClusterSnapshot,
+) -> impl Iterator<Item = (TopicPartition, &PartitionDescription)> {
     snapshot.topics.values().flat_map(|topic| {
         topic
             .partitions
@@ -102,7 +104,10 @@ pub(super) fn without_leader(snapshot: &ClusterSnapshot) -> Vec<Finding> {
 
 /// Reports partitions that reject `acks=all`, and topics whose `min.insync.replicas` exceeds the
 /// replication factor. Brokers cap the minimum at the replica count.
-pub(super) fn below_min_isr(snapshot: &ClusterSnapshot, min_isr: &BTreeMap<TopicName, usize>) -> Vec<Finding> {
+pub(super) fn below_min_isr(
+    snapshot: &ClusterSnapshot,
+    min_isr: &BTreeMap<TopicName, usize>,
+) -> Vec<Finding> {
     let mut rejecting = Vec::new();
     let mut misconfigured: Vec<(&TopicDescription, usize, usize)> = Vec::new();
     for topic in snapshot.topics.values() {
@@ -124,7 +129,9 @@ pub(super) fn below_min_isr(snapshot: &ClusterSnapshot, min_isr: &BTreeMap<Topic
                 first.name,
                 plural(*most, "replica")
             ),
-            number => format!("{number} topics have a min.insync.replicas above their replication factor"),
+            number => {
+                format!("{number} topics have a min.insync.replicas above their replication factor")
+            }
         };
         let of_topic = |(topic, ..): &(&TopicDescription, usize, usize)| -> Vec<TopicPartition> {
             let indexes = topic.partitions.iter().map(|found| found.index);
@@ -159,7 +166,9 @@ pub(super) fn below_min_isr(snapshot: &ClusterSnapshot, min_isr: &BTreeMap<Topic
 }
 
 /// Out-of-sync replicas by broker, excluding those that a reassignment is adding.
-fn out_of_sync_replicas(snapshot: &ClusterSnapshot) -> BTreeMap<BrokerId, Vec<(TopicPartition, &PartitionDescription)>> {
+fn out_of_sync_replicas(
+    snapshot: &ClusterSnapshot,
+) -> BTreeMap<BrokerId, Vec<(TopicPartition, &PartitionDescription)>> {
     let mut out_of_sync_replicas: BTreeMap<BrokerId, Vec<_>> = BTreeMap::new();
     for (name, partition) in partitions(snapshot) {
         let adding = snapshot.reassignment(&name).map(|moving| moving.adding.as_slice());
@@ -370,4 +379,3 @@ pub(super) fn moving(snapshot: &ClusterSnapshot) -> Vec<Finding> {
     }
     findings
 }
-

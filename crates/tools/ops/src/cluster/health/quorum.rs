@@ -7,8 +7,8 @@ use keld_wire::messages::describe_quorum_response::{PartitionData, ReplicaState}
 use serde::Serialize;
 
 use super::finding::{Finding, Level, is_unauthorized, unauthorized};
-use crate::text::plural;
 use crate::cluster::snapshot::ClusterSnapshot;
+use crate::text::plural;
 
 /// A voter or broker that lags for longer is reported. This is twenty times the fetch interval on
 /// an idle log.
@@ -36,12 +36,15 @@ fn behind(leader: &ReplicaState, replica: &ReplicaState) -> Option<String> {
         (_, Some(ms)) if ms <= BEHIND_MS_MAX => None,
         // Without timestamps, judge by the log end offset alone.
         (0, None) => None,
-        (records, Some(ms)) => {
-            Some(format!("is {} behind and last caught up {} s ago", plural(records, "record"), ms / 1000))
-        }
-        (records, None) => {
-            Some(format!("is {} behind and has not caught up under this leader", plural(records, "record")))
-        }
+        (records, Some(ms)) => Some(format!(
+            "is {} behind and last caught up {} s ago",
+            plural(records, "record"),
+            ms / 1000
+        )),
+        (records, None) => Some(format!(
+            "is {} behind and has not caught up under this leader",
+            plural(records, "record")
+        )),
     }
 }
 
