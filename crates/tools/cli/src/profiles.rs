@@ -14,14 +14,15 @@ use keld_ops::files::properties;
 /// The property that marks a production cluster. Kafka's clients ignore it.
 pub(crate) const PRODUCTION: &str = "keld.production";
 
-const ENDING: &str = "properties";
+const EXTENSION: &str = "properties";
 
 /// `$XDG_CONFIG_HOME/keld/profiles`, else `~/.config/keld/profiles`.
 pub(crate) fn folder() -> Result<PathBuf, Failure> {
     let named = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let config = named("XDG_CONFIG_HOME").or_else(|| Some(named("HOME")?.join(".config")));
     let config = config.ok_or_else(|| {
-        Failure::failed("profiles have no place").with_hint("set HOME, or XDG_CONFIG_HOME")
+        Failure::failed("cannot find the profile directory")
+            .with_hint("set HOME or XDG_CONFIG_HOME")
     })?;
     Ok(config.join("keld/profiles"))
 }
@@ -30,10 +31,10 @@ fn path(folder: &Path, name: &str) -> Result<PathBuf, Failure> {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
     if name.is_empty() || name.starts_with('.') || !name.chars().all(is_plain) {
         return Err(Failure::usage(format!(
-            "`{name}` is no name of a profile: write letters, digits, -, _ and ."
+            "`{name}` is not a valid profile name: use letters, digits, -, _ and ."
         )));
     }
-    Ok(folder.join(format!("{name}.{ENDING}")))
+    Ok(folder.join(format!("{name}.{EXTENSION}")))
 }
 
 /// The names of all profiles.
@@ -46,7 +47,7 @@ pub(crate) fn names(folder: &Path) -> Result<Vec<String>, Failure> {
     let mut names = Vec::new();
     for entry in entries {
         let file = entry.map_err(|error| unreadable(folder, &error))?.path();
-        if file.extension().is_some_and(|ending| ending == ENDING) {
+        if file.extension().is_some_and(|extension| extension == EXTENSION) {
             names.extend(file.file_stem().and_then(|name| name.to_str()).map(str::to_owned));
         }
     }
@@ -67,10 +68,39 @@ pub(crate) fn read(folder: &Path, name: &str) -> Result<Properties, Failure> {
     let known = names(folder)?;
     let hint = match keld_config::nearest(name, known.iter().map(String::as_str)) {
         Some(near) => format!("did you mean {near}?"),
-        None if known.is_empty() => format!("make it: keld profile add {name} -b HOST:PORT"),
-        None => format!("there are {}", known.join(", ")),
+        None if known.is_empty() => format!("create it: keld profile add {name} -b HOST:PORT"),
+        None => format!("known profiles: {}", known.join(", ")),
     };
-    Err(Failure::failed(format!("there is no profile {name}")).with_hint(hint))
+    Err(Failure::failed(format!("profile {name} does not exist")).with_hint(hint))
+}
+
+/// Makes the file paths in `settings` absolute, so that a profile works in any directory.
+pub(crate) fn make_paths_absolute(settings: &mut Properties) -> Outcome {
+    let mut absolute = Vec::new();
+    for (name, value) in settings.iter() {
+        let (scheme, path) = match value.trim().strip_prefix("file://") {
+            Some(path) if name.ends_with(".url") => ("file://", path),
+            _ if name.ends_with(".location") => ("", value.trim()),
+            _ => continue,
+        };
+        // librdkafka reads `ssl.ca.location=probe` as "search the system's directories".
+        if path.is_empty()
+            || Path::new(path).is_absolute()
+            || (name, path) == ("ssl.ca.location", "probe")
+        {
+            continue;
+        }
+        let invalid = |reason: &dyn std::fmt::Display| {
+            Failure::failed(format!("{name}: cannot make {path} absolute: {reason}"))
+        };
+        let path = std::path::absolute(path).map_err(|error| invalid(&error))?;
+        let path = path.to_str().ok_or_else(|| invalid(&"the current directory is not UTF-8"))?;
+        absolute.push((name.to_owned(), format!("{scheme}{path}")));
+    }
+    for (name, value) in absolute {
+        settings.set(name, value);
+    }
+    Ok(())
 }
 
 /// Writes a profile. A new file has mode 0600 because it may contain passwords.
@@ -80,8 +110,8 @@ pub(crate) fn write(folder: &Path, name: &str, settings: &Properties, replace: b
         let failure = Failure::failed(format!("cannot write {}: {error}", file.display()));
         match error.kind() {
             io::ErrorKind::AlreadyExists => {
-                Failure::failed(format!("profile {name} is there already"))
-                    .with_hint("--replace writes it anew")
+                Failure::failed(format!("profile {name} already exists"))
+                    .with_hint("add --replace to overwrite it")
             }
             _ => failure,
         }
@@ -127,7 +157,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn profiles_are_files_of_their_owner() {
+    fn relative_paths_become_absolute() {
+        let here = std::env::current_dir().expect("a current directory").display().to_string();
+        for (name, given, stored) in [
+            ("ssl.truststore.location", "certs/ca.pem", format!("{here}/certs/ca.pem")),
+            ("ssl.keystore.location", "/etc/node.pem", "/etc/node.pem".to_owned()),
+            ("ssl.keystore.location", "", String::new()),
+            ("ssl.ca.location", "probe", "probe".to_owned()),
+            ("sasl.oauthbearer.token.endpoint.url", "file://token", format!("file://{here}/token")),
+            ("client.id", "certs/ca.pem", "certs/ca.pem".to_owned()),
+        ] {
+            let mut settings: Properties = [(name, given)].into_iter().collect();
+            make_paths_absolute(&mut settings).expect("valid");
+            assert_eq!(settings.get(name), Some(&*stored), "{name}={given}");
+        }
+    }
+
+    #[test]
+    fn profiles_are_private_files() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let folder = dir.path().join("profiles");
         assert_eq!(names(&folder).expect("none"), [""; 0]);
@@ -141,11 +188,11 @@ mod tests {
             fs::metadata(folder.join("prod.properties")).expect("a file").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         assert!(write(&folder, "prod", &prod, false).is_err());
-        write(&folder, "prod", &prod, true).expect("written anew");
+        write(&folder, "prod", &prod, true).expect("replaced");
         assert_eq!(of_production(&folder, "B:2"), Some("prod".to_owned()));
         assert_eq!(of_production(&folder, "c:3"), None);
         let missing = read(&folder, "prdo").expect_err("missing");
-        assert_eq!(missing.message(), "there is no profile prdo");
+        assert_eq!(missing.message(), "profile prdo does not exist");
         for name in ["", "../x", ".x", "a b"] {
             assert!(read(&folder, name).is_err(), "{name}");
         }

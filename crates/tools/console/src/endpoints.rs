@@ -3,11 +3,25 @@
 //!
 //! To add one, list it in the `ENDPOINTS` of its area with its parameters and its handler.
 
+mod access;
 mod cluster;
+mod configs;
+mod groups;
+mod links;
+mod pipes;
+mod schemas;
 
 use crate::endpoint::Endpoint;
 
-const AREAS: &[&[Endpoint]] = &[cluster::ENDPOINTS];
+const AREAS: &[&[Endpoint]] = &[
+    access::ENDPOINTS,
+    cluster::ENDPOINTS,
+    configs::ENDPOINTS,
+    groups::ENDPOINTS,
+    links::ENDPOINTS,
+    pipes::ENDPOINTS,
+    schemas::ENDPOINTS,
+];
 
 /// Looks up the endpoint at a path below `api/`.
 pub(crate) fn find(path: &str, is_change: bool) -> Option<&'static Endpoint> {

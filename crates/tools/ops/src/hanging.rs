@@ -14,25 +14,30 @@ use crate::shared::words;
 /// A producer with an open transaction in a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Open {
+    /// The partition.
     pub partition: TopicPartition,
+    /// The producer's state in that partition.
     pub producer: ActiveProducer,
 }
 
-/// Finds hanging transactions whose last record is older than `silent_since_ms`. Queries `broker`
+/// Finds hanging transactions whose last record is older than `idle_since_ms`. Queries `broker`
 /// if given, otherwise the partition leaders.
 pub async fn find(
     admin: &Admin,
     partitions: &[TopicPartition],
     broker: Option<BrokerId>,
-    silent_since_ms: i64,
+    idle_since_ms: i64,
 ) -> Result<Vec<Open>, Failure> {
     let mut open = Vec::new();
     for (partition, producers) in admin.active_producers(partitions, broker).await? {
         let producers = producers.map_err(|error| {
-            Failure::failed(format!("the producers of {partition}: {}", words(&error)))
+            Failure::failed(format!(
+                "cannot describe the producers of {partition}: {}",
+                words(&error)
+            ))
         })?;
         let silent = producers.into_iter().filter(|producer| {
-            producer.transaction_start.is_some() && producer.last_timestamp < silent_since_ms
+            producer.transaction_start.is_some() && producer.last_timestamp < idle_since_ms
         });
         open.extend(silent.map(|producer| Open { partition: partition.clone(), producer }));
     }
@@ -131,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_its_coordinator_names_does_not_hang() {
+    fn a_transaction_that_its_coordinator_lists_is_not_hanging() {
         let partition =
             |index| TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index));
         let open = |index, id| Open {

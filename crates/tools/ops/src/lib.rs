@@ -1,22 +1,30 @@
 //! Cluster operations that the command line and the console share, with typed reports.
 
+pub mod acls;
 pub mod archive;
 pub mod cluster;
+pub mod configs;
 pub mod diagnostics;
 pub mod failure;
 pub mod files;
 pub mod format;
+pub mod groups;
 pub mod hanging;
 pub mod json_record;
+pub mod links;
 pub mod measure;
 pub mod moment;
 pub mod pipes;
 pub mod registry;
 pub mod report;
+pub mod roles;
 pub mod schemas;
 pub mod search;
+pub mod security_audit;
 pub mod shared;
 pub mod slow;
 pub mod stop;
+pub mod subjects;
 pub mod text;
 pub mod throttle;
+pub mod transactions;

@@ -12,60 +12,69 @@ use keld_types::TopicName;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::failure::{Failure, Outcome};
+use crate::text::plural;
 
 /// The largest latency that the histogram can record.
-const TIME_MAX: Duration = Duration::from_secs(3600);
+const LATENCY_MAX: Duration = Duration::from_secs(3600);
 
 /// Maximum number of records awaiting an ack. The producer's buffer is the other limit.
-const UNDER_WAY_MAX: usize = 200_000;
+const IN_FLIGHT_MAX: usize = 200_000;
 
 /// Minimum size in bytes of the random text from which payloads are sliced.
-const LETTERS_MIN: usize = 1 << 20;
+const TEXT_BYTES_MIN: usize = 1 << 20;
 
 /// Record and byte counts with a latency histogram.
 #[derive(Clone, Debug)]
 pub struct Figures {
+    /// The number of records.
     pub records: u64,
+    /// The size of their keys and values.
     pub bytes: u64,
     /// Latencies in microseconds.
-    times: Histogram<u64>,
+    latencies: Histogram<u64>,
 }
 
 impl Default for Figures {
     fn default() -> Self {
-        let most = u64::try_from(TIME_MAX.as_micros()).unwrap_or(u64::MAX);
-        let times = Histogram::new_with_bounds(1, most, 3).expect("the bounds are in order");
-        Self { records: 0, bytes: 0, times }
+        let most = u64::try_from(LATENCY_MAX.as_micros()).unwrap_or(u64::MAX);
+        let latencies = Histogram::new_with_bounds(1, most, 3).expect("the bounds are in order");
+        Self { records: 0, bytes: 0, latencies }
     }
 }
 
 impl Figures {
+    /// Counts one record of `bytes` bytes.
     pub fn count(&mut self, bytes: usize) {
         self.records += 1;
         self.bytes += bytes as u64;
     }
 
+    /// Records one latency.
     pub fn time(&mut self, time: Duration) {
-        self.times.saturating_record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1));
+        self.latencies
+            .saturating_record(u64::try_from(time.as_micros()).unwrap_or(u64::MAX).max(1));
     }
 
+    /// Merges the statistics of another run.
     pub fn add(&mut self, other: &Self) {
         self.records += other.records;
         self.bytes += other.bytes;
-        self.times.add(&other.times).expect("both have the same bounds");
+        self.latencies.add(&other.latencies).expect("both have the same bounds");
     }
 
     /// The latency at quantile `part` in milliseconds, or `None` if there are no samples.
     pub fn quantile_ms(&self, part: f64) -> Option<f64> {
-        (!self.times.is_empty()).then(|| self.times.value_at_quantile(part) as f64 / 1000.0)
+        (!self.latencies.is_empty()).then(|| self.latencies.value_at_quantile(part) as f64 / 1000.0)
     }
 
+    /// The mean latency in milliseconds.
     pub fn mean_ms(&self) -> f64 {
-        self.times.mean() / 1000.0
+        self.latencies.mean() / 1000.0
     }
 
+    /// The maximum latency in milliseconds.
     pub fn max_ms(&self) -> f64 {
-        self.times.max() as f64 / 1000.0
+        self.latencies.max() as f64 / 1000.0
     }
 }
 
@@ -87,17 +96,19 @@ impl Tally {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Counts one record, with its latency if that was measured.
     pub fn add(&self, bytes: usize, time: Option<Duration>) {
         let mut counted = self.counted();
         let Counted { all, recent, .. } = &mut *counted;
-        for figures in [all, recent] {
-            figures.count(bytes);
+        for stats in [all, recent] {
+            stats.count(bytes);
             if let Some(time) = time {
-                figures.time(time);
+                stats.time(time);
             }
         }
     }
 
+    /// The statistics since the start.
     pub fn all(&self) -> Figures {
         self.counted().all.clone()
     }
@@ -112,7 +123,7 @@ impl Tally {
         let counted = self.counted();
         let Some(error) = counted.failure.clone() else { return Ok(()) };
         let Failure::Failed { message, hint } = error.into() else { return Err(Failure::Silent) };
-        let message = format!("{} records were not written: {message}", counted.failed);
+        let message = format!("failed to produce {}: {message}", plural(counted.failed, "record"));
         Err(Failure::Failed { message, hint })
     }
 }
@@ -127,7 +138,7 @@ pub struct Letters {
 impl Letters {
     /// Creates a generator for payloads of `size` bytes.
     pub fn new(random: &dyn Random, size: usize) -> Self {
-        let length = size.saturating_mul(2).max(LETTERS_MIN);
+        let length = size.saturating_mul(2).max(TEXT_BYTES_MIN);
         let mut text = Vec::with_capacity(length + 8);
         while text.len() < length {
             text.extend(random.next_u64().to_be_bytes().map(|byte| b'A' + byte % 26));
@@ -137,9 +148,9 @@ impl Letters {
 
     /// The payload of record `number`.
     pub fn value(&self, number: u64) -> Bytes {
-        let places = (self.text.len() - self.size).max(1) as u64;
+        let positions = (self.text.len() - self.size).max(1) as u64;
         // A prime stride makes consecutive records differ.
-        let at = usize::try_from(number.wrapping_mul(7919) % places).unwrap_or(0);
+        let at = usize::try_from(number.wrapping_mul(7919) % positions).unwrap_or(0);
         self.text.slice(at..at + self.size)
     }
 }
@@ -147,6 +158,7 @@ impl Letters {
 /// A producer workload.
 #[derive(Clone, Debug)]
 pub struct Load {
+    /// The topic to produce to.
     pub topic: TopicName,
     /// Records per second. `None` means unthrottled.
     pub rate: Option<f64>,
@@ -165,10 +177,10 @@ pub async fn produce(
     value: impl Fn(u64, Monotonic) -> Bytes,
 ) -> Outcome {
     let clock = &*env.clock;
-    let (sent, answers) = mpsc::channel(UNDER_WAY_MAX);
+    let (sent, deliveries) = mpsc::channel(IN_FLIGHT_MAX);
     let (over, end) = oneshot::channel::<()>();
-    let collecting = collect(Arc::clone(&env.clock), answers, tally.clone(), over);
-    env.spawn.spawn("collect answers", Box::pin(collecting));
+    let collecting = collect(Arc::clone(&env.clock), deliveries, tally.clone(), over);
+    env.spawn.spawn("collect acks", Box::pin(collecting));
     let began = clock.monotonic();
     for number in 0..load.records {
         if let Some(rate) = load.rate {
@@ -184,7 +196,7 @@ pub async fn produce(
         let record = ProducerRecord::new(load.topic.clone(), value(number, at));
         let bytes = record.value.as_ref().map_or(0, Bytes::len);
         let delivery = producer.send(record).await?;
-        if sent.send(Sent { delivery, at, bytes }).await.is_err() {
+        if sent.send(InFlight { delivery, at, bytes }).await.is_err() {
             break;
         }
     }
@@ -197,29 +209,29 @@ pub async fn produce(
 
 /// An in-flight record.
 #[derive(Debug)]
-struct Sent {
+struct InFlight {
     delivery: Delivery,
     at: Monotonic,
     bytes: usize,
 }
 
-async fn answer(sent: Sent) -> (Option<ClientError>, Monotonic, usize) {
+async fn await_ack(sent: InFlight) -> (Option<ClientError>, Monotonic, usize) {
     (sent.delivery.await.err(), sent.at, sent.bytes)
 }
 
 /// Records ack latencies. Runs concurrently with the sending task.
 async fn collect(
     clock: Arc<dyn Clock>,
-    mut sent: mpsc::Receiver<Sent>,
+    mut sent: mpsc::Receiver<InFlight>,
     tally: Tally,
     over: oneshot::Sender<()>,
 ) {
-    let mut under_way = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     let mut is_open = true;
-    while is_open || !under_way.is_empty() {
+    while is_open || !in_flight.is_empty() {
         tokio::select! {
             biased;
-            Some((failure, at, bytes)) = under_way.next() => match failure {
+            Some((failure, at, bytes)) = in_flight.next() => match failure {
                 None => tally.add(bytes, Some(clock.monotonic() - at)),
                 Some(error) => {
                     let mut counted = tally.counted();
@@ -228,7 +240,7 @@ async fn collect(
                 }
             },
             next = sent.recv(), if is_open => match next {
-                Some(sent) => under_way.push(answer(sent)),
+                Some(sent) => in_flight.push(await_ack(sent)),
                 None => is_open = false,
             },
         }
@@ -236,22 +248,22 @@ async fn collect(
     over.send(()).ok();
 }
 
-/// Consumes until `records` have arrived, the deadline passes, or nothing arrives for `patience`.
+/// Consumes until `records` have arrived, the deadline passes, or nothing arrives for `idle_timeout`.
 pub async fn consume(
     env: &Env,
     consumer: &mut Consumer,
     tally: &Tally,
-    (records, until, patience): (u64, Option<Monotonic>, Duration),
+    (records, until, idle_timeout): (u64, Option<Monotonic>, Duration),
 ) -> Outcome {
     let clock = &*env.clock;
-    let (mut read, mut heard) = (0, clock.monotonic());
+    let (mut read, mut last_received) = (0, clock.monotonic());
     while read < records {
         let found = consumer.poll(Duration::from_millis(100)).await?;
         let now = clock.monotonic();
         if !found.is_empty() {
-            heard = now;
+            last_received = now;
         }
-        if now - heard > patience || until.is_some_and(|until| now >= until) {
+        if now - last_received > idle_timeout || until.is_some_and(|until| now >= until) {
             break;
         }
         read += found.len() as u64;
@@ -268,23 +280,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_of_two_rounds_are_added() {
-        let mut figures = Figures::default();
-        assert_eq!(figures.quantile_ms(0.5), None);
+    fn statistics_of_two_rounds_are_merged() {
+        let mut stats = Figures::default();
+        assert_eq!(stats.quantile_ms(0.5), None);
         let mut other = Figures::default();
         for ms in 1..=50 {
-            figures.count(10);
-            figures.time(Duration::from_millis(ms));
+            stats.count(10);
+            stats.time(Duration::from_millis(ms));
             other.count(10);
             other.time(Duration::from_millis(ms + 50));
         }
-        figures.add(&other);
-        assert_eq!((figures.records, figures.bytes), (100, 1000));
-        let near =
-            |found: Option<f64>, wanted: f64| (found.expect("times") / wanted - 1.0).abs() < 0.01;
-        assert!(near(figures.quantile_ms(0.5), 50.0) && near(figures.quantile_ms(0.99), 99.0));
-        figures.time(Duration::MAX);
-        assert!(figures.max_ms() >= 3_600_000.0);
+        stats.add(&other);
+        assert_eq!((stats.records, stats.bytes), (100, 1000));
+        let near = |found: Option<f64>, wanted: f64| {
+            (found.expect("latencies") / wanted - 1.0).abs() < 0.01
+        };
+        assert!(near(stats.quantile_ms(0.5), 50.0) && near(stats.quantile_ms(0.99), 99.0));
+        stats.time(Duration::MAX);
+        assert!(stats.max_ms() >= 3_600_000.0);
     }
 
     #[test]

@@ -1,81 +1,171 @@
 //! Manages pipes, the built-in source and sink connectors.
 
+mod handle;
+mod status;
+mod trace;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use keld_client::{Client, ClientError};
-use keld_connect::{AllowedDirectories, KINDS, PipeStore, WorkerContext};
-use keld_env::Env;
-use keld_pipes::{Change, Classes, ConnectorTypes, Item, LookupTables, Pipe, Refused, State};
+use keld_client::Admin;
+use keld_pipes::Change;
+use serde::Serialize;
 
+pub use self::handle::{PipeRefusal, Pipes};
+pub use self::status::{
+    ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
+    SettingDoc, counts, explain, list,
+};
+pub use self::trace::{Trace, TraceStep, trace};
 use crate::failure::Failure;
+use crate::report::Done;
+use crate::text::shell_quote;
 
-/// The error of a rejected or failed pipe change.
-pub type PipeRefusal = Refused<ClientError>;
+/// How long `create` waits for a new pipe to start or fail.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The pipes of one cluster.
+/// A pipe to create.
 #[derive(Clone, Debug)]
-pub struct Pipes {
-    env: Env,
-    client: Client,
+pub struct NewPipe {
+    /// The pipe name.
+    pub name: String,
+    /// The settings, such as `source=http`.
+    pub settings: BTreeMap<String, String>,
+    /// Whether to replace an existing pipe of the same name.
+    pub replace: bool,
 }
 
-impl Pipes {
-    /// Opens the pipes of the cluster that `client` connects to. Sends no request.
-    pub fn open(env: &Env, client: Client) -> Self {
-        Self { env: env.clone(), client }
-    }
-
-    /// The available source and sink types.
-    pub fn kinds(&self) -> ConnectorTypes {
-        KINDS
-    }
-
-    /// Returns the pipe definitions and their status.
-    pub async fn state(&self) -> Result<State, ClientError> {
-        let mut store = PipeStore::new(&self.client);
-        store.catch_up(Duration::ZERO).await?;
-        Ok(store.state().clone())
-    }
-
-    /// Applies a change. Returns `false` if it had no effect.
-    pub async fn change(&self, change: Change) -> Result<bool, PipeRefusal> {
-        PipeStore::new(&self.client).change(&change, KINDS).await
-    }
-
-    /// Parses sample input with a pipe's source, at the time `now_ns` in nanoseconds.
-    pub fn sample(&self, pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
-        keld_connect::sample(pipe, bytes, now_ns)
-    }
-
-    /// Loads the current contents of the lookup topics that a pipe's transforms use.
-    pub async fn latest(&self, pipe: &Pipe) -> Result<LookupTables, String> {
-        keld_connect::latest(&self.client, pipe).await
-    }
-
-    /// Runs pipes in this process, as the host `name`, until `end` completes. Returns their final
-    /// status.
-    pub async fn run(
-        &self,
-        pipes: Vec<Pipe>,
-        classes: Classes,
-        name: String,
-        end: impl Future<Output = ()>,
-    ) -> State {
-        let (env, client) = (self.env.clone(), self.client.clone());
-        let context =
-            WorkerContext { env, client, name, folders: AllowedDirectories::Any, https: None };
-        let worker = keld_connect::start_standalone(&context, pipes, classes);
-        end.await;
-        worker.stop(&context).await;
-        worker.state(&context)
-    }
+/// Parses `KEY=VALUE` pairs. A later pair overrides an earlier one.
+pub fn parse_settings(pairs: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let settings = pairs.iter().map(|pair| {
+        let invalid = || Failure::usage(format!("-c {pair}: expected KEY=VALUE"));
+        let (key, value) = pair.split_once('=').ok_or_else(invalid)?;
+        Ok((key.trim().to_owned(), value.trim().to_owned()))
+    });
+    settings.collect()
 }
 
-impl From<PipeRefusal> for Failure {
-    fn from(refusal: PipeRefusal) -> Self {
-        match refusal {
-            PipeRefusal::Invalid(reason) => Self::failed(reason),
-            PipeRefusal::Failed(error) => error.into(),
+/// The result of creating a pipe.
+#[derive(Clone, Debug, Serialize)]
+pub struct Created {
+    /// One sentence about the pipe's state.
+    pub done: String,
+    /// [`NOT_RUNNING_HINT`] if no node started the pipe in time.
+    #[serde(skip)]
+    pub hint: Option<&'static str>,
+}
+
+/// Creates a pipe and waits for it to start, because most errors appear right after the start.
+pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
+    let NewPipe { name, settings, replace } = pipe;
+    let pipes = Pipes::of(admin);
+    let created = |state: &str| Created { done: format!("pipe {name} {state}"), hint: None };
+    let change = Change::Declare { name: name.clone(), settings, is_replaced: replace };
+    let is_changed = pipes.change(change).await.map_err(|refusal| {
+        let failure = Failure::from(refusal);
+        match failure.message().contains("already") {
+            true => failure.with_hint("add --replace to overwrite it"),
+            false => failure,
         }
+    })?;
+    if !is_changed {
+        return Ok(created("is unchanged"));
     }
+    let clock = &admin.client().env().clock;
+    let deadline = clock.monotonic() + START_TIMEOUT;
+    while clock.monotonic() < deadline {
+        let state = pipes.state().await?;
+        if state.pipes.get(&name).is_some_and(|pipe| pipe.is_paused) {
+            return Ok(created("was updated and is still paused"));
+        }
+        let statuses = status::statuses(&state, &name);
+        if let Some((node, status)) = statuses.iter().find(|(_, status)| status.state == "failed") {
+            let (reason, quoted) = (&status.reason, shell_quote(&name));
+            let message = format!("pipe {name} was created, but fails on {node}: {reason}");
+            return Err(Failure::failed(message).with_hint(format!(
+                "the nodes keep retrying; `keld pipe delete {quoted}` removes it"
+            )));
+        }
+        if let Some((node, status)) = statuses.iter().find(|(_, status)| status.state == "running")
+        {
+            return Ok(match &status.at[..] {
+                [] => created(&format!("runs on {node}")),
+                at => created(&format!("runs on {node} at {}", at.join(", "))),
+            });
+        }
+        clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;
+    }
+    Ok(Created { hint: Some(NOT_RUNNING_HINT), ..created("was created") })
+}
+
+/// Pauses a pipe.
+pub async fn pause(admin: &Admin, name: &str) -> Result<Done, Failure> {
+    Pipes::of(admin).change(Change::Pause(name.to_owned())).await?;
+    Ok(Done::new(format!("pipe {name} is paused")))
+}
+
+/// Resumes a paused pipe.
+pub async fn resume(admin: &Admin, name: &str) -> Result<Done, Failure> {
+    Pipes::of(admin).change(Change::Resume(name.to_owned())).await?;
+    Ok(Done::new(format!("pipe {name} is resumed")))
+}
+
+/// Deletes a pipe and keeps its topics.
+pub async fn delete(admin: &Admin, name: &str) -> Result<Done, Failure> {
+    Pipes::of(admin).change(Change::Delete(name.to_owned())).await?;
+    Ok(Done::new(format!("pipe {name} is deleted; its topics are kept")))
+}
+
+/// Replaces the criticality classes.
+pub async fn set_classes(
+    admin: &Admin,
+    settings: BTreeMap<String, String>,
+) -> Result<Done, Failure> {
+    Pipes::of(admin).change(Change::Classes(settings)).await?;
+    Ok(Done::new("the classes are updated"))
+}
+
+/// A criticality class and its settings.
+#[derive(Clone, Debug, Serialize)]
+pub struct ClassSummary {
+    class: String,
+    levels: Vec<String>,
+    acks: Option<String>,
+    durability: ClassSetting,
+    replicas: ClassSetting,
+    retention_ms: ClassSetting,
+    priority: ClassSetting,
+    overload: ClassSetting,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[serde(untagged)]
+enum ClassSetting {
+    Number(i64),
+    Text(String),
+}
+
+/// Lists the criticality classes.
+pub async fn classes(admin: &Admin) -> Result<Vec<ClassSummary>, Failure> {
+    let classes = Pipes::of(admin).state().await?.classes;
+    let settings = classes.settings();
+    let summaries = classes.iter().map(|class| {
+        let text = |name: &str| settings.get(&format!("{class}.{name}")).cloned();
+        let setting = |name: &str| {
+            let text = text(name).unwrap_or_default();
+            text.parse().map_or(ClassSetting::Text(text), ClassSetting::Number)
+        };
+        ClassSummary {
+            class: class.name.clone(),
+            levels: class.levels.clone(),
+            acks: text("acks"),
+            durability: setting("durability"),
+            replicas: setting("min.insync.replicas"),
+            retention_ms: setting("retention.ms"),
+            priority: setting("priority"),
+            overload: setting("overload"),
+        }
+    });
+    Ok(summaries.collect())
 }

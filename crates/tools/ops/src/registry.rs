@@ -50,6 +50,12 @@ impl SchemaRegistry {
         Self(Registry::start(env, client, ServerInfo::default()))
     }
 
+    /// Like `open`, but fails at once if no broker is reachable.
+    pub async fn connect(client: &Client) -> Result<Self, Failure> {
+        let env = client.env();
+        Ok(Self::open(env, Client::connect(env.clone(), client.config().clone()).await?))
+    }
+
     /// Lists the incompatibilities between two versions of a subject.
     pub async fn compare(
         &self,

@@ -1,4 +1,4 @@
-//! `keld bench`: measures throughput and latency. Two clusters are measured in alternating rounds,
+//! `keld bench`: measures throughput and latency. Two clusters are result in alternating rounds,
 //! so that both see the same machine conditions.
 
 mod report;
@@ -15,7 +15,7 @@ use keld_config::Properties;
 use keld_env::Env;
 use keld_types::{IsolationLevel, PartitionIndex, TopicName, TopicPartition};
 
-use self::report::Measured;
+use self::report::ClusterResult;
 use super::{Connect, Shown};
 use keld_kafka_tools::scripts::{apply_settings, compression, producer_config};
 use keld_ops::failure::{Failure, Outcome};
@@ -27,22 +27,22 @@ use keld_terminal::progress::rate;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  keld bench produce                                   # ten seconds, as fast as it goes
+  keld bench produce                                   # maximum throughput for ten seconds
   keld bench produce --size 100 -z lz4 -X acks=1
   keld bench consume --seconds 30
-  keld bench latency --rate 5000                       # from the producer to the consumer
-  keld bench latency -b one:9092 --against two:9092    # both by turns, side by side
+  keld bench latency --rate 5000                       # end-to-end latency
+  keld bench latency -b one:9092 --against two:9092    # compare two clusters
 
-A topic is made for the test and deleted at its end, unless -t names one.";
+A temporary topic is created and deleted afterwards, unless -t names one.";
 
 /// The number of rounds per cluster in a comparison.
-const TURNS: u32 = 3;
+const ROUNDS: u32 = 3;
 
 /// Interval between progress updates.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout for receiving any record.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The default rate of the latency test, in records per second.
 const LATENCY_RATE: f64 = 1_000.0;
@@ -53,11 +53,11 @@ const STAMP: usize = 8;
 #[derive(Debug, Subcommand)]
 pub(super) enum Bench {
     /// Measure produce throughput and ack latency.
-    Produce(Work),
+    Produce(Workload),
     /// Measure consume throughput. Produces the records first unless -t names a topic.
-    Consume(Work),
+    Consume(Workload),
     /// Measure end-to-end latency from producer to consumer.
-    Latency(Work),
+    Latency(Workload),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,7 +68,7 @@ enum Kind {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Work {
+pub(super) struct Workload {
     /// Use an existing topic. `produce` and `latency` append records to it.
     #[arg(short, long)]
     topic: Option<String>,
@@ -97,38 +97,38 @@ pub(super) struct Work {
 }
 
 impl Kind {
-    fn what(self) -> &'static str {
+    fn title(self) -> &'static str {
         match self {
-            Self::Produce => "records written",
-            Self::Consume => "records read",
-            Self::Latency => "records from producer to consumer",
+            Self::Produce => "produce throughput",
+            Self::Consume => "consume throughput",
+            Self::Latency => "end-to-end latency",
         }
     }
 }
 
 /// A cluster under test.
-struct Subject {
+struct Target {
     name: String,
     client: Client,
     topic: TopicName,
-    is_own_topic: bool,
-    figures: Figures,
+    is_temporary_topic: bool,
+    stats: Figures,
     elapsed: Duration,
 }
 
-impl Subject {
-    fn measured(&self) -> Measured {
-        let Figures { records, bytes, .. } = self.figures;
-        let quantile = |part| self.figures.quantile_ms(part);
-        Measured {
+impl Target {
+    fn result(&self) -> ClusterResult {
+        let Figures { records, bytes, .. } = self.stats;
+        let quantile = |part| self.stats.quantile_ms(part);
+        ClusterResult {
             cluster: self.name.clone(),
             records,
             bytes,
             seconds: self.elapsed.as_secs_f64().max(0.001),
-            times_ms: quantile(0.5)
+            latencies_ms: quantile(0.5)
                 .zip(quantile(0.99))
                 .zip(quantile(0.999))
-                .map(|((half, most), nearly_all)| [half, most, nearly_all, self.figures.max_ms()]),
+                .map(|((p50, p99), p999)| [p50, p99, p999, self.stats.max_ms()]),
         }
     }
 }
@@ -148,46 +148,46 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Bench) -> Outco
         configs.push(ClientConfig { bootstrap, ..config });
     }
     let mut stop = Stop::on_signals(env)?;
-    let mut subjects = Vec::new();
+    let mut targets = Vec::new();
     let mut outcome = Ok(());
     for config in configs {
         match prepare(env, config, &work).await {
-            Ok(subject) => subjects.push(subject),
+            Ok(target) => targets.push(target),
             Err(failure) => outcome = outcome.and(Err(failure)),
         }
     }
     if outcome.is_ok() {
-        let course = Course { env, kind, work: &work, settings: &settings };
+        let benchmark = Benchmark { env, kind, work: &work, settings: &settings };
         outcome = tokio::select! {
-            outcome = course.all(console, &mut subjects) => outcome,
+            outcome = benchmark.all(console, &mut targets) => outcome,
             // Report the partial results.
             () = stop.wished() => Ok(()),
         };
     }
     console.clear_status();
-    for subject in subjects.iter().filter(|subject| subject.is_own_topic) {
-        let admin = Admin::new(subject.client.clone());
-        if let Err(error) = admin.delete_topics(std::slice::from_ref(&subject.topic)).await {
-            console.error(format!("warning: topic {} is left: {error}", subject.topic));
+    for target in targets.iter().filter(|target| target.is_temporary_topic) {
+        let admin = Admin::new(target.client.clone());
+        if let Err(error) = admin.delete_topics(std::slice::from_ref(&target.topic)).await {
+            console.error(format!("warning: cannot delete topic {}: {error}", target.topic));
         }
     }
     outcome?;
-    let results: Vec<Measured> = subjects.iter().map(Subject::measured).collect();
+    let results: Vec<ClusterResult> = targets.iter().map(Target::result).collect();
     let (size, seconds) = (work.size, work.seconds);
     report::print(
         console,
         &results,
-        &format!("{}, {size} bytes each, {seconds} s", kind.what()),
+        &format!("{}, {size}-byte records, {seconds} s", kind.title()),
         work.shown.form(),
     );
     Ok(())
 }
 
 /// Connects and creates the temporary topic if none was given.
-async fn prepare(env: &Env, config: ClientConfig, work: &Work) -> Result<Subject, Failure> {
+async fn prepare(env: &Env, config: ClientConfig, work: &Workload) -> Result<Target, Failure> {
     let name = config.bootstrap.first().map(ToString::to_string).unwrap_or_default();
     let client = Client::connect(env.clone(), config).await?;
-    let (topic, is_own_topic) = match &work.topic {
+    let (topic, is_temporary_topic) = match &work.topic {
         Some(topic) => (topic_name(topic)?, false),
         None => {
             let topic = TopicName::new(format!("keld-bench-{:08x}", env.random.next_u64() >> 32));
@@ -200,57 +200,58 @@ async fn prepare(env: &Env, config: ClientConfig, work: &Work) -> Result<Subject
         }
     };
     // Wait for a newly created topic to appear in the metadata.
-    client.topic(&topic, is_own_topic).await?;
-    let (figures, elapsed) = (Figures::default(), Duration::ZERO);
-    Ok(Subject { name, client, topic, is_own_topic, figures, elapsed })
+    client.topic(&topic, is_temporary_topic).await?;
+    let (stats, elapsed) = (Figures::default(), Duration::ZERO);
+    Ok(Target { name, client, topic, is_temporary_topic, stats, elapsed })
 }
 
-struct Course<'a> {
+struct Benchmark<'a> {
     env: &'a Env,
     kind: Kind,
-    work: &'a Work,
+    work: &'a Workload,
     settings: &'a Properties,
 }
 
-impl Course<'_> {
-    async fn all(&self, console: &mut Terminal, subjects: &mut [Subject]) -> Outcome {
-        let turns = if subjects.len() > 1 { TURNS } else { 1 };
-        let time = Duration::from_secs(self.work.seconds.into()) / turns;
+impl Benchmark<'_> {
+    async fn all(&self, console: &mut Terminal, targets: &mut [Target]) -> Outcome {
+        let rounds = if targets.len() > 1 { ROUNDS } else { 1 };
+        let time = Duration::from_secs(self.work.seconds.into()) / rounds;
         if self.kind == Kind::Consume {
-            for subject in subjects.iter().filter(|subject| subject.is_own_topic) {
+            for target in targets.iter().filter(|target| target.is_temporary_topic) {
                 let tally = Tally::default();
-                let work = self.write(subject, &tally, time * turns);
-                self.watched(console, &format!("{}: writing", subject.name), &tally, work).await?;
+                let work = self.write(target, &tally, time * rounds);
+                self.with_progress(console, &format!("{}: writing", target.name), &tally, work)
+                    .await?;
             }
         }
-        for _ in 0..turns {
-            for subject in &mut *subjects {
+        for _ in 0..rounds {
+            for target in &mut *targets {
                 let tally = Tally::default();
                 let began = self.env.clock.monotonic();
-                let name = subject.name.clone();
+                let name = target.name.clone();
                 match self.kind {
                     Kind::Produce => {
-                        let work = self.write(subject, &tally, time);
-                        self.watched(console, &name, &tally, work).await?;
+                        let work = self.write(target, &tally, time);
+                        self.with_progress(console, &name, &tally, work).await?;
                     }
                     Kind::Consume => {
-                        let work = self.read(subject, &tally, time);
-                        self.watched(console, &name, &tally, work).await?;
+                        let work = self.read(target, &tally, time);
+                        self.with_progress(console, &name, &tally, work).await?;
                     }
                     Kind::Latency => {
-                        let work = self.both(subject, &tally, time);
-                        self.watched(console, &name, &tally, work).await?;
+                        let work = self.end_to_end(target, &tally, time);
+                        self.with_progress(console, &name, &tally, work).await?;
                     }
                 }
-                subject.figures.add(&tally.all());
-                subject.elapsed += self.env.clock.monotonic() - began;
+                target.stats.add(&tally.all());
+                target.elapsed += self.env.clock.monotonic() - began;
             }
         }
         Ok(())
     }
 
     /// Shows live statistics while `work` runs.
-    async fn watched(
+    async fn with_progress(
         &self,
         console: &mut Terminal,
         name: &str,
@@ -259,27 +260,27 @@ impl Course<'_> {
     ) -> Outcome {
         let mut work = pin!(work);
         let clock = &*self.env.clock;
-        let mut looked = clock.monotonic();
+        let mut last_update = clock.monotonic();
         loop {
             tokio::select! {
                 biased;
                 outcome = &mut work => return outcome,
-                () = clock.sleep_until(looked + LOOK_INTERVAL) => {}
+                () = clock.sleep_until(last_update + PROGRESS_INTERVAL) => {}
             }
             let now = clock.monotonic();
-            let figures = tally.take_recent();
-            let a_second = figures.records as f64 / (now - looked).as_secs_f64();
-            let times = match (figures.quantile_ms(0.5), figures.quantile_ms(0.99)) {
-                (Some(half), Some(most)) => format!(", p50 {half:.2} ms, p99 {most:.2} ms"),
+            let stats = tally.take_recent();
+            let per_second = stats.records as f64 / (now - last_update).as_secs_f64();
+            let times = match (stats.quantile_ms(0.5), stats.quantile_ms(0.99)) {
+                (Some(p50), Some(p99)) => format!(", p50 {p50:.2} ms, p99 {p99:.2} ms"),
                 _ => String::new(),
             };
-            let bytes = rate(figures.bytes, now - looked);
-            console.status(&format!("{name}: {a_second:.0} records/s, {bytes}{times}"));
-            looked = now;
+            let bytes = rate(stats.bytes, now - last_update);
+            console.status(&format!("{name}: {per_second:.0} records/s, {bytes}{times}"));
+            last_update = now;
         }
     }
 
-    fn producer(&self, subject: &Subject, linger: Option<&str>) -> Result<Producer, Failure> {
+    fn producer(&self, target: &Target, linger: Option<&str>) -> Result<Producer, Failure> {
         let mut settings = self.settings.clone();
         if let Some(linger) = linger.filter(|_| !settings.contains("linger.ms")) {
             settings.set("linger.ms", linger);
@@ -288,35 +289,35 @@ impl Course<'_> {
         if !settings.contains("compression.type") {
             config.compression = compression(&self.work.compression)?;
         }
-        Ok(Producer::new(&subject.client, config)?)
+        Ok(Producer::new(&target.client, config)?)
     }
 
-    fn consumer(&self, subject: &Subject) -> Result<Consumer, Failure> {
+    fn consumer(&self, target: &Target) -> Result<Consumer, Failure> {
         let mut config = ConsumerConfig { poll_records_max: 10_000, ..ConsumerConfig::default() };
         apply_settings(&mut config, self.settings)?;
-        Ok(Consumer::new(&subject.client, config)?)
+        Ok(Consumer::new(&target.client, config)?)
     }
 
-    fn load(&self, subject: &Subject, rate: Option<f64>, time: Duration) -> Load {
+    fn load(&self, target: &Target, rate: Option<f64>, time: Duration) -> Load {
         let until = Some(self.env.clock.monotonic() + time);
-        Load { topic: subject.topic.clone(), rate, records: u64::MAX, until }
+        Load { topic: target.topic.clone(), rate, records: u64::MAX, until }
     }
 
-    async fn write(&self, subject: &Subject, tally: &Tally, time: Duration) -> Outcome {
-        let letters = Letters::new(&*self.env.random, self.work.size as usize);
-        let producer = self.producer(subject, None)?;
+    async fn write(&self, target: &Target, tally: &Tally, time: Duration) -> Outcome {
+        let payloads = Letters::new(&*self.env.random, self.work.size as usize);
+        let producer = self.producer(target, None)?;
         // The data for `consume` is written unthrottled.
         let rate = self.work.rate.filter(|_| self.kind == Kind::Produce).map(f64::from);
-        let load = self.load(subject, rate, time);
-        produce(self.env, &producer, &load, tally, |number, _| letters.value(number)).await
+        let load = self.load(target, rate, time);
+        produce(self.env, &producer, &load, tally, |number, _| payloads.value(number)).await
     }
 
-    async fn read(&self, subject: &Subject, tally: &Tally, time: Duration) -> Outcome {
-        let mut consumer = self.consumer(subject)?;
-        let partitions = partitions(subject).await?;
+    async fn read(&self, target: &Target, tally: &Tally, time: Duration) -> Outcome {
+        let mut consumer = self.consumer(target)?;
+        let partitions = partitions(target).await?;
         consumer.assign(partitions.iter().cloned())?;
         let ends = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest));
-        let admin = Admin::new(subject.client.clone());
+        let admin = Admin::new(target.client.clone());
         let ends = admin.list_offsets(&ends.collect(), IsolationLevel::default()).await?;
         let mut all = 0;
         for (partition, end) in ends {
@@ -324,36 +325,36 @@ impl Course<'_> {
             all += u64::try_from(end?.offset.get()).unwrap_or(0);
         }
         if all == 0 {
-            return Err(Failure::failed(format!("topic {} has no records", subject.topic))
-                .with_hint("leave -t out: then some are written first"));
+            return Err(Failure::failed(format!("topic {} has no records", target.topic))
+                .with_hint("omit -t to produce records to a temporary topic first"));
         }
         let until = Some(self.env.clock.monotonic() + time);
-        consume(self.env, &mut consumer, tally, (all, until, SILENCE_MAX)).await
+        consume(self.env, &mut consumer, tally, (all, until, RECEIVE_TIMEOUT)).await
     }
 
     /// Produces at a fixed rate and records the end-to-end latency of each record.
-    async fn both(&self, subject: &Subject, tally: &Tally, time: Duration) -> Outcome {
+    async fn end_to_end(&self, target: &Target, tally: &Tally, time: Duration) -> Outcome {
         let clock = &*self.env.clock;
-        let letters = Letters::new(&*self.env.random, self.work.size as usize - STAMP);
-        let producer = self.producer(subject, Some("0"))?;
-        let mut consumer = self.consumer(subject)?;
-        let partitions = partitions(subject).await?;
+        let payloads = Letters::new(&*self.env.random, self.work.size as usize - STAMP);
+        let producer = self.producer(target, Some("0"))?;
+        let mut consumer = self.consumer(target)?;
+        let partitions = partitions(target).await?;
         consumer.assign(partitions.iter().cloned())?;
         for partition in &partitions {
             consumer.seek_to(partition, OffsetSpec::Latest)?;
             consumer.position(partition).await?;
         }
         let rate = self.work.rate.map_or(LATENCY_RATE, f64::from);
-        let load = self.load(subject, Some(rate), time);
+        let load = self.load(target, Some(rate), time);
         let sent = Tally::default();
         let value = |number, at: Duration| {
             let stamp = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX);
-            [&stamp.to_be_bytes()[..], &letters.value(number)].concat().into()
+            [&stamp.to_be_bytes()[..], &payloads.value(number)].concat().into()
         };
         let writing = produce(self.env, &producer, &load, &sent, value);
         let mut writing = pin!(writing);
         let (mut read, mut is_over) = (0, false);
-        let mut heard = clock.monotonic();
+        let mut last_received = clock.monotonic();
         while !is_over || read < sent.all().records {
             let records = tokio::select! {
                 biased;
@@ -366,9 +367,9 @@ impl Course<'_> {
             };
             let now = clock.monotonic();
             if !records.is_empty() {
-                heard = now;
-            } else if now - heard > SILENCE_MAX {
-                return Err(Failure::failed("records were written and do not come back")
+                last_received = now;
+            } else if now - last_received > RECEIVE_TIMEOUT {
+                return Err(Failure::failed("the consumer did not receive the produced records")
                     .with_hint("see `keld cluster health`"));
             }
             read += records.len() as u64;
@@ -383,9 +384,9 @@ impl Course<'_> {
     }
 }
 
-async fn partitions(subject: &Subject) -> Result<Vec<TopicPartition>, Failure> {
-    let topic = subject.client.topic(&subject.topic, false).await?;
+async fn partitions(target: &Target) -> Result<Vec<TopicPartition>, Failure> {
+    let topic = target.client.topic(&target.topic, false).await?;
     let indexes = topic.partitions.iter().map(|partition| partition.index);
-    let name = |index: PartitionIndex| TopicPartition::new(subject.topic.clone(), index);
+    let name = |index: PartitionIndex| TopicPartition::new(target.topic.clone(), index);
     Ok(indexes.map(name).collect())
 }

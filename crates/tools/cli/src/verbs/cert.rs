@@ -25,7 +25,7 @@ Examples:
   keld cert --host broker-1.example.com --host 10.0.0.7 --dir broker-1
   keld cert --client anna --client billing
 
-Kafka's own programs need ssl.truststore.type=PEM and ssl.keystore.type=PEM beside these files.";
+To use these files with Kafka's Java clients, set ssl.truststore.type=PEM and ssl.keystore.type=PEM.";
 
 /// Maximum certificate validity: 100 years.
 const DAYS_MAX: u32 = 36_500;
@@ -49,12 +49,12 @@ pub(super) struct Cert {
 }
 
 pub(super) fn run(console: &mut Terminal, env: &Env, verb: Cert) -> Outcome {
-    const KEYSTORE: &str = "its ssl.keystore.location";
+    const KEYSTORE: &str = "ssl.keystore.location";
     let Cert { dir, mut host, client, days, shown } = verb;
     fs::create_dir_all(&dir).map_err(|error| failed(&dir, &error))?;
     let random = SystemRandom::new();
     let signer = Signer::open(&dir, env.clock.wall_ms(), &random)?;
-    let mut rows = vec![(dir.join("ca.pem"), "the authority", "ssl.truststore.location of all")];
+    let mut rows = vec![(dir.join("ca.pem"), "CA certificate", "ssl.truststore.location")];
     // Adding a client certificate does not replace the node's.
     if host.is_empty() && (client.is_empty() || !dir.join("node.pem").exists()) {
         host = ["localhost", "127.0.0.1", "::1"].map(str::to_owned).to_vec();
@@ -62,15 +62,17 @@ pub(super) fn run(console: &mut Terminal, env: &Env, verb: Cert) -> Outcome {
     if let Some(first) = host.first() {
         let path = dir.join("node.pem");
         signer.certify(&path, first, &host, days)?;
-        rows.push((path, "key and certificate of a node", KEYSTORE));
+        rows.push((path, "node key and certificate", KEYSTORE));
     }
     for name in &client {
         if name.is_empty() || name.contains(['/', '\0']) || ["ca", "node"].contains(&&**name) {
-            return Err(Failure::usage(format!("--client {name}: choose another name")));
+            return Err(Failure::usage(format!(
+                "--client {name}: the name must not be empty, `ca` or `node`, or contain `/`"
+            )));
         }
         let path = dir.join(format!("{name}.pem"));
         signer.certify(&path, name, &[], days)?;
-        rows.push((path, "key and certificate of a client", KEYSTORE));
+        rows.push((path, "client key and certificate", KEYSTORE));
     }
     let mut table = Rows::new(&["file", "what it is", "option"]);
     for (path, what, option) in rows {

@@ -1,46 +1,45 @@
 //! `keld pipe`: manages pipes, the built-in source and sink connectors.
 
 mod preview;
-mod status;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use keld_env::Env;
-use keld_pipes::{Change, Classes, Pipe};
+use keld_pipes::{Classes, Pipe};
 use serde_json::json;
 
 use super::{Connect, Shown};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::pipes::Pipes;
+use keld_ops::moment;
+use keld_ops::pipes::{self, ClassCounts, Explanation, NewPipe, PipeDetails, Pipes};
 use keld_ops::stop::Stop;
 use keld_terminal::console::Terminal;
-use keld_terminal::output::{Form, Rows};
+use keld_terminal::output::{Form, Rows, print_list};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
   keld pipe create web -c source=http                # POST events to 127.0.0.1:8088
-  keld pipe create shop.properties                   # the same by a file
+  keld pipe create shop.properties                   # settings from a file
   keld pipe list
-  keld pipe explain web                              # how it does, and what is wrong
-  keld pipe explain syslog                           # what a source or sink can be told
-  keld pipe test shop.properties < sample.json       # what each step makes of a sample
-  keld pipe run logs.properties                      # here, where the files are, not on the brokers
+  keld pipe explain web                              # status and errors on each node
+  keld pipe explain syslog                           # settings of a source or sink type
+  keld pipe test shop.properties < sample.json       # output of each transform for a sample
+  keld pipe run logs.properties                      # run locally instead of on the brokers
 
-docs/events.md has recipes for programs, machines and databases.";
+docs/events.md has recipes for applications, hosts and databases.";
 
 const CREATE_EXAMPLES: &str = "\
-A file has a line for each setting:
-  source=http                       what brings events: http, file, syslog, otlp, postgres, generate
-  source.listen=127.0.0.1:8088      and its settings
-  to=shop-{class}                   the topic; critical, normal or debug stands for {class}
-  step.1=filter .level != trace     rename, project, remove, mask, key, enrich, route and class are steps, too
+The file has one setting per line:
+  source=http                       the source: http, file, syslog, otlp, postgres, generate
+  source.listen=127.0.0.1:8088      a source setting
+  to=shop-{class}                   the topic; {class} is critical, normal or debug
+  step.1=filter .level != trace     a transform: also rename, project, remove, mask, key, enrich, route, class
 
-  from=orders                       or out of topics
-  sink=http                         to what takes records: table, postgres, opensearch, file, http
+  from=orders                       or read from topics
+  sink=http                         the sink: table, postgres, opensearch, file, http
   sink.url=https://example.com/in";
 
 #[derive(Debug, Subcommand)]
@@ -71,7 +70,7 @@ pub(super) enum PipeVerb {
     /// Delete a pipe. Its topics are kept.
     Delete(One),
     /// Run a pipe on sample input and show each transform's output. Only `enrich` needs a cluster.
-    Test(Box<preview::Trial>),
+    Test(Box<preview::TestArgs>),
     /// Run pipes in this process instead of on the brokers, for example to tail local files.
     Run(Run),
     /// Show the criticality classes, or set them from a file.
@@ -130,12 +129,8 @@ pub(super) struct Run {
     shown: Shown,
 }
 
-/// How long `create` waits for a new pipe to start or fail.
-const START_TIMEOUT: Duration = Duration::from_secs(10);
-const LOOK: Duration = Duration::from_millis(100);
-
 /// Resolves the arguments to a pipe name and its settings.
-fn declared(
+fn definition(
     file: &str,
     settings: &[String],
     may_be_file: bool,
@@ -149,17 +144,12 @@ fn declared(
             (name, files::properties(Some(file))?.as_map().clone())
         }
         false if settings.is_empty() => {
-            return Err(Failure::failed(format!("there is no file {file}"))
-                .with_hint("write one, or give a name and settings: -c source=http"));
+            return Err(Failure::failed(format!("file {file} does not exist"))
+                .with_hint("create it, or pass a pipe name with settings: -c source=http"));
         }
         false => (file.to_owned(), BTreeMap::new()),
     };
-    for setting in settings {
-        let (key, value) = setting
-            .split_once('=')
-            .ok_or_else(|| Failure::usage(format!("-c {setting}: write KEY=VALUE")))?;
-        all.insert(key.trim().to_owned(), value.trim().to_owned());
-    }
+    all.extend(pipes::parse_settings(settings)?);
     Ok((name, all))
 }
 
@@ -170,173 +160,148 @@ fn read(
     settings: &[String],
     classes: &Classes,
 ) -> Result<Pipe, Failure> {
-    let (name, settings) = declared(file, settings, true)?;
+    let (name, settings) = definition(file, settings, true)?;
     let pipe = Pipe::parse(&name, &settings, pipes.kinds());
     let pipe = pipe.and_then(|pipe| pipe.check_classes(classes).map(|()| pipe));
     pipe.map_err(|reason| Failure::failed(format!("{file}: {reason}")))
 }
 
 pub(super) async fn run(console: &mut Terminal, env: &Env, verb: PipeVerb) -> Outcome {
-    let known = |connect: &Connect| {
-        let admin = connect.admin(env)?;
-        Ok::<_, Failure>((Pipes::open(env, admin.client().clone()), admin))
-    };
     match verb {
-        PipeVerb::Create(create) => {
-            let (pipes, _) = known(&create.connect)?;
-            self::create(console, env, &pipes, create).await
+        PipeVerb::Create(Create { pipe, settings, named, replace, connect, shown }) => {
+            let admin = connect.admin(env)?;
+            let (name, settings) = definition(&pipe, &settings, !named)?;
+            let created = pipes::create(&admin, NewPipe { name, settings, replace }).await?;
+            shown.done(console, &created.done);
+            if let Some(hint) = created.hint {
+                console.error(hint);
+            }
         }
         PipeVerb::List { connect, shown } => {
-            let (pipes, admin) = known(&connect)?;
-            status::list(console, &pipes, &admin, shown.form()).await
+            let summaries = pipes::list(&connect.admin(env)?).await?;
+            if summaries.is_empty() && shown.form() == Form::Table {
+                console.line("there are no pipes; see `keld pipe create --help`");
+            } else {
+                let columns =
+                    ["pipe", "from", "to", "state", "written", "shed", "errors", "what_is_wrong"];
+                print_list(console, shown.form(), &columns, &summaries);
+            }
         }
         PipeVerb::Explain { name, connect, shown } => {
-            let (pipes, admin) = known(&connect)?;
-            status::explain(console, &pipes, &admin, &name, shown.form()).await
+            let explanation = pipes::explain(&connect.admin(env)?, &name).await?;
+            print_explanation(console, env, shown.form(), &explanation);
         }
-        PipeVerb::Pause(one) => {
-            let (pipes, _) = known(&one.connect)?;
-            let (name, said) = (one.pipe.clone(), format!("pipe {} is paused", one.pipe));
-            change(console, &pipes, Change::Pause(name), &one.shown, &said).await
+        PipeVerb::Pause(One { pipe, connect, shown }) => {
+            shown.done(console, &pipes::pause(&connect.admin(env)?, &pipe).await?.done);
         }
-        PipeVerb::Resume(one) => {
-            let (pipes, _) = known(&one.connect)?;
-            let (name, said) = (one.pipe.clone(), format!("pipe {} goes on", one.pipe));
-            change(console, &pipes, Change::Resume(name), &one.shown, &said).await
+        PipeVerb::Resume(One { pipe, connect, shown }) => {
+            shown.done(console, &pipes::resume(&connect.admin(env)?, &pipe).await?.done);
         }
-        PipeVerb::Delete(one) => {
-            one.connect.confirm(console, &format!("delete pipe {}", one.pipe))?;
-            let (pipes, _) = known(&one.connect)?;
-            let said = format!("pipe {} is deleted; its topics stay", one.pipe);
-            change(console, &pipes, Change::Delete(one.pipe), &one.shown, &said).await
+        PipeVerb::Delete(One { pipe, connect, shown }) => {
+            connect.confirm(console, &format!("delete pipe {pipe}"))?;
+            shown.done(console, &pipes::delete(&connect.admin(env)?, &pipe).await?.done);
         }
-        PipeVerb::Test(trial) => preview::run(console, env, *trial).await,
-        PipeVerb::Run(run) => {
-            let (pipes, admin) = known(&run.connect)?;
-            // Fail fast if no broker is reachable.
-            admin.describe_cluster(false).await?;
-            self::run_here(console, env, pipes, run).await
+        PipeVerb::Test(args) => preview::run(console, env, *args).await?,
+        PipeVerb::Run(args) => run_locally(console, env, args).await?,
+        PipeVerb::Classes { file: Some(file), connect, shown } => {
+            let settings = files::properties(Some(&file))?.as_map().clone();
+            shown.done(console, &pipes::set_classes(&connect.admin(env)?, settings).await?.done);
         }
-        PipeVerb::Classes { file, connect, shown } => {
-            let (pipes, _) = known(&connect)?;
-            if let Some(file) = file {
-                let settings = files::properties(Some(&file))?.as_map().clone();
-                let said = "the classes are as the file says";
-                return change(console, &pipes, Change::Classes(settings), &shown, said).await;
-            }
-            classes(console, &pipes.state().await?.classes, shown.form());
-            Ok(())
+        PipeVerb::Classes { file: None, connect, shown } => {
+            let classes = pipes::classes(&connect.admin(env)?).await?;
+            let columns = [
+                "class",
+                "levels",
+                "acks",
+                "durability",
+                "replicas",
+                "retention_ms",
+                "priority",
+                "overload",
+            ];
+            print_list(console, shown.form(), &columns, &classes);
         }
     }
-}
-
-async fn change(
-    console: &mut Terminal,
-    pipes: &Pipes,
-    change: Change,
-    shown: &Shown,
-    said: &str,
-) -> Outcome {
-    pipes.change(change).await?;
-    shown.done(console, said);
     Ok(())
 }
 
-fn classes(console: &mut Terminal, classes: &Classes, form: Form) {
-    let settings = classes.settings();
-    let mut rows = Rows::new(&[
-        "class",
-        "levels",
-        "acks",
-        "durability",
-        "replicas",
-        "retention_ms",
-        "priority",
-        "overload",
-    ]);
-    for class in classes.iter() {
-        let of = |name: &str| {
-            let value = settings.get(&format!("{class}.{name}")).cloned().unwrap_or_default();
-            value.parse::<i64>().map_or_else(|_| json!(value), |number| json!(number))
-        };
-        let acks = json!(settings.get(&format!("{class}.acks")));
-        rows.push(vec![
-            json!(class.name),
-            json!(class.levels),
-            acks,
-            of("durability"),
-            of("min.insync.replicas"),
-            of("retention.ms"),
-            of("priority"),
-            of("overload"),
-        ]);
-    }
-    rows.print(console, form);
-}
-
-async fn create(console: &mut Terminal, env: &Env, pipes: &Pipes, create: Create) -> Outcome {
-    let (name, settings) = declared(&create.pipe, &create.settings, !create.named)?;
-    let change = Change::Declare { name: name.clone(), settings, is_replaced: create.replace };
-    let is_new = pipes.change(change).await.map_err(|refusal| {
-        let failure = Failure::from(refusal);
-        match failure.message().contains("already") {
-            true => failure.with_hint("--replace makes it what is asked for"),
-            false => failure,
-        }
-    })?;
-    if !is_new {
-        create.shown.done(console, &format!("pipe {name} is as it was"));
-        return Ok(());
-    }
-    // Most errors appear right after the start.
-    let until = env.clock.monotonic() + START_TIMEOUT;
-    while env.clock.monotonic() < until {
-        let state = pipes.state().await?;
-        if state.pipes.get(&name).is_some_and(|pipe| pipe.is_paused) {
-            create.shown.done(console, &format!("pipe {name} is changed, and still paused"));
-            return Ok(());
-        }
-        let statuses = status::statuses(&state, &name);
-        if let Some((node, status)) = statuses.iter().find(|(_, status)| status.state == "failed") {
-            return Err(Failure::failed(format!(
-                "pipe {name} is declared, and fails on {node}: {}",
-                status.reason
-            ))
-            .with_hint(format!("nodes go on trying; `keld pipe delete {name}` takes it back")));
-        }
-        if let Some((node, status)) = statuses.iter().find(|(_, status)| status.state == "running")
-        {
-            let at = match &status.at[..] {
-                [] => String::new(),
-                at => format!(" at {}", at.join(", ")),
-            };
-            create.shown.done(console, &format!("pipe {name} runs on {node}{at}"));
-            return Ok(());
-        }
-        env.clock.sleep_until(env.clock.monotonic() + LOOK).await;
-    }
-    create.shown.done(console, &format!("pipe {name} is declared"));
-    console.error(status::NOBODY);
-    Ok(())
-}
-
-async fn run_here(console: &mut Terminal, env: &Env, pipes: Pipes, run: Run) -> Outcome {
+async fn run_locally(console: &mut Terminal, env: &Env, run: Run) -> Outcome {
+    let admin = run.connect.admin(env)?;
+    // Fail fast if no broker is reachable.
+    admin.describe_cluster(false).await?;
+    let pipes = Pipes::of(&admin);
     let mut stop = Stop::on_signals(env)?;
     let classes = pipes.state().await?.classes;
     let files = run.files.iter();
-    let own = files.map(|file| read(&pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;
-    let names: Vec<&str> = own.iter().map(|pipe| &*pipe.name).collect();
-    let machine = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let name = run.name.unwrap_or_else(|| machine().trim().to_owned());
-    let is_good = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
-    if name.is_empty() || !name.chars().all(is_good) {
+    let local =
+        files.map(|file| read(&pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;
+    let names: Vec<&str> = local.iter().map(|pipe| &*pipe.name).collect();
+    let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let name = run.name.unwrap_or_else(|| host_name().trim().to_owned());
+    let is_valid = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    if name.is_empty() || !name.chars().all(is_valid) {
         return Err(Failure::usage(
-            "--name has to say what this machine is called, in letters, digits, . _ -",
+            "--name must be a host name of letters, digits, `.`, `_` and `-`",
         ));
     }
-    console.error(format!("{} run here as {name}; Ctrl-C ends them", names.join(", ")));
+    console.error(format!("running {} locally as {name}; press Ctrl-C to stop", names.join(", ")));
     let end = async move { stop.wished().await };
-    let state = pipes.run(own, classes, name, end).await;
-    status::counts(&state).print(console, run.shown.form());
+    let state = pipes.run(local, classes, name, end).await;
+    print_counts(console, run.shown.form(), &pipes::counts(&state));
     Ok(())
+}
+
+fn print_counts(console: &mut Terminal, form: Form, counts: &[ClassCounts]) {
+    let columns = ["pipe", "node", "class", "written", "filtered", "sampled", "shed", "errors"];
+    print_list(console, form, &columns, counts);
+}
+
+fn print_explanation(console: &mut Terminal, env: &Env, form: Form, explanation: &Explanation) {
+    match explanation {
+        Explanation::Pipe(details) if form == Form::Json => console.report(details),
+        Explanation::Pipe(details) => print_details(console, env, details),
+        Explanation::Connectors(docs) => {
+            for doc in docs {
+                if form == Form::Table {
+                    console.line(format!("{}\n", doc.title));
+                }
+                print_list(console, form, &["setting", "default", "what_it_is"], &doc.settings);
+            }
+        }
+    }
+}
+
+fn print_details(console: &mut Terminal, env: &Env, details: &PipeDetails) {
+    let PipeDetails { pipe, state, problem, endpoints: (from, to), .. } = details;
+    console.line(format!("{pipe} is {state}: from {from} to {to}"));
+    if !problem.is_empty() {
+        console.line(format!("problem: {problem}"));
+    }
+    let mut nodes = Rows::new(&["node", "state", "since", "restarts", "listens_at"]);
+    let now = moment::now(env.clock.wall_ms());
+    for status in &details.nodes {
+        nodes.push(vec![
+            json!(status.node),
+            json!(status.state),
+            json!(moment::shown(status.since_ms, &now)),
+            json!(status.restarts),
+            json!(status.addresses),
+        ]);
+    }
+    if !nodes.is_empty() {
+        console.line("");
+        nodes.print(console, Form::Table);
+    }
+    if !details.counts.is_empty() {
+        console.line("");
+        print_counts(console, Form::Table, &details.counts);
+    }
+    if let Some(hint) = details.hint {
+        console.error(hint);
+    }
+    console.line("");
+    for (key, value) in &details.settings {
+        console.line(format!("{key}={value}"));
+    }
+    console.line(format!("\nFailed events go to the topic {}.", details.errors_topic));
 }

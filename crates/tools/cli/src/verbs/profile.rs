@@ -23,8 +23,9 @@ Examples:
   keld topic list -P prod
   KELD_PROFILE=test keld consume orders
 
-A profile is a file of Kafka's client properties in ~/.config/keld/profiles. On a cluster marked as
-production its name is asked for before anything that loses records, groups or topics.";
+A profile is a Kafka client properties file in ~/.config/keld/profiles. File paths are stored as
+absolute paths. With --production, commands that delete records, groups or topics ask for the
+profile's name first.";
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Profile {
@@ -86,8 +87,10 @@ pub(super) fn run(console: &mut Terminal, verb: Profile) -> Outcome {
             if !settings.contains("bootstrap.servers") {
                 return Err(Failure::usage("a profile needs an address: -b HOST:PORT"));
             }
+            profiles::make_paths_absolute(&mut settings)?;
             profiles::write(&folder, &name, &settings, replace)?;
-            let done = format!("kept {name}; use it with -P {name} or KELD_PROFILE={name}");
+            let done =
+                format!("saved profile {name}; use it with -P {name} or KELD_PROFILE={name}");
             shown.done(console, &done);
             Ok(())
         }

@@ -1,10 +1,10 @@
 //! `keld schema`: manages the schema registry.
 
 use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use clap::{Args, Subcommand, ValueEnum};
-use keld_client::Client;
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use clap::{Args, Subcommand};
 use keld_config::Text;
 use keld_env::Env;
 use serde_json::{Value, json};
@@ -12,14 +12,15 @@ use serde_json::{Value, json};
 use super::{Connect, Shown};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::registry::{RegistryRefusal, SchemaRegistry, ask};
+use keld_ops::registry::SchemaRegistry;
+use keld_ops::subjects::{self, Format, NewSchema, Reference, RegisteredSchema};
 use keld_terminal::console::Terminal;
 use keld_terminal::output::{Form, Rows};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
   keld schema register orders-value order.avsc
-  keld schema check orders-value order.avsc     # may it follow? exit code 1 if not
+  keld schema check orders-value order.avsc     # exit code 1 if it is incompatible
   keld schema list -o json";
 
 // Global, so that the options are also accepted before the subcommand.
@@ -32,35 +33,6 @@ pub(super) struct Schema {
     shown: Shown,
     #[command(subcommand)]
     verb: Verb,
-}
-
-/// A schema format.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(super) enum Format {
-    Avro,
-    Json,
-    Protobuf,
-}
-
-impl Format {
-    /// Detects the format from the file extension.
-    pub(super) fn of(file: &Path) -> Option<Self> {
-        match file.extension()?.to_str()? {
-            "avsc" => Some(Self::Avro),
-            "json" => Some(Self::Json),
-            "proto" => Some(Self::Protobuf),
-            _ => None,
-        }
-    }
-
-    /// The registry's `schemaType` name.
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Avro => "AVRO",
-            Self::Json => "JSON",
-            Self::Protobuf => "PROTOBUF",
-        }
-    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -85,9 +57,9 @@ enum Verb {
         version: String,
     },
     /// Register a schema and print its ID.
-    Register(Sent),
+    Register(SchemaFile),
     /// Check a schema's compatibility with a subject and list any incompatibilities.
-    Check(Sent),
+    Check(SchemaFile),
     /// List the incompatibilities between two versions.
     Diff {
         /// Subject name.
@@ -128,21 +100,25 @@ enum Verb {
 }
 
 #[derive(Debug, Args)]
-struct Sent {
+struct SchemaFile {
     /// Subject name. Most clients use TOPIC-value or TOPIC-key.
     subject: String,
     /// Schema file, or - for standard input.
     file: PathBuf,
     /// Schema format (default: from the extension .avsc, .json or .proto).
-    #[arg(long, value_enum)]
+    #[arg(
+        long,
+        value_parser = PossibleValuesParser::new(["avro", "json", "protobuf"])
+            .try_map(|name| name.parse::<Format>())
+    )]
     format: Option<Format>,
     /// Reference to another schema (repeatable).
     #[arg(long, value_name = "NAME=SUBJECT:VERSION")]
     reference: Vec<String>,
 }
 
-impl Sent {
-    fn body(&self, console: &mut Terminal) -> Result<Value, Failure> {
+impl SchemaFile {
+    fn read(self, console: &mut Terminal) -> Result<NewSchema, Failure> {
         let name = self.file.display().to_string();
         let text = if name == "-" {
             let mut bytes = Vec::new();
@@ -156,20 +132,11 @@ impl Sent {
             files::text(&name)?
         };
         let format = self.format.or_else(|| Format::of(&self.file)).ok_or_else(|| {
-            Failure::usage(format!("say with --format what {} holds", self.file.display()))
+            Failure::usage(format!("cannot detect the schema format of {name}: add --format"))
         })?;
-        let mut references = Vec::new();
-        for text in &self.reference {
-            let parts = text.split_once('=').and_then(|(name, rest)| {
-                let (subject, version) = rest.rsplit_once(':')?;
-                Some((name, subject, version.parse::<i32>().ok()?))
-            });
-            let (name, subject, version) = parts.ok_or_else(|| {
-                Failure::usage(format!("write --reference {text} as NAME=SUBJECT:VERSION"))
-            })?;
-            references.push(json!({ "name": name, "subject": subject, "version": version }));
-        }
-        Ok(json!({ "schema": text, "schemaType": format.name(), "references": references }))
+        let references = self.reference.iter().map(|text| Reference::parse(text));
+        let references = references.collect::<Result<_, _>>()?;
+        Ok(NewSchema { subject: self.subject, text, format, references })
     }
 }
 
@@ -178,155 +145,91 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, schema: Schema) -> Ou
     if let Verb::Delete { subject, .. } = &verb {
         connect.confirm(console, &format!("delete schemas of {subject}"))?;
     }
-    let settings = connect.settings()?;
-    let client = Client::connect(env.clone(), connect.config(&settings)?).await?;
-    carry_out(console, &SchemaRegistry::open(env, client), verb, shown.form()).await
-}
-
-async fn carry_out(
-    console: &mut Terminal,
-    registry: &SchemaRegistry,
-    verb: Verb,
-    form: Form,
-) -> Outcome {
-    let answer = match verb {
+    let registry = &SchemaRegistry::connect(connect.admin(env)?.client()).await?;
+    let form = shown.form();
+    match verb {
         Verb::List { deleted } => {
-            let deleted = if deleted { "true" } else { "false" };
-            let query = [("subjectPrefix", ":*:"), ("latestOnly", "true"), ("deleted", deleted)];
-            let all = ask(registry, "GET", &["schemas"], &query, Value::Null).await?;
-            if form == Form::Table {
-                rows(&all).print(console, form);
-                return Ok(());
-            }
-            all
+            print_schemas(console, form, &subjects::list(registry, deleted).await?);
         }
         Verb::Versions { subject } => {
-            let path = ["subjects", subject.as_str(), "versions"];
-            let numbers = ask(registry, "GET", &path, &[], Value::Null).await?;
-            let mut all = Vec::new();
-            for number in numbers.as_array().into_iter().flatten().map(Value::to_string) {
-                let path = ["subjects", subject.as_str(), "versions", &number];
-                all.push(ask(registry, "GET", &path, &[], Value::Null).await?);
-            }
-            let all = Value::Array(all);
-            if form == Form::Table {
-                rows(&all).print(console, form);
-                return Ok(());
-            }
-            all
+            print_schemas(console, form, &subjects::versions(registry, &subject).await?);
         }
         Verb::Get { subject, version } => {
-            let by_id = subject.parse::<i32>().is_ok();
-            let path = if by_id {
-                vec!["schemas", "ids", &subject]
-            } else {
-                vec!["subjects", &subject, "versions", &version]
-            };
-            let found = ask(registry, "GET", &path, &[], Value::Null).await?;
-            if form == Form::Table {
-                console.line(readable(&found));
-                return Ok(());
+            let schema = subjects::get(registry, &subject, &version).await?;
+            match form {
+                Form::Json => console.report(&schema),
+                Form::Table => console.line(pretty(schema.text())),
             }
-            found
         }
-        Verb::Register(sent) => {
-            let body = sent.body(console)?;
-            let path = ["subjects", &sent.subject, "versions"];
-            let answer = ask(registry, "POST", &path, &[], body).await?;
-            if form == Form::Table {
-                let (version, id) = (&answer["version"], &answer["id"]);
-                console.line(format!("{} version {version} has id {id}", sent.subject));
-                return Ok(());
+        Verb::Register(file) => {
+            let schema = file.read(console)?;
+            let registered = subjects::register(registry, &schema).await?;
+            match form {
+                Form::Json => console.report(&registered),
+                Form::Table => {
+                    let [version, id] = [registered.version(), registered.id()]
+                        .map(|number| number.map_or_else(|| "-".to_owned(), |it| it.to_string()));
+                    console.line(format!("{} version {version} has id {id}", schema.subject));
+                }
             }
-            answer
         }
-        Verb::Check(sent) => {
-            let answer = may_follow(registry, &sent.subject, sent.body(console)?).await?;
-            let is_compatible = answer["is_compatible"] == true;
-            if form == Form::Json {
-                console.json(answer);
-            } else if is_compatible {
-                console.line(format!("the schema may follow those of {}", sent.subject));
-            } else {
-                print_reasons(console, &answer["messages"]);
+        Verb::Check(file) => {
+            let schema = file.read(console)?;
+            let result = subjects::check(registry, &schema).await?;
+            match form {
+                Form::Json => console.report(&result),
+                Form::Table if result.is_compatible => {
+                    console.line(format!("the schema is compatible with {}", schema.subject));
+                }
+                Form::Table => result.messages.iter().for_each(|message| console.line(message)),
             }
-            return if is_compatible { Ok(()) } else { Err(Failure::Silent) };
+            if !result.is_compatible {
+                return Err(Failure::Silent);
+            }
         }
         Verb::Diff { subject, from, to } => {
-            let found = json!(registry.compare(&subject, &from, &to).await?);
-            if form == Form::Table {
-                print_reasons(console, &found);
-                return Ok(());
+            let messages = registry.compare(&subject, &from, &to).await?;
+            match form {
+                Form::Json => console.report(&messages),
+                Form::Table if messages.is_empty() => {
+                    console.line("the versions are fully compatible");
+                }
+                Form::Table => messages.iter().for_each(|message| console.line(message)),
             }
-            found
         }
         Verb::Delete { subject, version, permanent } => {
-            let mut path = vec!["subjects", subject.as_str()];
-            if let Some(version) = &version {
-                path.extend(["versions", version.as_str()]);
-            }
-            let query = [("permanent", if permanent { "true" } else { "false" })];
-            ask(registry, "DELETE", &path, &query, Value::Null).await?
+            let version = version.as_deref();
+            console.report(&subjects::delete(registry, &subject, version, permanent).await?);
         }
         Verb::Config { subject, level } => {
-            let body = level.map(|level| json!({ "compatibility": level }));
-            setting(registry, "config", subject, body).await?
+            let (subject, level) = (subject.as_deref(), level.as_deref());
+            console.report(&subjects::compatibility_level(registry, subject, level).await?);
         }
         Verb::Mode { subject, mode } => {
-            let body = mode.map(|mode| json!({ "mode": mode }));
-            setting(registry, "mode", subject, body).await?
+            console.report(&subjects::mode(registry, subject.as_deref(), mode.as_deref()).await?);
         }
-    };
-    console.json(answer);
+    }
     Ok(())
 }
 
-/// Sets the subject's or the global `config` or `mode` if `body` is given. Otherwise reads it.
-async fn setting(
-    registry: &SchemaRegistry,
-    what: &str,
-    subject: Option<String>,
-    body: Option<Value>,
-) -> Result<Value, RegistryRefusal> {
-    let path: Vec<&str> = std::iter::once(what).chain(subject.as_deref()).collect();
-    match body {
-        Some(body) => ask(registry, "PUT", &path, &[], body).await,
-        None => ask(registry, "GET", &path, &[("defaultToGlobal", "true")], Value::Null).await,
+fn print_schemas(console: &mut Terminal, form: Form, schemas: &[RegisteredSchema]) {
+    if form == Form::Json {
+        return console.report(&schemas);
     }
-}
-
-/// Checks a schema's compatibility with a subject and returns the reasons for a failure.
-pub(super) async fn may_follow(
-    registry: &SchemaRegistry,
-    subject: &str,
-    body: Value,
-) -> Result<Value, RegistryRefusal> {
-    let path = ["compatibility", "subjects", subject, "versions"];
-    ask(registry, "POST", &path, &[("verbose", "true")], body).await
-}
-
-fn print_reasons(console: &mut Terminal, reasons: &Value) {
-    let reasons = reasons.as_array().map(Vec::as_slice).unwrap_or_default();
-    if reasons.is_empty() {
-        console.line("each reads what the other writes");
-    }
-    for reason in reasons {
-        console.line(reason.as_str().unwrap_or_default());
-    }
-}
-
-fn rows(schemas: &Value) -> Rows {
     let mut rows = Rows::new(&["subject", "version", "id", "format"]);
-    for schema in schemas.as_array().into_iter().flatten() {
-        let fields = ["subject", "version", "id", "schemaType"];
-        rows.push(fields.map(|field| schema[field].clone()).to_vec());
+    for it in schemas {
+        rows.push(vec![
+            json!(it.subject()),
+            json!(it.version()),
+            json!(it.id()),
+            json!(it.format()),
+        ]);
     }
-    rows
+    rows.print(console, form);
 }
 
-/// The schema text, pretty-printed if it is JSON.
-fn readable(schema: &Value) -> String {
-    let text = schema["schema"].as_str().unwrap_or_default();
+/// Pretty-prints schema text if it is JSON.
+fn pretty(text: &str) -> String {
     match serde_json::from_str::<Value>(text) {
         Ok(json) => format!("{json:#}"),
         Err(_) => text.trim_end().to_owned(),

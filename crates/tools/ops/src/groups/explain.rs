@@ -1,5 +1,4 @@
-//! `keld group explain`: diagnoses why a group is not making progress and suggests the next
-//! command.
+//! Diagnoses why a group is not making progress and suggests the next command.
 //!
 //! [`gather`] takes two samples and queries open transactions. [`diagnose`] evaluates them without any
 //! I/O.
@@ -9,6 +8,7 @@
 //! | a rebalance is waiting for members | `rebalancing`, with the members |
 //! | the group has no members | `nobody` |
 //! | the only unread records are above the last stable offset | `transaction`, with its producer |
+//! | an open transaction holds the group's offsets | `transaction`, with its producer |
 //! | the committed offset is below the log start offset | `deleted` |
 //! | a partition is stuck, but its consumer advances on others or was replaced | `record` |
 //! | all partitions of one member are stuck, those of others are not | `member` |
@@ -17,6 +17,7 @@
 //! | the produce rate exceeds the consume rate | `slow` |
 
 mod diagnose;
+mod pending_offsets;
 
 #[cfg(test)]
 mod tests;
@@ -25,134 +26,117 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::{Admin, TransactionFilter};
 use keld_types::{GroupId, IsolationLevel, ProducerId, TopicPartition, TransactionalId};
-use serde_json::json;
+use serde::{Serialize, Serializer};
 
-use super::describe::Measure;
-use super::progress::{Progress, Unread, look_again};
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::hanging;
-use keld_ops::shared::words;
-use keld_terminal::console::Terminal;
-use keld_terminal::output::Form;
+use self::pending_offsets::PendingOffsets;
+use super::group_types::check_exists;
+use super::lag::LagOptions;
+use super::progress::{GroupSample, Unread, resample};
+use crate::failure::Failure;
+use crate::hanging;
+
+/// A group's lag and its causes.
+#[derive(Clone, Debug, Serialize)]
+pub struct Diagnosis {
+    /// The group ID.
+    pub group: String,
+    /// The total lag in offsets.
+    pub lag: i64,
+    /// The causes, most significant first. Empty if the group is making progress.
+    pub findings: Vec<Finding>,
+}
 
 /// A cause of lag and its suggested next step.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::verbs) struct Finding {
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Finding {
     /// A machine-readable category.
-    pub(in crate::verbs) kind: &'static str,
-    pub(in crate::verbs) what: String,
+    pub kind: &'static str,
+    /// The cause, in one sentence.
+    pub what: String,
     /// The suggested command.
-    pub(in crate::verbs) next: String,
+    pub next: String,
     /// The affected partitions.
-    pub(in crate::verbs) partitions: Vec<TopicPartition>,
+    #[serde(serialize_with = "partition_names")]
+    pub partitions: Vec<TopicPartition>,
+}
+
+fn partition_names<S: Serializer>(
+    partitions: &[TopicPartition],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(partitions.iter().map(ToString::to_string))
 }
 
 /// An open transaction that blocks `read_committed` consumers.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::verbs) struct Open {
+pub struct OpenTransaction {
     /// The transaction's first offset.
-    pub(in crate::verbs) start: i64,
-    pub(in crate::verbs) producer: ProducerId,
+    pub start: i64,
+    /// The producer ID.
+    pub producer: ProducerId,
     /// The transactional ID, if a coordinator knows it.
-    pub(in crate::verbs) id: Option<TransactionalId>,
+    pub id: Option<TransactionalId>,
     /// The time of the last write, in epoch milliseconds.
-    pub(in crate::verbs) last_ms: i64,
+    pub last_ms: i64,
     /// Whether the transaction is hanging and must be aborted manually.
-    pub(in crate::verbs) hangs: bool,
+    pub hangs: bool,
 }
 
 /// The input of the diagnosis.
 #[derive(Debug)]
 struct Symptoms {
     group: GroupId,
-    before: Progress,
-    now: Progress,
+    before: GroupSample,
+    now: GroupSample,
     /// Unread records under `read_committed` isolation.
     unread: BTreeMap<TopicPartition, Unread>,
-    open: BTreeMap<TopicPartition, Open>,
+    open: BTreeMap<TopicPartition, OpenTransaction>,
+    pending: Option<PendingOffsets>,
     wall_ms: i64,
 }
 
-pub(super) async fn run(
-    console: &mut Terminal,
+/// Diagnoses why a group is not making progress.
+pub async fn explain(
     admin: &Admin,
-    group: GroupId,
-    measure: &Measure,
-    form: Form,
-) -> Outcome {
-    let (lag, findings) = reasons(admin, group.clone(), measure).await?;
-    if form == Form::Json {
-        let findings = findings.iter().map(|finding| {
-            let partitions: Vec<String> =
-                finding.partitions.iter().map(TopicPartition::to_string).collect();
-            json!({
-                "kind": finding.kind,
-                "what": finding.what,
-                "next": finding.next,
-                "partitions": partitions,
-            })
-        });
-        let findings: Vec<_> = findings.collect();
-        let shown = json!({ "group": group.as_str(), "lag": lag, "findings": findings });
-        console.json(shown);
-        return Ok(());
-    }
-    if findings.is_empty() {
-        console.line(match lag {
-            0 => format!("{group} has read everything"),
-            _ => format!("{group} gets on; records left: {lag}"),
-        });
-    }
-    for finding in findings {
-        console.line(&finding.what);
-        console.line(format!("  next: {}", finding.next));
-    }
-    Ok(())
+    group: &GroupId,
+    options: &LagOptions,
+) -> Result<Diagnosis, Failure> {
+    let symptoms = gather(admin, group.clone(), options).await?;
+    let (lag, findings) = (symptoms.now.lag(options.isolation), diagnose::findings(&symptoms));
+    Ok(Diagnosis { group: group.to_string(), lag, findings })
 }
 
-/// Returns a group's total lag and its causes.
-pub(in crate::verbs) async fn reasons(
-    admin: &Admin,
-    group: GroupId,
-    measure: &Measure,
-) -> Result<(i64, Vec<Finding>), Failure> {
-    let symptoms = gather(admin, group, measure).await?;
-    Ok((symptoms.now.lag(measure.isolation()), diagnose::judge(&symptoms)))
-}
-
-async fn gather(admin: &Admin, group: GroupId, measure: &Measure) -> Result<Symptoms, Failure> {
-    let before = Progress::take(admin, &group).await?;
-    if let Err(error) = &before.description
-        && before.places.is_empty()
-    {
-        return Err(Failure::failed(format!("group {group}: {}", words(error)))
-            .with_hint("see `keld group list`"));
-    }
+async fn gather(admin: &Admin, group: GroupId, options: &LagOptions) -> Result<Symptoms, Failure> {
+    let before = GroupSample::take(admin, &group).await?;
+    check_exists(&group, &before.description, !before.partitions.is_empty())?;
     let first = BTreeMap::from([(group.clone(), before.clone())]);
-    let isolation = measure.isolation();
-    let later = look_again(admin, &first, isolation, measure.watch()).await?;
+    let later = resample(admin, &first, options.isolation, options.watch).await?;
     let now = later.into_values().next().ok_or(Failure::Silent)?;
     let unread = now.unread(admin, IsolationLevel::ReadCommitted).await?;
     let held: Vec<TopicPartition> = now
-        .places
+        .partitions
         .iter()
-        .filter(|(_, place)| place.stable.zip(place.end).is_some_and(|(stable, end)| stable < end))
+        .filter(|(_, offsets)| {
+            offsets.stable.zip(offsets.end).is_some_and(|(stable, end)| stable < end)
+        })
         .map(|(partition, _)| partition.clone())
         .collect();
-    let open = if held.is_empty() { BTreeMap::new() } else { open(admin, &held).await? };
+    let open =
+        if held.is_empty() { BTreeMap::new() } else { open_transactions(admin, &held).await? };
+    let pending = PendingOffsets::find(admin, &group, &now).await;
     let wall_ms = admin.client().env().clock.wall_ms();
-    Ok(Symptoms { group, before, now, unread, open, wall_ms })
+    Ok(Symptoms { group, before, now, unread, open, pending, wall_ms })
 }
 
 /// The first open transaction of each partition.
-pub(in crate::verbs) async fn open(
+pub async fn open_transactions(
     admin: &Admin,
     partitions: &[TopicPartition],
-) -> Result<BTreeMap<TopicPartition, Open>, Failure> {
-    let mut found: BTreeMap<TopicPartition, Open> = BTreeMap::new();
+) -> Result<BTreeMap<TopicPartition, OpenTransaction>, Failure> {
+    let mut found: BTreeMap<TopicPartition, OpenTransaction> = BTreeMap::new();
     for (partition, producers) in admin.active_producers(partitions, None).await? {
         let open = producers.into_iter().flatten().filter_map(|producer| {
-            Some(Open {
+            Some(OpenTransaction {
                 start: producer.transaction_start?.get(),
                 producer: producer.id,
                 id: None,

@@ -9,7 +9,8 @@ use keld_config::links_of;
 use keld_links::{LinkStatus, MIRROR_LINK, Report, status_option};
 use keld_types::{BrokerId, TopicName};
 
-use keld_ops::failure::Failure;
+use crate::failure::Failure;
+use crate::text::shell_quote;
 
 /// How long a broker may take to report. A dead broker must not hold up a failover.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,8 +38,13 @@ pub(super) async fn links(
 pub(super) async fn link(admin: &Admin, name: &str) -> Result<BTreeMap<String, String>, Failure> {
     let mut links = links(admin).await?;
     links.remove(name).ok_or_else(|| {
-        Failure::failed(format!("there is no link {name}")).with_hint("see `keld link list`")
+        Failure::failed(format!("link {name} does not exist")).with_hint("see `keld link list`")
     })
+}
+
+/// A hint that points to a link's status.
+pub(super) fn describe_hint(link: &str) -> String {
+    format!("see `keld link describe {}`", shell_quote(link))
 }
 
 /// The mirror topics of this cluster, each with the name of its link.

@@ -1,20 +1,18 @@
-//! `keld link failback`: turns local topics into mirrors, after checking that they share a history
+//! Turns local topics into mirrors, after checking that they share a history
 //! with the source.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use clap::Args;
 use keld_client::{Admin, ConfigOperation};
-use keld_env::Env;
 use keld_links::{History, MIRROR_LINK, MIRROR_SOURCE_ID, ProblemKind, history_option};
 use keld_types::TopicName;
 
-use super::LinkTopics;
 use super::change::alter;
 use super::query;
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::console::Terminal;
+use crate::failure::Failure;
+use crate::report::Done;
+use crate::text::shell_quote;
 
 /// How long a broker may take to compare a topic. Longer than its own timeout for the source.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -24,23 +22,56 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 const REPLACE: &str = "to replace the topic with a mirror of the source's, delete it here";
 
-#[derive(Debug, Args)]
-pub(in crate::verbs) struct Failback {
-    #[command(flatten)]
-    target: LinkTopics,
-    /// Fail back even if a topic cannot be compared with the source now.
-    #[arg(long)]
-    force: bool,
+/// Local topics that were checked and can become mirrors.
+#[derive(Clone, Debug)]
+pub struct FailbackPlan {
+    link: String,
+    topics: BTreeSet<TopicName>,
+    /// A warning for each topic that was forced without a comparison.
+    pub warnings: Vec<String>,
 }
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, failback: Failback) -> Outcome {
-    let Failback { target, force } = failback;
-    let (admin, link) = (target.connect.admin(env)?, &target.link);
-    query::link(&admin, link).await?;
-    let mirrors = query::mirrors(&admin).await?;
-    let mut topics: BTreeSet<TopicName> = target.topics.any()?.into_iter().collect();
+impl FailbackPlan {
+    fn names(&self) -> String {
+        self.topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Describes the change, for a confirmation or a dry run.
+    pub fn action(&self) -> String {
+        let (names, link) = (self.names(), &self.link);
+        format!("mirror {names} from {link} and truncate records that the source lacks")
+    }
+
+    /// Turns the topics into mirrors.
+    pub async fn apply(&self, admin: &Admin) -> Result<Done, Failure> {
+        let (names, link, topics) = (self.names(), &self.link, &self.topics);
+        // Without a source id, the link adopts the source's topic and raises the leader epochs.
+        let marks = vec![
+            (MIRROR_LINK.to_owned(), ConfigOperation::Set(link.clone())),
+            (MIRROR_SOURCE_ID.to_owned(), ConfigOperation::Delete),
+        ];
+        let changes =
+            topics.iter().map(|name| (query::topic_resource(name.as_str()), marks.clone()));
+        alter(admin, &changes.collect()).await?;
+        Ok(Done::new(format!(
+            "mirroring {names} from {link}; records that the source lacks are truncated"
+        )))
+    }
+}
+
+/// Checks that `topics` share a history with the source. If `topics` is empty, checks every local
+/// topic that the source also has. With `force`, accepts topics that cannot be compared now.
+pub async fn plan_failback(
+    admin: &Admin,
+    link: &str,
+    topics: &[TopicName],
+    force: bool,
+) -> Result<FailbackPlan, Failure> {
+    query::link(admin, link).await?;
+    let mirrors = query::mirrors(admin).await?;
+    let mut topics: BTreeSet<TopicName> = topics.iter().cloned().collect();
     if topics.is_empty() {
-        let problems = query::status(&admin, link, &mirrors).await?.topic_problems;
+        let problems = query::status(admin, link, &mirrors).await?.topic_problems;
         let taken = problems.into_iter().filter(|(_, problem)| problem.kind == ProblemKind::Taken);
         let taken = taken.map(|(name, _)| TopicName::new(name));
         topics = taken.filter(|name| !mirrors.contains_key(name)).collect();
@@ -50,14 +81,18 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, failback: Failback) -
     }
     if topics.is_empty() {
         return Err(Failure::failed("no topic of this cluster has the name of one at the source")
-            .with_hint(format!("name the topics: keld link failback {link} TOPIC")));
+            .with_hint(format!(
+                "name the topics: keld link failback {} TOPIC",
+                shell_quote(link)
+            )));
     }
+    let mut warnings = Vec::new();
     for topic in &topics {
-        let (reason, hint) = match compare(&admin, link, topic).await? {
+        let (reason, hint) = match compare(admin, link, topic).await? {
             History::Shared | History::Compatible => continue,
             History::Unknown(reason) if force => {
-                console
-                    .error(format!("warning: {topic} was not compared with the source: {reason}"));
+                warnings
+                    .push(format!("warning: {topic} was not compared with the source: {reason}"));
                 continue;
             }
             History::Unknown(reason) => (
@@ -72,24 +107,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, failback: Failback) -
         return Err(Failure::failed(format!("cannot fail back {topic}: {reason}"))
             .with_hint(format!("nothing was changed; {hint}")));
     }
-    let names = topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
-    let action = format!("mirror {names} from {link} and truncate records that the source lacks");
-    if target.dry_run {
-        target.shown.done(console, &format!("would {action}; nothing was changed"));
-        return Ok(());
-    }
-    target.connect.confirm(console, &action)?;
-    // Without a source id, the link adopts the source's topic and raises the leader epochs.
-    let marks = vec![
-        (MIRROR_LINK.to_owned(), ConfigOperation::Set(link.clone())),
-        (MIRROR_SOURCE_ID.to_owned(), ConfigOperation::Delete),
-    ];
-    let changes = topics.iter().map(|name| (query::topic_resource(name.as_str()), marks.clone()));
-    alter(&admin, &changes.collect()).await?;
-    let done =
-        format!("mirroring {names} from {link}; records that the source lacks are truncated");
-    target.shown.done(console, &done);
-    Ok(())
+    Ok(FailbackPlan { link: link.to_owned(), topics, warnings })
 }
 
 /// Has the leaders of `topic` compare it with the source's.

@@ -12,7 +12,7 @@ use keld_client::{Admin, ConsumerRecord, OffsetSpec, ProducerRecord, SharedLog};
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use super::READ_BYTES;
-use keld_ops::failure::Outcome;
+use crate::failure::Outcome;
 
 /// A batch of dead-letter records that starts at the committed offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

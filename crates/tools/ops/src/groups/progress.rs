@@ -14,21 +14,21 @@ use keld_client::{
 use keld_env::Monotonic;
 use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
 
-use super::kinds::{committed, described};
-use keld_ops::failure::Failure;
+use super::group_types::{committed, described};
+use crate::failure::Failure;
 
 /// Timeout for fetching the first unread records.
-const LOOK_MAX: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout of each poll, which expires if only aborted or control records remain.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Interval between samples while waiting for a group to commit.
-const PAUSE: Duration = Duration::from_millis(500);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A group's offsets in one partition. `None` where a value is unavailable.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(in crate::verbs) struct Place {
+pub(super) struct PartitionOffsets {
     /// The committed offset.
     pub(super) committed: Option<i64>,
     /// The log start offset.
@@ -38,14 +38,14 @@ pub(in crate::verbs) struct Place {
     /// The last stable offset.
     pub(super) stable: Option<i64>,
     /// The ID of the assigned member.
-    pub(in crate::verbs) member: Option<String>,
+    pub(super) member: Option<String>,
 }
 
 /// A sample of a group's members and offsets.
 #[derive(Clone, Debug)]
-pub(in crate::verbs) struct Progress {
+pub(super) struct GroupSample {
     pub(super) description: ApiResult<GroupDescription>,
-    pub(in crate::verbs) places: BTreeMap<TopicPartition, Place>,
+    pub(super) partitions: BTreeMap<TopicPartition, PartitionOffsets>,
     pub(super) at: Monotonic,
 }
 
@@ -58,7 +58,7 @@ pub(super) enum Unread {
     Nothing,
 }
 
-impl Place {
+impl PartitionOffsets {
     /// The group's next offset: the committed one, or else the log start.
     pub(super) fn next(&self) -> Option<i64> {
         self.committed.or(self.start)
@@ -72,27 +72,27 @@ impl Place {
     }
 
     /// The lag in offsets.
-    pub(in crate::verbs) fn lag(&self, isolation: IsolationLevel) -> Option<i64> {
+    pub(super) fn lag(&self, isolation: IsolationLevel) -> Option<i64> {
         let (end, next) = self.end(isolation).zip(self.next())?;
         Some(end.saturating_sub(next).max(0))
     }
 }
 
-impl Progress {
+impl GroupSample {
     /// Takes a sample. Includes assigned partitions that have no committed offset.
-    pub(in crate::verbs) async fn take(admin: &Admin, group: &GroupId) -> Result<Self, Failure> {
+    pub(super) async fn take(admin: &Admin, group: &GroupId) -> Result<Self, Failure> {
         let description = described(admin, group).await?;
-        let mut places: BTreeMap<TopicPartition, Place> = BTreeMap::new();
+        let mut partitions: BTreeMap<TopicPartition, PartitionOffsets> = BTreeMap::new();
         for (partition, offset) in committed(admin, group, &description).await? {
-            places.entry(partition).or_default().committed = Some(offset);
+            partitions.entry(partition).or_default().committed = Some(offset);
         }
         for member in description.iter().flat_map(|found| &found.members) {
             for partition in &member.assignment {
-                places.entry(partition.clone()).or_default().member =
+                partitions.entry(partition.clone()).or_default().member =
                     Some(member.member_id.clone());
             }
         }
-        let wanted = |spec| places.keys().map(|partition| (partition.clone(), spec)).collect();
+        let wanted = |spec| partitions.keys().map(|partition| (partition.clone(), spec)).collect();
         let (earliest, latest) = (wanted(OffsetSpec::Earliest), wanted(OffsetSpec::Latest));
         let (starts, ends, stable) = try_join3(
             admin.list_offsets(&earliest, IsolationLevel::ReadUncommitted),
@@ -100,21 +100,21 @@ impl Progress {
             admin.list_offsets(&latest, IsolationLevel::ReadCommitted),
         )
         .await?;
-        for (partition, place) in &mut places {
+        for (partition, offsets) in &mut partitions {
             let found = |listed: &BTreeMap<_, ApiResult<keld_client::ListedOffset>>| {
                 Some(listed.get(partition)?.as_ref().ok()?.offset.get())
             };
-            place.start = found(&starts);
-            place.end = found(&ends);
-            place.stable = found(&stable);
+            offsets.start = found(&starts);
+            offsets.end = found(&ends);
+            offsets.stable = found(&stable);
         }
         let at = admin.client().env().clock.monotonic();
-        Ok(Self { description, places, at })
+        Ok(Self { description, partitions, at })
     }
 
     /// The total lag in offsets.
     pub(super) fn lag(&self, isolation: IsolationLevel) -> i64 {
-        let lags = self.places.values().filter_map(|place| place.lag(isolation));
+        let lags = self.partitions.values().filter_map(|offsets| offsets.lag(isolation));
         lags.fold(0, i64::saturating_add)
     }
 
@@ -127,8 +127,8 @@ impl Progress {
     ) -> Result<BTreeMap<TopicPartition, Unread>, Failure> {
         let mut unread = BTreeMap::new();
         let mut left: BTreeMap<TopicPartition, (i64, i64)> = BTreeMap::new();
-        for (partition, place) in &self.places {
-            match place.next().zip(place.end(isolation)) {
+        for (partition, offsets) in &self.partitions {
+            match offsets.next().zip(offsets.end(isolation)) {
                 Some((next, end)) if next < end => {
                     left.insert(partition.clone(), (next, end));
                 }
@@ -159,9 +159,9 @@ impl Progress {
             reader.seek(partition, Offset::new(*next))?;
         }
         let clock = &admin.client().env().clock;
-        let deadline = clock.monotonic() + LOOK_MAX;
+        let deadline = clock.monotonic() + FETCH_TIMEOUT;
         while !left.is_empty() && clock.monotonic() < deadline {
-            let records = reader.poll(LOOK).await?;
+            let records = reader.poll(POLL_TIMEOUT).await?;
             let mut seen: BTreeSet<TopicPartition> = BTreeSet::new();
             for record in &records {
                 unread.insert(record.partition.clone(), Unread::Since(record.timestamp));
@@ -184,37 +184,37 @@ impl Progress {
 
     /// Whether every partition has either a new commit since `before` or no lag.
     fn has_moved_since(&self, before: &Self, isolation: IsolationLevel) -> bool {
-        self.places.iter().all(|(partition, place)| {
-            let earlier = before.places.get(partition).and_then(|place| place.committed);
-            place.lag(isolation).is_none_or(|lag| lag == 0) || place.committed != earlier
+        self.partitions.iter().all(|(partition, offsets)| {
+            let earlier = before.partitions.get(partition).and_then(|offsets| offsets.committed);
+            offsets.lag(isolation).is_none_or(|lag| lag == 0) || offsets.committed != earlier
         })
     }
 }
 
 /// Resamples the groups until all have advanced or `longest` elapses. Consumers commit only every
 /// few seconds.
-pub(super) async fn look_again(
+pub(super) async fn resample(
     admin: &Admin,
-    groups: &BTreeMap<GroupId, Progress>,
+    groups: &BTreeMap<GroupId, GroupSample>,
     isolation: IsolationLevel,
     longest: Duration,
-) -> Result<BTreeMap<GroupId, Progress>, Failure> {
+) -> Result<BTreeMap<GroupId, GroupSample>, Failure> {
     let clock = &admin.client().env().clock;
     let deadline = clock.monotonic() + longest;
     let mut later = groups.clone();
     loop {
-        let stand = groups.iter().filter(|(group, before)| {
+        let stalled = groups.iter().filter(|(group, before)| {
             before.lag(isolation) > 0
                 && later.get(*group).is_some_and(|now| !now.has_moved_since(before, isolation))
         });
-        let stand: Vec<GroupId> = stand.map(|(group, _)| group.clone()).collect();
+        let stalled: Vec<GroupId> = stalled.map(|(group, _)| group.clone()).collect();
         let now = clock.monotonic();
-        if stand.is_empty() || now >= deadline {
+        if stalled.is_empty() || now >= deadline {
             return Ok(later);
         }
-        clock.sleep_until(deadline.min(now + PAUSE)).await;
-        for group in stand {
-            let progress = Progress::take(admin, &group).await?;
+        clock.sleep_until(deadline.min(now + SAMPLE_INTERVAL)).await;
+        for group in stalled {
+            let progress = GroupSample::take(admin, &group).await?;
             later.insert(group, progress);
         }
     }
@@ -222,33 +222,33 @@ pub(super) async fn look_again(
 
 /// The records consumed and produced between two samples, in one or more partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct Rates {
     pub(super) read: i64,
     pub(super) written: i64,
     pub(super) lag: i64,
     pub(super) over: Duration,
 }
 
-impl Pace {
+impl Rates {
     pub(super) fn of(
-        before: &Place,
-        now: &Place,
+        before: &PartitionOffsets,
+        now: &PartitionOffsets,
         over: Duration,
         isolation: IsolationLevel,
     ) -> Self {
-        let grown = |of: fn(&Place) -> Option<i64>| {
+        let grown = |of: fn(&PartitionOffsets) -> Option<i64>| {
             of(now).zip(of(before)).map_or(0, |(now, before)| now.saturating_sub(before).max(0))
         };
         Self {
-            read: grown(Place::next),
-            written: grown(|place| place.end),
+            read: grown(PartitionOffsets::next),
+            written: grown(|offsets| offsets.end),
             lag: now.lag(isolation).unwrap_or_default(),
             over,
         }
     }
 
     /// Adds two measurements.
-    pub(super) fn and(self, other: Self) -> Self {
+    pub(super) fn plus(self, other: Self) -> Self {
         Self {
             read: self.read.saturating_add(other.read),
             written: self.written.saturating_add(other.written),
@@ -281,17 +281,17 @@ impl Pace {
 }
 
 /// Computes the rates of each of a group's partitions.
-pub(super) fn paces(
-    before: &Progress,
-    now: &Progress,
+pub(super) fn partition_rates(
+    before: &GroupSample,
+    now: &GroupSample,
     isolation: IsolationLevel,
-) -> BTreeMap<TopicPartition, Pace> {
+) -> BTreeMap<TopicPartition, Rates> {
     let over = now.at.saturating_sub(before.at);
-    let places = now.places.iter();
-    places
-        .map(|(partition, place)| {
-            let earlier = before.places.get(partition).unwrap_or(place);
-            (partition.clone(), Pace::of(earlier, place, over, isolation))
+    let partitions = now.partitions.iter();
+    partitions
+        .map(|(partition, offsets)| {
+            let earlier = before.partitions.get(partition).unwrap_or(offsets);
+            (partition.clone(), Rates::of(earlier, offsets, over, isolation))
         })
         .collect()
 }
@@ -301,26 +301,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trends_are_told_in_words() {
-        let pace = |read, written, lag, seconds| {
-            Pace { read, written, lag, over: Duration::from_secs(seconds) }.trend()
+    fn the_trend_compares_consume_and_produce_rates() {
+        let rates = |read, written, lag, seconds| {
+            Rates { read, written, lag, over: Duration::from_secs(seconds) }.trend()
         };
-        assert_eq!(pace(5, 5, 0, 2), None);
-        assert_eq!(pace(0, 9, 9, 0), None, "one look tells nothing");
-        assert_eq!(pace(0, 9, 9, 2).as_deref(), Some("stands still"));
-        assert_eq!(pace(10, 30, 50, 2).as_deref(), Some("grows by 10/s"));
-        assert_eq!(pace(30, 10, 50, 2).as_deref(), Some("shrinks, 5 s left"));
-        assert_eq!(pace(3, 3, 50, 2).as_deref(), Some("steady"));
+        assert_eq!(rates(5, 5, 0, 2), None);
+        assert_eq!(rates(0, 9, 9, 0), None, "one sample has no trend");
+        assert_eq!(rates(0, 9, 9, 2).as_deref(), Some("stands still"));
+        assert_eq!(rates(10, 30, 50, 2).as_deref(), Some("grows by 10/s"));
+        assert_eq!(rates(30, 10, 50, 2).as_deref(), Some("shrinks, 5 s left"));
+        assert_eq!(rates(3, 3, 50, 2).as_deref(), Some("steady"));
     }
 
     #[test]
-    fn readers_of_committed_records_end_at_the_last_stable_offset() {
-        let place =
-            Place { committed: Some(5), end: Some(20), stable: Some(7), ..Place::default() };
-        assert_eq!(place.lag(IsolationLevel::ReadUncommitted), Some(15));
-        assert_eq!(place.lag(IsolationLevel::ReadCommitted), Some(2));
-        let place = Place { start: Some(4), end: Some(6), ..Place::default() };
-        assert_eq!(place.lag(IsolationLevel::ReadUncommitted), Some(2));
-        assert_eq!(place.lag(IsolationLevel::ReadCommitted), None);
+    fn read_committed_lag_ends_at_the_last_stable_offset() {
+        let offsets = PartitionOffsets {
+            committed: Some(5),
+            end: Some(20),
+            stable: Some(7),
+            ..PartitionOffsets::default()
+        };
+        assert_eq!(offsets.lag(IsolationLevel::ReadUncommitted), Some(15));
+        assert_eq!(offsets.lag(IsolationLevel::ReadCommitted), Some(2));
+        let offsets =
+            PartitionOffsets { start: Some(4), end: Some(6), ..PartitionOffsets::default() };
+        assert_eq!(offsets.lag(IsolationLevel::ReadUncommitted), Some(2));
+        assert_eq!(offsets.lag(IsolationLevel::ReadCommitted), None);
     }
 }

@@ -1,14 +1,16 @@
 //! Finds insecure node configs and overly broad ACLs.
 
-use std::collections::BTreeMap;
-
 use keld_config::{AuthorizationConfig, ClientAuth, HttpConfig, Listener, NodeConfig};
 use keld_security::acl::{Acl, AclOperation, Permission, ResourceType, WILDCARD};
 use keld_types::Principal;
+use serde::Serialize;
+
+use crate::text::plural;
 
 /// The severity of a finding.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Level {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Level {
     /// An unauthenticated client has broad access.
     Critical,
     /// Access is broader than it should be.
@@ -18,7 +20,8 @@ pub(super) enum Level {
 }
 
 impl Level {
-    pub(super) const fn name(self) -> &'static str {
+    /// The level in lower case.
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Critical => "critical",
             Self::Warning => "warning",
@@ -28,102 +31,108 @@ impl Level {
 }
 
 /// An exposure: the resource, the exposed audience, the permitted actions and the fix.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Finding {
-    pub(super) level: Level,
-    pub(super) open: String,
-    pub(super) to: String,
-    pub(super) may: String,
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub struct Finding {
+    /// The severity.
+    pub level: Level,
+    /// The exposed resource.
+    pub open: String,
+    /// The clients that have access.
+    pub to: String,
+    /// The actions that they can perform.
+    pub may: String,
     /// Config lines or commands that fix the exposure.
-    pub(super) remedy: String,
+    #[serde(rename = "do")]
+    pub remedy: String,
 }
-
-/// Findings with the brokers that they apply to. The list is empty if a finding is not
-/// broker-specific.
-pub(super) type Findings = BTreeMap<Finding, Vec<String>>;
 
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// How a listener authenticates clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum KnownBy {
-    Nothing,
+enum Authentication {
+    None,
     Certificate,
-    Login { is_encrypted: bool },
+    Sasl { is_encrypted: bool },
 }
 
 /// The access of an anonymous client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Anonymous {
+enum AnonymousAccess {
     Everything,
     /// Any resource without an ACL.
-    Unmentioned,
+    WithoutAcl,
     /// Only the access that ACLs grant.
-    Little,
+    Granted,
 }
 
-impl Anonymous {
+impl AnonymousAccess {
     fn of(authorization: Option<&AuthorizationConfig>) -> Self {
         match authorization {
             None => Self::Everything,
             Some(it) if it.super_users.contains(&Principal::anonymous()) => Self::Everything,
-            Some(it) if it.allow_everyone_if_no_acl_found => Self::Unmentioned,
-            Some(_) => Self::Little,
+            Some(it) if it.allow_everyone_if_no_acl_found => Self::WithoutAcl,
+            Some(_) => Self::Granted,
         }
     }
 }
 
-fn known_by(config: &NodeConfig, listener: &Listener) -> KnownBy {
+fn authentication(config: &NodeConfig, listener: &Listener) -> Authentication {
     let Some(protection) = config.protection.listeners.get(&listener.name) else {
-        return KnownBy::Nothing;
+        return Authentication::None;
     };
     let client_auth = protection.ssl.as_ref().map(|ssl| ssl.client_auth);
     match client_auth {
-        _ if protection.sasl.is_some() => KnownBy::Login { is_encrypted: client_auth.is_some() },
-        Some(ClientAuth::Required) => KnownBy::Certificate,
-        _ => KnownBy::Nothing,
+        _ if protection.sasl.is_some() => {
+            Authentication::Sasl { is_encrypted: client_auth.is_some() }
+        }
+        Some(ClientAuth::Required) => Authentication::Certificate,
+        _ => Authentication::None,
     }
 }
 
 /// Audits a node's config. `acls` are the cluster's ACLs, if known.
 pub(super) fn node(config: &NodeConfig, acls: Option<&[Acl]>) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let anonymous = Anonymous::of(config.authorization.as_ref());
+    let anonymous = AnonymousAccess::of(config.authorization.as_ref());
     for listener in &config.listeners {
-        match known_by(config, listener) {
-            KnownBy::Nothing => findings.extend(unknown(config, listener, anonymous)),
-            KnownBy::Login { is_encrypted: false } if !listener.is_local() => {
+        match authentication(config, listener) {
+            Authentication::None => findings.extend(unauthenticated(config, listener, anonymous)),
+            Authentication::Sasl { is_encrypted: false } if !listener.is_local() => {
                 findings.push(Finding {
                     level: Level::Warning,
-                    open: format!("what clients send to {listener}"),
-                    to: "everybody who sees the network".to_owned(),
-                    may: "read it, passwords of PLAIN included".to_owned(),
+                    open: format!("client traffic to {listener}"),
+                    to: "anyone on the network path".to_owned(),
+                    may: "read it, including SASL/PLAIN passwords".to_owned(),
                     remedy: format!(
                         "{}\nssl.keystore.location=certs/node.pem",
                         protocols(config, listener, "SASL_SSL")
                     ),
                 });
             }
-            KnownBy::Certificate | KnownBy::Login { .. } => {}
+            Authentication::Certificate | Authentication::Sasl { .. } => {}
         }
     }
-    let has_known = config.listeners.iter().any(|it| known_by(config, it) != KnownBy::Nothing);
-    if config.authorization.is_none() && has_known {
+    let has_authentication =
+        config.listeners.iter().any(|it| authentication(config, it) != Authentication::None);
+    if config.authorization.is_none() && has_authentication {
         findings.push(Finding {
             level: Level::Warning,
             open: "the cluster".to_owned(),
-            to: "everybody who can log in".to_owned(),
+            to: "every authenticated user".to_owned(),
             may: "read, write, change and delete everything".to_owned(),
             remedy: format!("{AUTHORIZER}\nsuper.users=User:admin"),
         });
     }
-    if anonymous == Anonymous::Unmentioned && has_known {
-        let count = acls.map_or(String::new(), |acls| format!(" (there are {})", acls.len()));
+    if anonymous == AnonymousAccess::WithoutAcl && has_authentication {
+        let count = acls.map_or(String::new(), |acls| {
+            format!(" (the cluster has {})", plural(acls.len(), "ACL"))
+        });
         findings.push(Finding {
             level: Level::Warning,
-            open: format!("every topic and group that no ACL is about{count}"),
-            to: "everybody who gets in".to_owned(),
+            open: format!("every topic and group without an ACL{count}"),
+            to: "every user".to_owned(),
             may: "read, write, change and delete it".to_owned(),
             remedy: "allow.everyone.if.no.acl.found=false".to_owned(),
         });
@@ -139,27 +148,35 @@ pub(super) fn node(config: &NodeConfig, acls: Option<&[Acl]>) -> Vec<Finding> {
 }
 
 /// Audits a listener without authentication.
-fn unknown(config: &NodeConfig, listener: &Listener, anonymous: Anonymous) -> Option<Finding> {
-    let is_of_nodes = config.is_controller_listener(&listener.name);
+fn unauthenticated(
+    config: &NodeConfig,
+    listener: &Listener,
+    anonymous: AnonymousAccess,
+) -> Option<Finding> {
+    let is_controller = config.is_controller_listener(&listener.name);
     let (level, may) = match (anonymous, listener.is_local()) {
-        (Anonymous::Everything, false) if is_of_nodes => {
-            (Level::Critical, "be a node of the cluster, and change everything")
+        (AnonymousAccess::Everything, false) if is_controller => {
+            (Level::Critical, "join the cluster as a node and change everything")
         }
-        (Anonymous::Everything, false) => {
+        (AnonymousAccess::Everything, false) => {
             (Level::Critical, "read, write, change and delete everything")
         }
-        (Anonymous::Everything, true) => (Level::Note, "read, write, change and delete everything"),
-        (Anonymous::Unmentioned, false) => {
-            (Level::Critical, "read, write, change and delete all that no ACL is about")
+        (AnonymousAccess::Everything, true) => {
+            (Level::Note, "read, write, change and delete everything")
         }
-        (Anonymous::Little, false) => (Level::Note, "do what ACLs allow User:ANONYMOUS and User:*"),
-        (Anonymous::Unmentioned | Anonymous::Little, true) => return None,
+        (AnonymousAccess::WithoutAcl, false) => {
+            (Level::Critical, "read, write, change and delete every resource without an ACL")
+        }
+        (AnonymousAccess::Granted, false) => {
+            (Level::Note, "do what ACLs allow User:ANONYMOUS and User:*")
+        }
+        (AnonymousAccess::WithoutAcl | AnonymousAccess::Granted, true) => return None,
     };
     let to = match listener.is_local() {
-        true => "every program of this machine".to_owned(),
-        false => "everybody who reaches it".to_owned(),
+        true => "every process on this machine".to_owned(),
+        false => "any client that can reach it".to_owned(),
     };
-    let remedy = match (listener.is_local(), is_of_nodes) {
+    let remedy = match (listener.is_local(), is_controller) {
         (_, true) => format!(
             "{}\nlistener.name.{}.ssl.client.auth=required\nssl.keystore.location=certs/node.pem\n\
              ssl.truststore.location=certs/ca.pem",
@@ -192,7 +209,7 @@ fn http(config: &HttpConfig, option: &str, may: &str) -> Vec<Finding> {
     let finding = |port: u16, open: String| Finding {
         level: Level::Warning,
         open,
-        to: "everybody who reaches it".to_owned(),
+        to: "any client that can reach it".to_owned(),
         may: may.to_owned(),
         remedy: format!(
             "{option}=https://0.0.0.0:{port}\nlistener.name.https.ssl.client.auth=required"
@@ -203,7 +220,7 @@ fn http(config: &HttpConfig, option: &str, may: &str) -> Vec<Finding> {
 
 /// Reports ACLs that grant broad access to all users.
 pub(super) fn acls(acls: &[Acl]) -> Vec<Finding> {
-    let is_much = |acl: &&Acl| {
+    let is_broad = |acl: &&Acl| {
         use AclOperation::{Describe, DescribeConfigs, IdempotentWrite};
         let is_harmless = [Describe, DescribeConfigs, IdempotentWrite].contains(&acl.operation);
         let is_wide = acl.resource_type == ResourceType::Cluster || acl.name == WILDCARD;
@@ -220,7 +237,7 @@ pub(super) fn acls(acls: &[Acl]) -> Vec<Finding> {
             ResourceType::Topic => ("every topic".to_owned(), "-t '*'".to_owned()),
             ResourceType::Group => ("every group".to_owned(), "-g '*'".to_owned()),
             ResourceType::TransactionalId => {
-                ("every transactional id".to_owned(), "--transactional-id '*'".to_owned())
+                ("every transactional ID".to_owned(), "--transactional-id '*'".to_owned())
             }
             ResourceType::DelegationToken | ResourceType::User => (format!("every {kind}"), kind),
         };
@@ -228,12 +245,12 @@ pub(super) fn acls(acls: &[Acl]) -> Vec<Finding> {
         Finding {
             level: Level::Warning,
             open: what,
-            to: "everybody who gets in, by an ACL for User:*,".to_owned(),
+            to: "every user, through an ACL for User:*".to_owned(),
             may: format!("{operation} it"),
             remedy: format!("keld acl remove '*' {operation} {flag}"),
         }
     };
-    acls.iter().filter(is_much).map(finding).collect()
+    acls.iter().filter(is_broad).map(finding).collect()
 }
 
 #[cfg(test)]
@@ -241,7 +258,7 @@ mod tests {
     use super::*;
     use keld_config::Properties;
 
-    fn judged(listeners: &str, more: &str) -> Vec<(Level, String)> {
+    fn audited(listeners: &str, more: &str) -> Vec<(Level, String)> {
         let text = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@localhost:1\n\
              controller.listener.names=CONTROLLER\nlog.dirs=/data\n\
@@ -256,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_open_to_everybody_is_critical_only_where_everybody_may_do_much() {
+    fn an_unauthenticated_listener_is_critical_only_with_broad_anonymous_access() {
         use Level::{Critical, Note, Warning};
         let rules = format!("{AUTHORIZER}\n");
         let lenient = format!("{rules}allow.everyone.if.no.acl.found=true");
@@ -288,7 +305,7 @@ mod tests {
             (
                 "SASL_PLAINTEXT://10.0.0.1:9092",
                 &format!("{rules}inter.broker.listener.name=SASL_PLAINTEXT"),
-                vec![at(Warning, "what clients send to SASL_PLAINTEXT://10.0.0.1:9092")],
+                vec![at(Warning, "client traffic to SASL_PLAINTEXT://10.0.0.1:9092")],
             ),
             (
                 login,
@@ -303,12 +320,12 @@ mod tests {
                 vec![at(Critical, "keld.connect.listeners :8083")],
             ),
         ] {
-            assert_eq!(judged(listeners, more), expected, "{listeners} {more}");
+            assert_eq!(audited(listeners, more), expected, "{listeners} {more}");
         }
     }
 
     #[test]
-    fn entries_for_everybody_are_told_with_the_command_that_removes_them() {
+    fn broad_acls_are_reported_with_the_command_that_removes_them() {
         let acl = |resource_type, name: &str, operation| Acl {
             resource_type,
             pattern: keld_security::acl::PatternType::Literal,

@@ -1,4 +1,4 @@
-//! `keld group redrive`: records that a share group gave up go back to where they came from.
+//! Republishes a share group's dead-letter records to their source partitions.
 //!
 //! The consumer group `GROUP.redrive` stores the progress, so a second run continues where the first
 //! one ended. Concurrent runs are members of that group and work on different partitions. Each batch
@@ -12,31 +12,27 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
 use bytes::Bytes;
-use clap::Args;
 use keld_client::{
     Admin, Client, ClientError, ConfigResource, ConfigResourceType, Consumer, ConsumerConfig,
     ConsumerRecord, OffsetAndMetadata, OffsetReset, OffsetSpec, Producer, ProducerConfig,
     ProducerRecord, SharedLog,
 };
-use keld_env::Env;
 use keld_record::Header;
 use keld_types::{
     ErrorCode, GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition,
 };
-use serde_json::json;
+use serde::Serialize;
 
-use super::super::{Connect, Shown};
+use crate::failure::{Failure, Outcome};
+use crate::shared::words;
+use crate::text::{plural, shell_quote};
 use intent::Intent;
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::words;
-use keld_terminal::console::Terminal;
-use keld_terminal::output::{Form, Rows};
 
-/// The group's option that names the topic of its letters.
+/// The group config that names the dead-letter topic.
 pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
 /// The prefix of the headers that describe a dead-letter record's origin.
-const ABOUT: &str = "__dlq.errors.";
-/// How long a record of the source may take.
+const ORIGIN_PREFIX: &str = "__dlq.errors.";
+/// The timeout for fetching a record from its source topic.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for which a killed run blocks the next one. Brokers allow no less by default.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
@@ -47,32 +43,39 @@ const BATCH_RECORDS: usize = 500;
 /// Bytes per fetch.
 const READ_BYTES: i32 = 1 << 20;
 
-#[derive(Debug, Args)]
-pub(in crate::verbs) struct Redrive {
-    /// The share group.
-    group: String,
-    /// To the partitions where the records were.
-    #[arg(long, required = true)]
-    to_source: bool,
-    #[command(flatten)]
-    connect: Connect,
-    #[command(flatten)]
-    shown: Shown,
+/// The number of records republished to one topic.
+#[derive(Clone, Debug, Serialize)]
+pub struct RedrivenTopic {
+    /// The source topic.
+    pub topic: String,
+    /// The number of records.
+    pub records: u64,
+}
+
+/// The result of a redrive.
+#[derive(Clone, Debug)]
+pub struct RedriveReport {
+    /// The dead-letter topic that was read.
+    pub dead_letter_topic: TopicName,
+    /// The topics that received records.
+    pub topics: Vec<RedrivenTopic>,
+    /// A warning origin records that could not be republished.
+    pub warning: Option<String>,
 }
 
 /// The origin of a dead-letter record, from its headers.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct About {
+struct Origin {
     group: String,
     partition: TopicPartition,
     offset: Offset,
 }
 
-impl About {
+impl Origin {
     fn read(headers: &[Header]) -> Option<Self> {
         let text = |name: &str| {
             let is_it = |header: &&Header| {
-                header.key_text().strip_prefix(ABOUT).is_some_and(|rest| rest == name)
+                header.key_text().strip_prefix(ORIGIN_PREFIX).is_some_and(|rest| rest == name)
             };
             let value = headers.iter().find(is_it)?.value.as_deref()?;
             std::str::from_utf8(value).ok()
@@ -86,53 +89,41 @@ impl About {
     }
 }
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Redrive) -> Outcome {
-    let settings = verb.connect.settings()?;
-    let client = Client::lazy(env.clone(), verb.connect.config(&settings)?);
-    let admin = Admin::new(client.clone());
-    let topic = letters_topic(&admin, &verb.group).await?;
-    let ends = ends(&admin, &topic).await?;
-    // One batch at a time: what stands behind the record is not wanted.
+/// Republishes the group's new dead-letter records to their source partitions.
+pub async fn redrive(admin: &Admin, group: &str) -> Result<RedriveReport, Failure> {
+    let client = admin.client();
+    let topic = dead_letter_topic(admin, group).await?;
+    let ends = ends(admin, &topic).await?;
+    // Fetch one batch at a time: only one record of it is needed.
     let plain = ConsumerConfig {
         create_topics: false,
         partition_fetch_bytes_max: 1,
         ..ConsumerConfig::default()
     };
-    let mut run = Run {
-        group: &verb.group,
-        client: &client,
-        admin: &admin,
-        sources: Consumer::new(&client, plain)?,
-        producer: Producer::new(&client, ProducerConfig::default())?,
+    let mut run = Redrive {
+        group,
+        client,
+        admin,
+        sources: Consumer::new(client, plain)?,
+        producer: Producer::new(client, ProducerConfig::default())?,
         last_timestamp: 0,
         seen: BTreeSet::new(),
         sent: BTreeMap::new(),
         gone: 0,
     };
     run.drain(&topic, &ends).await?;
-    let Run { producer, sent, gone, .. } = run;
-    let form = verb.shown.form();
-    let mut rows = Rows::new(&["topic", "records"]);
-    for (topic, count) in &sent {
-        match form {
-            Form::Table => console.line(format!("records that went back to {topic}: {count}")),
-            Form::Json => rows.push(vec![json!(topic.as_str()), json!(count)]),
-        }
-    }
-    if form == Form::Json {
-        rows.print(console, form);
-    } else if sent.is_empty() {
-        console.line(format!("there is nothing new in {topic} of group {}", verb.group));
-    }
-    if gone > 0 {
-        console.error(format!("warning: {gone} records are no longer in their topics"));
-    }
+    let Redrive { producer, sent, gone, .. } = run;
     producer.close(Duration::from_secs(30)).await?;
-    Ok(())
+    let topics = sent.into_iter();
+    let topics = topics.map(|(topic, records)| RedrivenTopic { topic: topic.to_string(), records });
+    let warning = (gone > 0).then(|| {
+        format!("warning: skipped {} that the source topics no longer have", plural(gone, "record"))
+    });
+    Ok(RedriveReport { dead_letter_topic: topic, topics: topics.collect(), warning })
 }
 
 /// The state of one `redrive` command.
-struct Run<'a> {
+struct Redrive<'a> {
     group: &'a str,
     client: &'a Client,
     admin: &'a Admin,
@@ -158,7 +149,7 @@ struct Backlog {
     interrupted: Option<Intent>,
 }
 
-impl Run<'_> {
+impl Redrive<'_> {
     /// Returns once every record before `ends` has been handled, by this run or a concurrent one.
     async fn drain(&mut self, topic: &TopicName, ends: &Ends) -> Outcome {
         if self.backlogs(ends).await?.is_empty() {
@@ -174,8 +165,8 @@ impl Run<'_> {
             }
         }
         Err(Failure::failed(format!(
-            "group {} was refused its session timeout",
-            reader(self.group)
+            "the coordinator rejected the session timeout of group {}",
+            progress_group(self.group)
         ))
         .with_hint("set the brokers' group.min.session.timeout.ms to 45000 or less"))
     }
@@ -186,7 +177,7 @@ impl Run<'_> {
         session_timeout: Duration,
     ) -> Result<Consumer, ClientError> {
         let config = ConsumerConfig {
-            group: Some(reader(self.group)),
+            group: Some(progress_group(self.group)),
             auto_commit: false,
             offset_reset: OffsetReset::Earliest,
             create_topics: false,
@@ -229,7 +220,8 @@ impl Run<'_> {
     async fn backlogs(&self, ends: &Ends) -> Result<Vec<Backlog>, Failure> {
         let wanted = ends.keys().map(|at| (at.clone(), OffsetSpec::Earliest)).collect();
         let starts = self.admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
-        let mut committed = self.admin.list_group_offsets(&reader(self.group), None).await?;
+        let mut committed =
+            self.admin.list_group_offsets(&progress_group(self.group), None).await?;
         let mut backlogs = Vec::new();
         for (partition, start) in starts {
             let (start, stored) = (start?.offset, committed.remove(&partition).transpose()?);
@@ -247,12 +239,12 @@ impl Run<'_> {
         let (letters, until) = self.read_batch(backlog).await?;
         let mut records = Vec::new();
         for letter in letters {
-            let about = About::read(&letter.headers).filter(|about| about.group == self.group);
-            let Some(about) = about else { continue };
+            let origin = Origin::read(&letter.headers).filter(|origin| origin.group == self.group);
+            let Some(origin) = origin else { continue };
             let mut hasher = DefaultHasher::new();
             (&letter.key, &letter.value).hash(&mut hasher);
-            if self.seen.insert((about.partition.clone(), about.offset, hasher.finish())) {
-                match original(&mut self.sources, self.admin, letter, &about).await? {
+            if self.seen.insert((origin.partition.clone(), origin.offset, hasher.finish())) {
+                match original(&mut self.sources, self.admin, letter, &origin).await? {
                     Some(record) => records.push(record),
                     None => self.gone += 1,
                 }
@@ -315,18 +307,19 @@ impl Run<'_> {
 /// The end offsets of the dead-letter topic when the command started.
 type Ends = BTreeMap<TopicPartition, Offset>;
 
-/// The group that remembers which letters were dealt with.
-pub(super) fn reader(group: &str) -> GroupId {
+/// The consumer group whose offsets record the progress of redriving.
+pub(super) fn progress_group(group: &str) -> GroupId {
     GroupId::new(format!("{group}.redrive"))
 }
 
-async fn letters_topic(admin: &Admin, group: &str) -> Result<TopicName, Failure> {
+async fn dead_letter_topic(admin: &Admin, group: &str) -> Result<TopicName, Failure> {
     let resource = ConfigResource::new(ConfigResourceType::Group, group);
     let found = admin.describe_config(std::slice::from_ref(&resource), TOPIC_OPTION).await?;
     let name = found.get(&resource).and_then(|entry| entry.value.as_deref());
     name.filter(|name| !name.is_empty()).map(TopicName::new).ok_or_else(|| {
-        Failure::failed(format!("share group {group} keeps no dead letters"))
-            .with_hint(format!("`keld config set` the group's {TOPIC_OPTION}; see docs/queues.md"))
+        let resource = shell_quote(&format!("group:{group}"));
+        Failure::failed(format!("share group {group} has no dead-letter queue"))
+            .with_hint(format!("set one: keld config set {resource} {TOPIC_OPTION}=TOPIC"))
     })
 }
 
@@ -347,40 +340,40 @@ async fn ends(
     found.into_iter().map(|(partition, result)| Ok((partition, result?.offset))).collect()
 }
 
-/// The record that a letter is about: from the letter if it has a copy, else from its topic.
+/// The original of a dead-letter record: its copy if it has one, else read from the source topic.
 async fn original(
     sources: &mut Consumer,
     admin: &Admin,
     letter: ConsumerRecord,
-    about: &About,
+    origin: &Origin,
 ) -> Result<Option<ProducerRecord>, Failure> {
     let record = |key: Option<Bytes>, value: Option<Bytes>, mut headers: Vec<Header>| {
-        headers.retain(|header| !header.key_text().starts_with(ABOUT));
+        headers.retain(|header| !header.key_text().starts_with(ORIGIN_PREFIX));
         ProducerRecord {
-            partition: Some(about.partition.partition),
+            partition: Some(origin.partition.partition),
             timestamp: None,
             key,
             value,
             headers,
-            ..ProducerRecord::new(about.partition.topic.clone(), Bytes::new())
+            ..ProducerRecord::new(origin.partition.topic.clone(), Bytes::new())
         }
     };
     if letter.key.is_some() || letter.value.is_some() {
         return Ok(Some(record(letter.key, letter.value, letter.headers)));
     }
-    let wanted = [(about.partition.clone(), OffsetSpec::Earliest)].into();
+    let wanted = [(origin.partition.clone(), OffsetSpec::Earliest)].into();
     let starts = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
     let start = match starts.into_values().next() {
         Some(Err(error)) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => None,
         other => other.transpose()?,
     };
-    if start.is_none_or(|start| start.offset > about.offset) {
+    if start.is_none_or(|start| start.offset > origin.offset) {
         return Ok(None);
     }
-    sources.assign([about.partition.clone()])?;
-    sources.seek(&about.partition, about.offset)?;
+    sources.assign([origin.partition.clone()])?;
+    sources.seek(&origin.partition, origin.offset)?;
     let found = sources.poll(READ_TIMEOUT).await?.into_iter().next();
-    let found = found.filter(|found| found.offset == about.offset);
+    let found = found.filter(|found| found.offset == origin.offset);
     Ok(found.map(|found| record(found.key, found.value, found.headers)))
 }
 
@@ -389,14 +382,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_say_what_they_are_about() {
+    fn the_origin_is_read_from_the_headers() {
         let mut headers = vec![Header::new("x", "1")];
-        assert_eq!(About::read(&headers), None);
+        assert_eq!(Origin::read(&headers), None);
         for (name, text) in [("topic", "t"), ("partition", "2"), ("offset", "7"), ("group", "g")] {
-            headers.push(Header::new(format!("{ABOUT}{name}"), text));
+            headers.push(Header::new(format!("{ORIGIN_PREFIX}{name}"), text));
         }
-        let about = About::read(&headers).expect("complete");
-        assert_eq!((about.group.as_str(), about.offset), ("g", Offset::new(7)));
-        assert_eq!(about.partition.to_string(), "t-2");
+        let origin = Origin::read(&headers).expect("complete");
+        assert_eq!((origin.group.as_str(), origin.offset), ("g", Offset::new(7)));
+        assert_eq!(origin.partition.to_string(), "t-2");
     }
 }

@@ -1,4 +1,4 @@
-//! `keld link verify`: compares mirrors with their source, record by record.
+//! Compares mirrors with their source, record by record.
 //!
 //! Keld brokers return a [`Digest`] of their logs, so only offset ranges that differ are read.
 //! Batches with equal offsets and CRC are equal. Batches that compaction rewrote are compared by
@@ -6,84 +6,87 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use clap::Args;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use keld_client::{Admin, ClientError, SharedLog};
-use keld_env::Env;
+use keld_config::Properties;
 use keld_links::{Digest, DigestQuery};
 use keld_record::{Record, RecordBatch};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
-use serde_json::json;
+use serde::Serialize;
 
 use super::query;
-use crate::verbs::{Connect, Shown, Topics};
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::files;
-use keld_ops::shared::{admin, client_config};
-use keld_terminal::console::Terminal;
-use keld_terminal::output::Rows;
+use crate::failure::Failure;
+use crate::shared::{admin, client_config};
+use crate::text::plural;
 
 /// Partitions that are read at the same time.
 const READERS_MAX: usize = 4;
 /// The most records held in memory while the batch boundaries of the two logs differ.
-const HELD_MAX: usize = 1_000_000;
+const BUFFERED_RECORDS_MAX: usize = 1_000_000;
 /// Offsets per digest range: this many are read because of one changed byte.
-const STRETCH: i64 = 16_384;
+const DIGEST_RANGE: i64 = 16_384;
 
-#[derive(Debug, Args)]
-#[command(
-    after_help = "Connects to both clusters, so it needs credentials for both. Between Keld clusters only checksums and differing ranges are transferred; from other clusters every record is read.\nExample:\n  keld link verify west orders --from-config west.properties"
-)]
-pub(in crate::verbs) struct Verify {
-    /// The link.
-    link: String,
-    #[command(flatten)]
-    topics: Topics,
-    /// Brokers of the source [default: the link's].
-    #[arg(long, value_name = "SERVERS")]
-    from: Option<String>,
-    /// Client properties file for the source, with TLS and SASL settings.
-    #[arg(long, value_name = "FILE")]
-    from_config: Option<String>,
-    #[command(flatten)]
-    connect: Connect,
-    #[command(flatten)]
-    shown: Shown,
+/// Selects the mirrors to verify, and says how to reach their source.
+#[derive(Clone, Debug)]
+pub struct VerifyRequest {
+    /// The link name.
+    pub link: String,
+    /// The mirror topics. Empty selects all.
+    pub topics: Vec<TopicName>,
+    /// The source's bootstrap servers. Overrides `source_properties` and the link's own.
+    pub from: Option<String>,
+    /// Client properties for the source.
+    pub source_properties: Properties,
+}
+
+/// The result of a verification.
+#[derive(Debug)]
+pub struct Verification {
+    /// The result for each partition.
+    pub partitions: Vec<PartitionComparison>,
+    /// A warning for each mirror partition that starts after its source.
+    pub warnings: Vec<String>,
+    /// The error, if records or partition counts differ.
+    pub failure: Option<Failure>,
 }
 
 /// The result for one partition.
-struct Compared {
-    mirror: TopicPartition,
+#[derive(Clone, Debug, Serialize)]
+pub struct PartitionComparison {
+    topic: String,
+    partition: i32,
     records: i64,
     /// The first record that differs, or is on one side only.
-    difference: Option<Offset>,
+    differs_at: Option<i64>,
     /// Offsets that the source still retains and the mirror has deleted.
     missing_at_start: i64,
     /// Offsets that are not mirrored yet.
     missing_at_end: i64,
 }
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, verify: Verify) -> Outcome {
-    let own = verify.connect.admin(env)?;
-    let options = query::link(&own, &verify.link).await?;
+/// Compares mirrors with their source.
+pub async fn verify(own: &Admin, verify: &VerifyRequest) -> Result<Verification, Failure> {
+    let env = own.client().env();
+    let options = query::link(own, &verify.link).await?;
     let prefix = options.get("prefix").cloned().unwrap_or_default();
-    let settings = files::properties(verify.from_config.as_deref())?;
+    let settings = &verify.source_properties;
     let servers = verify.from.as_deref().or(settings.get("bootstrap.servers"));
     let servers = servers.or(options.get("bootstrap.servers").map(String::as_str));
-    let source = admin(env, client_config(servers.unwrap_or_default(), &settings, "keld")?);
-    let mirrors = query::mirrors(&own).await?;
-    let named: BTreeSet<TopicName> = verify.topics.any()?.into_iter().collect();
-    let is_meant = |(name, link): &(&TopicName, &String)| {
+    let source = admin(env, client_config(servers.unwrap_or_default(), settings, "keld")?);
+    let mirrors = query::mirrors(own).await?;
+    let named: BTreeSet<TopicName> = verify.topics.iter().cloned().collect();
+    let is_selected = |(name, link): &(&TopicName, &String)| {
         **link == verify.link && (named.is_empty() || named.contains(*name))
     };
-    let names: Vec<TopicName> = mirrors.iter().filter(is_meant).map(|(it, _)| it.clone()).collect();
+    let names: Vec<TopicName> =
+        mirrors.iter().filter(is_selected).map(|(it, _)| it.clone()).collect();
     if names.is_empty() {
-        return Err(Failure::failed("there is no such mirror")
-            .with_hint(format!("see `keld link describe {}`", verify.link)));
+        return Err(Failure::failed(format!("link {} has no such mirror", verify.link))
+            .with_hint(query::describe_hint(&verify.link)));
     }
     let (mut pairs, mut incomplete) = (Vec::new(), Vec::new());
     for (name, topic) in own.describe_topics(&names).await? {
-        let is_compacted = is_compacted(&own, &name).await?;
+        let is_compacted = is_compacted(own, &name).await?;
         let there = TopicName::new(name.as_str().strip_prefix(&*prefix).unwrap_or(name.as_str()));
         let partitions = topic?.partitions;
         let at_source = source.client().topic(&there, false).await?.partitions.len();
@@ -110,43 +113,25 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verify: Verify) -> Ou
                 pair.compare().await
             }
         };
-    let compared: Vec<Compared> =
+    let mut partitions: Vec<PartitionComparison> =
         stream::iter(pairs).map(compare).buffer_unordered(READERS_MAX).try_collect().await?;
-    let by_partition: BTreeMap<TopicPartition, Compared> =
-        compared.into_iter().map(|one| (one.mirror.clone(), one)).collect();
-    let mut rows = Rows::new(&[
-        "topic",
-        "partition",
-        "records",
-        "differs_at",
-        "missing_at_start",
-        "missing_at_end",
-    ]);
-    for (partition, compared) in &by_partition {
-        rows.push(vec![
-            json!(partition.topic.as_str()),
-            json!(partition.partition.get()),
-            json!(compared.records),
-            json!(compared.difference.map(Offset::get)),
-            json!(compared.missing_at_start),
-            json!(compared.missing_at_end),
-        ]);
+    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    if partitions.iter().any(|it| it.differs_at.is_some()) {
+        let failure = Some(Failure::failed("the mirror differs from its source"));
+        return Ok(Verification { partitions, warnings: Vec::new(), failure });
     }
-    rows.print(console, verify.shown.form());
-    if by_partition.values().any(|compared| compared.difference.is_some()) {
-        return Err(Failure::failed("the mirror differs from its source"));
-    }
-    for (partition, compared) in by_partition.iter().filter(|(_, it)| it.missing_at_start > 0) {
-        console.error(format!(
-            "warning: {partition} starts {} offsets after the source's; compare the retention of both",
-            compared.missing_at_start
-        ));
-    }
-    if !incomplete.is_empty() {
-        return Err(Failure::failed(incomplete.join("; "))
-            .with_hint(format!("see `keld link describe {}`", verify.link)));
-    }
-    Ok(())
+    let warnings = partitions.iter().filter(|it| it.missing_at_start > 0).map(|it| {
+        format!(
+            "warning: {}-{} starts {} after the source's; compare the retention of both",
+            it.topic,
+            it.partition,
+            plural(it.missing_at_start, "offset")
+        )
+    });
+    let failure = (!incomplete.is_empty()).then(|| {
+        Failure::failed(incomplete.join("; ")).with_hint(query::describe_hint(&verify.link))
+    });
+    Ok(Verification { warnings: warnings.collect(), partitions, failure })
 }
 
 async fn is_compacted(admin: &Admin, name: &TopicName) -> Result<bool, Failure> {
@@ -165,13 +150,13 @@ struct Side {
 }
 
 /// The reason why a comparison ends early.
-enum Stop {
+enum Interruption {
     /// The batch at this offset is corrupt.
     Unreadable(Offset),
     Failed(Failure),
 }
 
-impl From<ClientError> for Stop {
+impl From<ClientError> for Interruption {
     fn from(error: ClientError) -> Self {
         match error {
             ClientError::Records { offset, .. } => Self::Unreadable(offset),
@@ -204,7 +189,7 @@ struct Pair {
 
 impl Pair {
     /// Compares the offsets that both logs have.
-    async fn compare(self) -> Result<Compared, Failure> {
+    async fn compare(self) -> Result<PartitionComparison, Failure> {
         let logs = [
             SharedLog::new(self.source.client(), self.there.clone()),
             SharedLog::new(self.own.client(), self.here.clone()),
@@ -213,32 +198,35 @@ impl Pair {
         let (own_start, own_end) = (logs[1].start().await?, logs[1].end().await?);
         let (source_start, source_end) = (logs[0].start().await?, logs[0].end().await?);
         let (start, end) = (own_start.max(source_start), own_end.min(source_end));
-        let done = |records, difference: Option<Offset>| Compared {
-            mirror: self.here.clone(),
+        let done = |records, difference: Option<Offset>| PartitionComparison {
+            topic: self.here.topic.to_string(),
+            partition: self.here.partition.get(),
             records,
-            difference: difference.or((own_end > source_end).then_some(source_end)),
+            differs_at: difference
+                .or((own_end > source_end).then_some(source_end))
+                .map(Offset::get),
             missing_at_start: (own_start.get() - source_start.get()).max(0),
             missing_at_end: (source_end.get() - own_end.get()).max(0),
         };
-        let sums = futures_util::future::try_join(
-            sums(&self.source, &self.there, start, end),
-            sums(&self.own, &self.here, start, end),
+        let digest = futures_util::future::try_join(
+            digest(&self.source, &self.there, start, end),
+            digest(&self.own, &self.here, start, end),
         );
-        let (Some(one), Some(other)) = sums.await? else {
+        let (Some(one), Some(other)) = digest.await? else {
             let (records, difference) = self.read(&logs, start, end).await?;
             return Ok(done(records, difference));
         };
         let records = other.stretches.values().map(|stretch| stretch.records).sum();
         for number in one.differing(&other) {
-            let from = Offset::new(number.saturating_mul(STRETCH)).max(start);
-            let to = Offset::new(number.saturating_add(1).saturating_mul(STRETCH)).min(end);
+            let from = Offset::new(number.saturating_mul(DIGEST_RANGE)).max(start);
+            let to = Offset::new(number.saturating_add(1).saturating_mul(DIGEST_RANGE)).min(end);
             if let (_, Some(at)) = self.read(&logs, from, to).await? {
                 return Ok(done(records, Some(at)));
             }
         }
         // An unreadable batch is in no checksum.
-        let damage = [&one, &other].into_iter().find(|sums| sums.damage.is_some());
-        Ok(done(records, damage.map(|sums| sums.next)))
+        let damage = [&one, &other].into_iter().find(|digest| digest.damage.is_some());
+        Ok(done(records, damage.map(|digest| digest.next)))
     }
 
     /// Reads a range of both logs. Returns its record count and the first offset that differs.
@@ -258,14 +246,14 @@ impl Pair {
         match compare(&mut [side(&logs[0]), side(&logs[1])], &mut records, self.is_compacted).await
         {
             Ok(difference) => Ok((records, difference)),
-            Err(Stop::Unreadable(offset)) => Ok((records, Some(offset))),
-            Err(Stop::Failed(failure)) => Err(failure),
+            Err(Interruption::Unreadable(offset)) => Ok((records, Some(offset))),
+            Err(Interruption::Failed(failure)) => Err(failure),
         }
     }
 }
 
 /// The digest of a log between two offsets, from its leader; `None` if that broker offers none.
-async fn sums(
+async fn digest(
     admin: &Admin,
     partition: &TopicPartition,
     start: Offset,
@@ -275,26 +263,26 @@ async fn sums(
     client.topic(&partition.topic, false).await?;
     let known = client.partition(&partition.topic, partition.partition);
     let Some(leader) = known.and_then(|known| known.leader) else { return Ok(None) };
-    let mut sums = Digest::new(start, STRETCH);
-    while sums.next < end && sums.damage.is_none() {
-        let from = sums.next;
-        let query =
-            DigestQuery { partition: partition.clone(), from, to: end, each: STRETCH }.to_string();
-        if !sums.take(&admin.describe_lines(leader, &query).await?) {
+    let mut digest = Digest::new(start, DIGEST_RANGE);
+    while digest.next < end && digest.damage.is_none() {
+        let from = digest.next;
+        let query = DigestQuery { partition: partition.clone(), from, to: end, each: DIGEST_RANGE }
+            .to_string();
+        if !digest.take(&admin.describe_lines(leader, &query).await?) {
             return Ok(None);
         }
-        if sums.next == from {
+        if digest.next == from {
             break;
         }
     }
-    Ok(Some(sums))
+    Ok(Some(digest))
 }
 
 async fn compare(
     sides: &mut [Side; 2],
     records: &mut i64,
     is_compacted: bool,
-) -> Result<Option<Offset>, Stop> {
+) -> Result<Option<Offset>, Interruption> {
     let start = sides[0].next;
     loop {
         let [one, other] = &mut *sides;
@@ -312,7 +300,7 @@ async fn compare(
                 *records += batch.map_or(0, |batch| i64::from(batch.header().record_count));
             }
             _ => {
-                let [one, other] = until_together(sides).await?;
+                let [one, other] = read_until_aligned(sides).await?;
                 *records += i64::try_from(other.len()).unwrap_or(0);
                 if let Some(at) = difference(&one, &other, start, is_compacted) {
                     return Ok(Some(at));
@@ -325,7 +313,7 @@ async fn compare(
 type Records = BTreeMap<Offset, Record>;
 
 /// Reads both sides until their batches end at the same offset again.
-async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Stop> {
+async fn read_until_aligned(sides: &mut [Side; 2]) -> Result<[Records; 2], Interruption> {
     let mut records = [Records::new(), Records::new()];
     let mut ends = [Offset::ZERO; 2];
     loop {
@@ -335,7 +323,7 @@ async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Stop> {
             Some(_) => {
                 let Some(batch) = side.batches.pop_front() else { continue };
                 ends[behind] = batch.header().next_offset();
-                let unreadable = |_| Stop::Unreadable(batch.header().base_offset);
+                let unreadable = |_| Interruption::Unreadable(batch.header().base_offset);
                 for record in batch.records().map_err(unreadable)? {
                     let record = record.map_err(unreadable)?;
                     records[behind].insert(record.offset, record);
@@ -343,7 +331,7 @@ async fn until_together(sides: &mut [Side; 2]) -> Result<[Records; 2], Stop> {
             }
             None => ends[behind] = Offset::new(i64::MAX),
         }
-        if ends[0] == ends[1] || records[0].len() + records[1].len() > HELD_MAX {
+        if ends[0] == ends[1] || records[0].len() + records[1].len() > BUFFERED_RECORDS_MAX {
             return Ok(records);
         }
     }

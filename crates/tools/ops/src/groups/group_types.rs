@@ -5,25 +5,25 @@
 
 use std::collections::BTreeMap;
 
-use keld_client::{Admin, ApiError, ApiResult, ClientError, GroupDescription, GroupOffset};
-use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicPartition};
+use keld_client::{
+    Admin, ApiError, ApiResult, ClientError, GroupDescription, GroupOffset, OffsetSpec,
+};
+use keld_types::{ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
 
-use keld_ops::failure::Failure;
+use crate::failure::{Failure, Outcome};
+use crate::shared::words;
 
 /// The protocol type of share groups.
 const SHARE: &str = "share";
 
 /// A group's next offset by partition.
-pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+pub type Offsets = BTreeMap<TopicPartition, i64>;
 
 type Described = ApiResult<GroupDescription>;
 
 /// Describes a group of any type. A streams member's assignment is the partitions that its tasks
 /// read.
-pub(in crate::verbs) async fn described(
-    admin: &Admin,
-    group: &GroupId,
-) -> Result<Described, Failure> {
+pub async fn described(admin: &Admin, group: &GroupId) -> Result<Described, Failure> {
     let groups = std::slice::from_ref(group);
     let of_consumers = admin.describe_groups(groups).await?.remove(group);
     let missing = match of_consumers {
@@ -31,12 +31,12 @@ pub(in crate::verbs) async fn described(
         Some(described) => return Ok(described),
         None => ApiError { code: ErrorCode::GROUP_ID_NOT_FOUND, message: None },
     };
-    if let Some(mut found) = known(admin.describe_streams_groups(groups).await)?
+    if let Some(mut found) = if_supported(admin.describe_streams_groups(groups).await)?
         && let Some(Ok(found)) = found.remove(group)
     {
         return Ok(Ok(found.as_consumers()));
     }
-    if let Some(mut found) = known(admin.describe_share_groups(groups).await)?
+    if let Some(mut found) = if_supported(admin.describe_share_groups(groups).await)?
         && let Some(Ok(found)) = found.remove(group)
     {
         return Ok(Ok(found));
@@ -45,14 +45,14 @@ pub(in crate::verbs) async fn described(
 }
 
 /// Maps the error of a broker that does not support the group type to `None`.
-fn known<T>(answer: Result<T, ClientError>) -> Result<Option<T>, Failure> {
-    match answer {
+fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, Failure> {
+    match response {
         Err(ClientError::Unsupported { .. }) => Ok(None),
-        answer => Ok(Some(answer?)),
+        response => Ok(Some(response?)),
     }
 }
 
-fn shares(described: &Described) -> bool {
+fn is_share_group(described: &Described) -> bool {
     described.as_ref().is_ok_and(|found| found.protocol_type == SHARE)
 }
 
@@ -62,12 +62,12 @@ pub(super) async fn committed(
     group: &GroupId,
     described: &Described,
 ) -> Result<Offsets, Failure> {
-    if shares(described) {
+    if is_share_group(described) {
         let offsets = admin.list_share_group_offsets(group, None).await?.into_iter();
-        let begun = offsets.filter_map(|(partition, result)| {
+        let starts = offsets.filter_map(|(partition, result)| {
             Some((partition, result.ok().flatten()?.start_offset.get()))
         });
-        return Ok(begun.collect());
+        return Ok(starts.collect());
     }
     let offsets = admin.list_group_offsets(group, None).await?.into_iter();
     let committed =
@@ -76,7 +76,7 @@ pub(super) async fn committed(
 }
 
 /// Sets the offsets of an inactive group.
-pub(super) async fn set(
+pub(super) async fn set_offsets(
     admin: &Admin,
     group: &GroupId,
     described: &Described,
@@ -84,11 +84,49 @@ pub(super) async fn set(
 ) -> Result<BTreeMap<TopicPartition, ApiResult<()>>, Failure> {
     let offsets =
         offsets.iter().map(|(partition, offset)| (partition.clone(), Offset::new(*offset)));
-    if shares(described) {
+    if is_share_group(described) {
         return Ok(admin.alter_share_group_offsets(group, &offsets.collect()).await?);
     }
     let committed =
         |offset| GroupOffset { offset, leader_epoch: LeaderEpoch::NONE, metadata: String::new() };
     let offsets = offsets.map(|(partition, offset)| (partition, committed(offset)));
     Ok(admin.alter_group_offsets(group, &offsets.collect()).await?)
+}
+
+/// Lists the offsets at `spec`. Partitions that report an error are omitted.
+pub(super) async fn list_offsets(
+    admin: &Admin,
+    partitions: impl Iterator<Item = TopicPartition>,
+    spec: OffsetSpec,
+) -> Result<Offsets, Failure> {
+    let wanted = partitions.map(|partition| (partition, spec)).collect();
+    let found = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
+    Ok(found
+        .into_iter()
+        .filter_map(|(partition, result)| Some((partition, result.ok()?.offset.get())))
+        .collect())
+}
+
+/// Converts a coordinator's error into a failure that names the group.
+pub(super) fn group_error(group: &GroupId, error: &ApiError) -> Failure {
+    const LIST: &str = "`keld group list` shows all groups";
+    if error.code == ErrorCode::GROUP_ID_NOT_FOUND {
+        return Failure::failed(format!("group {group} does not exist")).with_hint(LIST);
+    }
+    Failure::failed(format!("group {group}: {}", words(error)))
+        .with_hint(error.advice().unwrap_or(LIST))
+}
+
+/// Fails for a group that has neither a description nor offsets. Brokers before Kafka 4.0 describe
+/// an unknown group as `Dead`.
+pub(super) fn check_exists(group: &GroupId, described: &Described, has_offsets: bool) -> Outcome {
+    match described {
+        _ if has_offsets => Ok(()),
+        Err(error) => Err(group_error(group, error)),
+        Ok(description) if description.state == "Dead" => {
+            let error = ApiError { code: ErrorCode::GROUP_ID_NOT_FOUND, message: None };
+            Err(group_error(group, &error))
+        }
+        Ok(_) => Ok(()),
+    }
 }

@@ -1,0 +1,97 @@
+//! Endpoints for groups and transactions.
+
+use keld_ops::failure::Failure;
+use keld_ops::groups::{self, LagOptions, RESET_PREVIEW_NOTE, ResetRequest};
+use keld_ops::shared::topic_name;
+use keld_ops::transactions;
+use keld_types::GroupId;
+
+use crate::endpoint::{
+    Call, Endpoint, Handled, Param, Params, flag, get, option, positional, post, reply,
+    reply_with_notes,
+};
+
+const GROUP: &[Param] = &[positional("group")];
+const WATCHED: &[Param] = &[positional("group"), option("watch", "--watch")];
+const LIST: &[Param] = &[positional("group"), flag("lag", "--lag"), option("watch", "--watch")];
+const RESET: &[Param] = &[
+    positional("group"),
+    option("topic", "--topic"),
+    option("partition", "--partition"),
+    option("to", "--to"),
+    flag("execute", "--execute"),
+];
+const STATES: &[Param] = &[option("state", "--state")];
+
+pub(super) const ENDPOINTS: &[Endpoint] = &[
+    get("groups", "group list", LIST, |call| Box::pin(list(call))),
+    get("group", "group describe", WATCHED, |call| Box::pin(describe(call))),
+    get("reasons", "group explain", WATCHED, |call| Box::pin(explain(call))),
+    get("members", "group members", GROUP, |call| Box::pin(members(call))),
+    get("letters", "group letters", &[], |call| Box::pin(dead_letter_queues(call))),
+    get("transactions", "transaction list", STATES, |call| Box::pin(list_transactions(call))),
+    post("groups/reset", "group reset", RESET, |call| Box::pin(reset(call))),
+    post("groups/redrive", "group redrive --to-source", GROUP, |call| Box::pin(redrive(call))),
+    post("groups/delete", "group delete", GROUP, |call| Box::pin(delete(call))),
+];
+
+fn group(params: &Params) -> Result<GroupId, Failure> {
+    params.required::<String>("group").map(GroupId::new)
+}
+
+fn lag_options(params: &Params) -> Result<LagOptions, Failure> {
+    Ok(LagOptions::over(params.optional("watch")?.unwrap_or(LagOptions::DEFAULT_WATCH_SECONDS)))
+}
+
+async fn list(Call { admin, params }: Call) -> Handled {
+    let options = params.flag("lag")?.then_some(lag_options(&params)?);
+    reply(groups::list(&admin, params.texts("group"), options.as_ref()).await?)
+}
+
+async fn describe(Call { admin, params }: Call) -> Handled {
+    reply(groups::describe(&admin, &group(&params)?, &lag_options(&params)?).await?)
+}
+
+async fn explain(Call { admin, params }: Call) -> Handled {
+    reply(groups::explain(&admin, &group(&params)?, &lag_options(&params)?).await?)
+}
+
+async fn members(Call { admin, params }: Call) -> Handled {
+    reply(groups::members(&admin, &group(&params)?).await?)
+}
+
+async fn dead_letter_queues(call: Call) -> Handled {
+    reply(groups::dead_letter_queues(&call.admin).await?)
+}
+
+async fn list_transactions(Call { admin, params }: Call) -> Handled {
+    reply(transactions::list(&admin, params.list("state")?).await?)
+}
+
+async fn reset(Call { admin, params }: Call) -> Handled {
+    let topics = params.texts("topic").iter().map(|name| topic_name(name));
+    let request = ResetRequest {
+        group: group(&params)?,
+        partitions: params.list("partition")?,
+        to: params.required("to")?,
+        topics: topics.collect::<Result<_, _>>()?,
+    };
+    let plan = groups::plan_reset(&admin, &request).await?;
+    if !params.flag("execute")? {
+        return reply_with_notes(plan.changes(), vec![RESET_PREVIEW_NOTE.to_owned()]);
+    }
+    plan.apply(&admin).await?;
+    reply(plan.changes())
+}
+
+async fn redrive(Call { admin, params }: Call) -> Handled {
+    let report = groups::redrive(&admin, group(&params)?.as_str()).await?;
+    reply_with_notes(report.topics, report.warning.into_iter().collect())
+}
+
+async fn delete(Call { admin, params }: Call) -> Handled {
+    let names = params.non_empty::<String>("group")?;
+    let ids: Vec<GroupId> = names.into_iter().map(GroupId::new).collect();
+    let deletion = groups::delete(&admin, &ids).await?;
+    deletion.failure.map_or_else(|| reply(deletion.deleted), Err)
+}

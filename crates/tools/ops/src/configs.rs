@@ -1,0 +1,253 @@
+//! Reads, changes and documents the configs of topics, brokers, groups and client metrics.
+
+use std::collections::BTreeMap;
+
+use keld_client::{Admin, ApiError, ConfigOperation, ConfigResource, ConfigResourceType};
+use keld_config::{Scope, Support};
+use keld_types::ErrorCode;
+use serde::Serialize;
+
+use crate::failure::Failure;
+use crate::shared::{meant, settings, words};
+
+/// The `ConfigEntry::source` of a static broker config and of a built-in default.
+const STATIC_SOURCES: [i8; 2] = [4, 5];
+
+/// A config of a resource.
+#[derive(Clone, Debug, Serialize)]
+pub struct ConfigValue {
+    name: String,
+    value: Option<String>,
+    source: &'static str,
+    read_only: bool,
+    sensitive: bool,
+}
+
+/// Lists a resource's configs by name. Static configs and defaults are included only with `all`.
+pub async fn get(
+    admin: &Admin,
+    resource: &ConfigResource,
+    all: bool,
+) -> Result<Vec<ConfigValue>, Failure> {
+    let described = admin.describe_configs(std::slice::from_ref(resource), false, false).await?;
+    let entries = described.into_values().next().transpose();
+    let mut entries =
+        entries.map_err(|error| resource_error(resource, &error))?.unwrap_or_default();
+    entries.retain(|entry| all || !STATIC_SOURCES.contains(&entry.source));
+    entries.sort_by(|left, right| left.name.cmp(&right.name));
+    let values = entries.into_iter().map(|entry| ConfigValue {
+        source: entry.source_name(),
+        name: entry.name,
+        value: entry.value,
+        read_only: entry.is_read_only,
+        sensitive: entry.is_sensitive,
+    });
+    Ok(values.collect())
+}
+
+/// Changes to the configs of one resource.
+#[derive(Clone, Debug)]
+pub struct AlterRequest {
+    /// The resource.
+    pub resource: ConfigResource,
+    /// The config names and their operations.
+    pub operations: Vec<(String, ConfigOperation)>,
+    /// Whether to validate the changes without applying them.
+    pub validate_only: bool,
+}
+
+impl AlterRequest {
+    /// Parses a request that sets `KEY=VALUE`, or edits a list with `KEY+=ITEM` or `KEY-=ITEM`.
+    pub fn set(resource: &str, settings: &[String]) -> Result<Self, Failure> {
+        let operations =
+            settings.iter().map(|text| parse_setting(text)).collect::<Result<_, _>>()?;
+        Ok(Self { resource: parse_resource(resource)?, operations, validate_only: false })
+    }
+
+    /// Parses a request that removes overrides.
+    pub fn unset(resource: &str, names: Vec<String>) -> Result<Self, Failure> {
+        let operations = names.into_iter().map(|name| (name, ConfigOperation::Delete)).collect();
+        Ok(Self { resource: parse_resource(resource)?, operations, validate_only: false })
+    }
+}
+
+/// The result of changing configs.
+#[derive(Clone, Debug, Serialize)]
+pub struct Altered {
+    /// One sentence that says what changed.
+    pub done: String,
+    /// A warning about an unknown config name that the broker accepted.
+    #[serde(skip)]
+    pub warning: Option<String>,
+}
+
+/// Applies or validates config changes.
+pub async fn alter(admin: &Admin, request: AlterRequest) -> Result<Altered, Failure> {
+    let AlterRequest { resource, operations, validate_only } = request;
+    let names: Vec<String> = operations.iter().map(|(name, _)| name.clone()).collect();
+    let hint = meant(resource.resource_type, settings(&operations));
+    let changes = BTreeMap::from([(resource.clone(), operations)]);
+    for result in admin.alter_configs(&changes, validate_only).await?.into_values() {
+        result.map_err(|error| {
+            let failure = resource_error(&resource, &error);
+            match &hint {
+                Some(hint) => failure.with_hint(hint),
+                None => failure,
+            }
+        })?;
+    }
+    let verdict = if validate_only { "valid" } else { "changed" };
+    Ok(Altered {
+        done: format!("{verdict}: {} {}", resource_name(&resource), names.join(", ")),
+        warning: hint.map(|hint| format!("warning: an unknown config has no effect; {hint}")),
+    })
+}
+
+fn resource_error(resource: &ConfigResource, error: &ApiError) -> Failure {
+    let name = &resource.name;
+    if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+        return Failure::failed(format!("topic {name} does not exist"))
+            .with_hint("`keld topic list` shows all topics");
+    }
+    let name = if name.is_empty() { "brokers" } else { name };
+    let failure = Failure::failed(format!("{name}: {}", words(error)));
+    match error.advice() {
+        Some(advice) => failure.with_hint(advice),
+        None => failure,
+    }
+}
+
+/// The inverse of [`parse_resource`].
+fn resource_name(resource: &ConfigResource) -> String {
+    let kind = match resource.resource_type {
+        ConfigResourceType::Broker if resource.name.is_empty() => return "brokers".to_owned(),
+        ConfigResourceType::Broker => "broker",
+        ConfigResourceType::Topic => "topic",
+        ConfigResourceType::Group => "group",
+        ConfigResourceType::ClientMetrics => "client-metrics",
+        ConfigResourceType::BrokerLogger | ConfigResourceType::Unknown(_) => {
+            return resource.name.clone();
+        }
+    };
+    format!("{kind}:{}", resource.name)
+}
+
+/// Parses `topic:NAME`, `broker:ID`, `brokers`, `group:NAME` or `client-metrics:NAME`.
+pub fn parse_resource(text: &str) -> Result<ConfigResource, Failure> {
+    let (kind, name) = text.split_once(':').unwrap_or((text, ""));
+    let kind = match (kind, name.is_empty()) {
+        ("topic", false) => ConfigResourceType::Topic,
+        ("broker", false) if name.parse::<i32>().is_ok() => ConfigResourceType::Broker,
+        ("brokers", true) => ConfigResourceType::Broker,
+        ("group", false) => ConfigResourceType::Group,
+        ("client-metrics", false) => ConfigResourceType::ClientMetrics,
+        _ => {
+            return Err(Failure::usage(format!(
+                "`{text}` is not a resource: use topic:NAME, broker:ID, brokers, group:NAME or \
+                 client-metrics:NAME"
+            )));
+        }
+    };
+    Ok(ConfigResource::new(kind, name))
+}
+
+fn parse_setting(text: &str) -> Result<(String, ConfigOperation), Failure> {
+    let (name, value) =
+        text.split_once('=').ok_or_else(|| Failure::usage(format!("`{text}` is not KEY=VALUE")))?;
+    let value = value.to_owned();
+    Ok(match (name.strip_suffix('+'), name.strip_suffix('-')) {
+        (Some(name), _) => (name.to_owned(), ConfigOperation::Append(value)),
+        (_, Some(name)) => (name.to_owned(), ConfigOperation::Subtract(value)),
+        (None, None) => (name.to_owned(), ConfigOperation::Set(value)),
+    })
+}
+
+/// The documentation of a config in one scope.
+#[derive(Clone, Debug, Serialize)]
+pub struct ConfigDoc {
+    /// The config name.
+    pub name: String,
+    /// The type of resource that has the config.
+    pub scope: &'static str,
+    /// The value type, such as `long`.
+    #[serde(rename = "type")]
+    pub value_type: String,
+    /// The default value.
+    pub default: Option<&'static str>,
+    /// The valid values. Empty if there is no constraint.
+    pub valid: String,
+    /// [`ConfigDoc::HONOURED`], or the reason why the config has no effect or is refused.
+    pub support: String,
+    /// The description.
+    #[serde(rename = "what")]
+    pub description: &'static str,
+}
+
+impl ConfigDoc {
+    /// The `support` of a config that takes effect.
+    pub const HONOURED: &str = "honoured";
+}
+
+/// Returns a config's documentation in each scope that has it. Needs no broker.
+pub fn explain(name: &str) -> Result<Vec<ConfigDoc>, Failure> {
+    let scopes = [Scope::Topic, Scope::Broker, Scope::Group, Scope::ClientMetrics, Scope::Link];
+    let definitions = scopes.into_iter().filter_map(|scope| keld_config::definition(scope, name));
+    let docs = definitions.map(|definition| ConfigDoc {
+        name: name.to_owned(),
+        scope: match definition.scope {
+            Scope::Topic => "topic",
+            Scope::Broker => "broker",
+            Scope::Group => "group",
+            Scope::ClientMetrics => "client metrics",
+            Scope::Link => "link",
+        },
+        value_type: definition.kind.name().to_lowercase(),
+        default: definition.default,
+        valid: definition.validator.to_string(),
+        support: match definition.support {
+            Support::Honoured => ConfigDoc::HONOURED.to_owned(),
+            Support::Accepted(reason) => format!("has no effect: {reason}"),
+            Support::Refused(reason) => format!("refused: {reason}"),
+        },
+        description: definition.documentation,
+    });
+    let docs: Vec<ConfigDoc> = docs.collect();
+    if !docs.is_empty() {
+        return Ok(docs);
+    }
+    let failure = Failure::failed(format!("unknown config {name}"));
+    if let Some(instead) = keld_config::removed(name) {
+        return Err(failure.with_hint(instead));
+    }
+    let names = scopes.into_iter().flat_map(keld_config::definitions_of).map(|row| row.name);
+    Err(match keld_config::nearest(name, names) {
+        Some(near) => failure.with_hint(format!("did you mean {near}?")),
+        None => failure.with_hint("docs/config.md lists all configs"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resources_and_settings_are_parsed() {
+        let resource = parse_resource("topic:a:b").expect("valid");
+        assert_eq!(
+            (resource.resource_type, resource.name.as_str()),
+            (ConfigResourceType::Topic, "a:b")
+        );
+        assert_eq!(parse_resource("brokers").expect("valid").name, "");
+        for text in ["topic:a:b", "broker:1", "brokers", "group:g", "client-metrics:m"] {
+            assert_eq!(resource_name(&parse_resource(text).expect("valid")), text);
+        }
+        for bad in ["topic", "broker:x", "brokers:1", "x:y"] {
+            assert!(parse_resource(bad).is_err(), "{bad}");
+        }
+        let set = |text| parse_setting(text).expect("valid");
+        assert_eq!(set("a=b=c"), ("a".into(), ConfigOperation::Set("b=c".into())));
+        assert_eq!(set("a+=b"), ("a".into(), ConfigOperation::Append("b".into())));
+        assert_eq!(set("a-=b"), ("a".into(), ConfigOperation::Subtract("b".into())));
+        assert!(parse_setting("a").is_err());
+    }
+}

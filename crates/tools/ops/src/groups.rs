@@ -1,0 +1,82 @@
+//! Operations on consumer, streams and share groups: members, lag, diagnosis and offset resets.
+
+mod dead_letters;
+mod explain;
+mod group_types;
+mod lag;
+mod progress;
+mod redrive;
+mod reset;
+
+use keld_client::Admin;
+use keld_types::{GroupId, TopicPartition};
+use serde::Serialize;
+
+pub use self::dead_letters::{DeadLetterQueue, dead_letter_queues};
+pub use self::explain::{Diagnosis, Finding, OpenTransaction, explain, open_transactions};
+use self::group_types::group_error;
+pub use self::group_types::{Offsets, described};
+pub use self::lag::{
+    GroupLag, GroupListing, LagOptions, OffsetLag, OffsetLags, PartitionLag, describe, lag, list,
+};
+pub use self::redrive::{RedriveReport, RedrivenTopic, redrive};
+pub use self::reset::{
+    OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset, target,
+};
+use crate::failure::Failure;
+
+/// A group member and its assignment.
+#[derive(Clone, Debug, Serialize)]
+pub struct Member {
+    member: String,
+    instance: Option<String>,
+    client: String,
+    host: String,
+    partitions: usize,
+    assignment: Vec<String>,
+}
+
+/// Lists a group's members.
+pub async fn members(admin: &Admin, group: &GroupId) -> Result<Vec<Member>, Failure> {
+    let description = described(admin, group).await?.map_err(|error| group_error(group, &error))?;
+    let members = description.members.into_iter().map(|member| Member {
+        member: member.member_id,
+        instance: member.instance_id,
+        client: member.client_id,
+        host: member.host,
+        partitions: member.assignment.len(),
+        assignment: member.assignment.iter().map(TopicPartition::to_string).collect(),
+    });
+    Ok(members.collect())
+}
+
+/// A group that was deleted.
+#[derive(Clone, Debug, Serialize)]
+pub struct DeletedGroup {
+    /// The group ID.
+    pub group: String,
+    result: &'static str,
+}
+
+/// The result of deleting several groups, of which some may fail.
+#[derive(Debug, Default)]
+pub struct Deletion {
+    /// The groups that were deleted.
+    pub deleted: Vec<DeletedGroup>,
+    /// The error of the last group that was not deleted.
+    pub failure: Option<Failure>,
+}
+
+/// Deletes groups that have no members.
+pub async fn delete(admin: &Admin, groups: &[GroupId]) -> Result<Deletion, Failure> {
+    let mut deletion = Deletion::default();
+    for (group, result) in admin.delete_groups(groups).await? {
+        match result {
+            Ok(()) => {
+                deletion.deleted.push(DeletedGroup { group: group.to_string(), result: "deleted" });
+            }
+            Err(error) => deletion.failure = Some(group_error(&group, &error)),
+        }
+    }
+    Ok(deletion)
+}

@@ -1,0 +1,302 @@
+//! Consumer lag in records and seconds, and its trend.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use keld_client::{Admin, OffsetSpec};
+use keld_types::{GroupId, IsolationLevel, TopicPartition};
+use serde::Serialize;
+
+use super::group_types::{Offsets, check_exists, committed, described, list_offsets};
+use super::progress::{GroupSample, Rates, Unread, partition_rates, resample};
+use crate::failure::Failure;
+use crate::text::plural;
+
+/// Maximum number of groups queried concurrently.
+const CONCURRENT_GROUPS_MAX: usize = 8;
+
+/// How lag is measured.
+#[derive(Clone, Copy, Debug)]
+pub struct LagOptions {
+    /// With `ReadCommitted`, lag ends at the last stable offset.
+    pub isolation: IsolationLevel,
+    /// The longest wait for commits between the two samples that give the trend.
+    pub watch: Duration,
+}
+
+impl LagOptions {
+    /// The default wait in seconds. Consumers auto-commit every 5 s by default.
+    pub const DEFAULT_WATCH_SECONDS: u32 = 6;
+
+    /// Measures up to the high watermark, and waits at most `seconds` for commits.
+    pub fn over(seconds: u32) -> Self {
+        let watch = Duration::from_secs(seconds.into());
+        Self { isolation: IsolationLevel::ReadUncommitted, watch }
+    }
+}
+
+/// A group's lag and rates, computed from two samples.
+struct Measurement {
+    now: GroupSample,
+    partition_rates: BTreeMap<TopicPartition, Rates>,
+    unread: BTreeMap<TopicPartition, Unread>,
+    wall_ms: i64,
+}
+
+impl Measurement {
+    /// Samples the groups, waits for commits and samples them again.
+    async fn take(
+        admin: &Admin,
+        groups: &[GroupId],
+        options: &LagOptions,
+    ) -> Result<BTreeMap<GroupId, Self>, Failure> {
+        let isolation = options.isolation;
+        let samples = stream::iter(groups.iter().cloned()).map(|group| async move {
+            let progress = GroupSample::take(admin, &group).await?;
+            Ok::<_, Failure>((group, progress))
+        });
+        let first: BTreeMap<GroupId, GroupSample> =
+            samples.buffered(CONCURRENT_GROUPS_MAX).try_collect().await?;
+        let later = resample(admin, &first, isolation, options.watch).await?;
+        let samples = stream::iter(later).map(|(group, now)| {
+            let rates = first.get(&group).map(|before| partition_rates(before, &now, isolation));
+            async move {
+                let unread = now.unread(admin, isolation).await?;
+                let wall_ms = admin.client().env().clock.wall_ms();
+                let partition_rates = rates.unwrap_or_default();
+                Ok::<_, Failure>((group, Self { now, partition_rates, unread, wall_ms }))
+            }
+        });
+        samples.buffered(CONCURRENT_GROUPS_MAX).try_collect().await
+    }
+
+    /// Seconds since the first unread record of a partition was written.
+    fn behind_s(&self, partition: &TopicPartition) -> Option<i64> {
+        Some(match self.unread.get(partition)? {
+            Unread::Since(written_ms) => self.wall_ms.saturating_sub(*written_ms).max(0) / 1000,
+            Unread::Nothing => 0,
+        })
+    }
+
+    /// The maximum time lag over all partitions.
+    fn longest_behind_s(&self) -> Option<i64> {
+        self.now.partitions.keys().filter_map(|partition| self.behind_s(partition)).max()
+    }
+
+    /// The sum over all partitions.
+    fn rates(&self) -> Rates {
+        self.partition_rates.values().copied().fold(Rates::default(), Rates::plus)
+    }
+}
+
+/// A group in a list.
+#[derive(Clone, Debug, Serialize)]
+pub struct GroupListing {
+    group: String,
+    state: String,
+    #[serde(rename = "type")]
+    group_type: String,
+    protocol: String,
+    #[serde(flatten)]
+    lag: Option<LagSummary>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct LagSummary {
+    lag: Option<i64>,
+    behind_s: Option<i64>,
+    trend: Option<String>,
+}
+
+/// Lists the groups in `names`, or all if it is empty. With `lag`, measures their lag too.
+pub async fn list(
+    admin: &Admin,
+    names: &[String],
+    lag: Option<&LagOptions>,
+) -> Result<Vec<GroupListing>, Failure> {
+    let mut groups = admin.list_groups(&[], &[]).await?;
+    if !names.is_empty() {
+        groups.retain(|listing| names.iter().any(|name| name == listing.group.as_str()));
+    }
+    let measurements = match lag {
+        Some(options) => {
+            let ids: Vec<GroupId> = groups.iter().map(|listing| listing.group.clone()).collect();
+            Measurement::take(admin, &ids, options).await?
+        }
+        None => BTreeMap::new(),
+    };
+    let listings = groups.into_iter().map(|listing| {
+        let measurement = measurements.get(&listing.group);
+        GroupListing {
+            group: listing.group.to_string(),
+            state: listing.state,
+            group_type: listing.group_type,
+            protocol: listing.protocol_type,
+            lag: lag.map(|options| LagSummary {
+                lag: measurement.map(|it| it.now.lag(options.isolation)),
+                behind_s: measurement.and_then(Measurement::longest_behind_s),
+                trend: measurement.and_then(|it| it.rates().trend()),
+            }),
+        }
+    });
+    Ok(listings.collect())
+}
+
+/// A group's state and lag.
+#[derive(Clone, Debug, Serialize)]
+pub struct GroupLag {
+    /// The group ID.
+    pub group: String,
+    /// The group state, such as `Stable`.
+    pub state: String,
+    protocol: Option<String>,
+    coordinator: Option<i32>,
+    /// The number of members.
+    pub members: usize,
+    /// The total lag in offsets.
+    pub lag: i64,
+    /// The age of the oldest unread record, in seconds.
+    pub behind_s: Option<i64>,
+    /// How the lag changes, such as `grows by 10/s`.
+    pub trend: Option<String>,
+    /// The partitions that are assigned or have a committed offset.
+    pub partitions: Vec<PartitionLag>,
+}
+
+/// A group's lag in one partition, in offsets and seconds.
+#[derive(Clone, Debug, Serialize)]
+pub struct PartitionLag {
+    topic: String,
+    partition: i32,
+    member: Option<String>,
+    committed: Option<i64>,
+    end: Option<i64>,
+    lag: Option<i64>,
+    behind_s: Option<i64>,
+    trend: Option<String>,
+}
+
+/// Measures a group's lag and its trend in each partition.
+pub async fn describe(
+    admin: &Admin,
+    group: &GroupId,
+    options: &LagOptions,
+) -> Result<GroupLag, Failure> {
+    let measurements = Measurement::take(admin, std::slice::from_ref(group), options).await?;
+    let measurement = measurements.into_values().next().ok_or(Failure::Silent)?;
+    let sample = &measurement.now;
+    check_exists(group, &sample.description, !sample.partitions.is_empty())?;
+    let description = sample.description.as_ref().ok();
+    let partitions = sample.partitions.iter().map(|(partition, offsets)| PartitionLag {
+        topic: partition.topic.to_string(),
+        partition: partition.partition.get(),
+        member: offsets.member.clone(),
+        committed: offsets.committed,
+        end: offsets.end(options.isolation),
+        lag: offsets.lag(options.isolation),
+        behind_s: measurement.behind_s(partition),
+        trend: measurement.partition_rates.get(partition).and_then(|rates| rates.trend()),
+    });
+    Ok(GroupLag {
+        group: group.to_string(),
+        state: description.map_or("Dead", |it| it.state.as_str()).to_owned(),
+        protocol: description.map(|it| it.protocol.clone()),
+        coordinator: description.map(|it| it.coordinator.get()),
+        members: description.map_or(0, |it| it.members.len()),
+        lag: sample.lag(options.isolation),
+        behind_s: measurement.longest_behind_s(),
+        trend: measurement.rates().trend(),
+        partitions: partitions.collect(),
+    })
+}
+
+/// A group's lag in one partition, in offsets.
+#[derive(Clone, Debug, Serialize)]
+pub struct OffsetLag {
+    topic: String,
+    partition: i32,
+    committed: Option<i64>,
+    end: Option<i64>,
+    lag: Option<i64>,
+}
+
+/// A group's lag in offsets, from one sample.
+#[derive(Clone, Debug)]
+pub struct OffsetLags {
+    /// The partitions that are assigned or have a committed offset.
+    pub partitions: Vec<OffsetLag>,
+    /// The reason why `partitions` is empty.
+    pub note: Option<String>,
+}
+
+/// Reads a group's lag without waiting for commits. Fails if the group does not exist.
+pub async fn lag(admin: &Admin, group: &GroupId) -> Result<OffsetLags, Failure> {
+    let described = described(admin, group).await?;
+    let committed = committed(admin, group, &described).await?;
+    check_exists(group, &described, !committed.is_empty())?;
+    let members = described.as_ref().ok();
+    let members = members.map_or(&[][..], |description| &description.members);
+    // Include assigned partitions without a commit: that consumer may be the one being
+    // investigated.
+    let assigned = members.iter().flat_map(|member| &member.assignment).cloned();
+    let uncommitted: BTreeSet<TopicPartition> =
+        assigned.filter(|partition| !committed.contains_key(partition)).collect();
+    let note = (committed.is_empty() && uncommitted.is_empty()).then(|| match members.len() {
+        0 => format!("group {group} has committed no offsets and has no members"),
+        count => format!(
+            "group {group} has committed no offsets; no partitions are assigned to its {}",
+            plural(count, "member")
+        ),
+    });
+    let all = committed.keys().chain(&uncommitted).cloned();
+    let ends = list_offsets(admin, all, OffsetSpec::Latest).await?;
+    let starts = list_offsets(admin, uncommitted.into_iter(), OffsetSpec::Earliest).await?;
+    Ok(OffsetLags { partitions: offset_lags(&committed, &starts, &ends), note })
+}
+
+/// Computes the lag behind `ends`, from the committed offsets or else from `starts`.
+fn offset_lags(committed: &Offsets, starts: &Offsets, ends: &Offsets) -> Vec<OffsetLag> {
+    let partitions: BTreeSet<&TopicPartition> = committed.keys().chain(starts.keys()).collect();
+    let lags = partitions.into_iter().map(|partition| {
+        let end = ends.get(partition).copied();
+        let from = committed.get(partition).or(starts.get(partition)).copied();
+        OffsetLag {
+            topic: partition.topic.to_string(),
+            partition: partition.partition.get(),
+            committed: committed.get(partition).copied(),
+            end,
+            lag: end.zip(from).map(|(end, from)| end.saturating_sub(from).max(0)),
+        }
+    });
+    lags.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_types::{PartitionIndex, TopicName};
+
+    use super::*;
+
+    #[test]
+    fn partitions_without_a_committed_offset_have_a_lag() {
+        let offsets = |offsets: &[(i32, i64)]| -> Offsets {
+            let partition =
+                |index| TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index));
+            offsets.iter().map(|(index, offset)| (partition(*index), *offset)).collect()
+        };
+        // Partition 2 was deleted after the group had committed.
+        let committed = offsets(&[(0, 5), (2, 7)]);
+        let lags = offset_lags(&committed, &offsets(&[(1, 100)]), &offsets(&[(0, 9), (1, 600)]));
+        let lags: Vec<_> =
+            lags.iter().map(|it| (it.partition, it.committed, it.end, it.lag)).collect();
+        assert_eq!(
+            lags,
+            [
+                (0, Some(5), Some(9), Some(4)),
+                (1, None, Some(600), Some(500)),
+                (2, Some(7), None, None)
+            ]
+        );
+    }
+}

@@ -1,0 +1,217 @@
+//! The state and lag of links. A value that is unknown is `None`, never zero.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use keld_client::Admin;
+use keld_links::{LinkState, LinkStatus, PartitionReport, ProblemKind, seconds};
+use serde::Serialize;
+
+use super::query;
+use crate::failure::Failure;
+
+/// Topics that became writable within this time belong to one failover.
+const SAME_FAILOVER: Duration = Duration::from_secs(60);
+
+/// A link in a list.
+#[derive(Clone, Debug, Serialize)]
+pub struct LinkSummary {
+    link: String,
+    source: Option<String>,
+    state: String,
+    topics: usize,
+    behind_records: Option<i64>,
+    behind_s: Option<f64>,
+    #[serde(rename = "what")]
+    problem: String,
+}
+
+/// Lists all links.
+pub async fn list(admin: &Admin) -> Result<Vec<LinkSummary>, Failure> {
+    let mut summaries = Vec::new();
+    let links = query::links(admin).await?;
+    let mirrors =
+        if links.is_empty() { query::Mirrors::new() } else { query::mirrors(admin).await? };
+    for (name, options) in links {
+        let status = query::status(admin, &name, &mirrors).await?;
+        let lag = status.lag();
+        let problem = match status.problem.as_str() {
+            "" => first_problem(&status).unwrap_or_default(),
+            problem => problem.to_owned(),
+        };
+        summaries.push(LinkSummary {
+            link: name,
+            source: options.get("bootstrap.servers").cloned(),
+            state: status.state.to_string(),
+            topics: status.mirrors.len(),
+            behind_records: lag.records,
+            behind_s: lag.seconds(),
+            problem,
+        });
+    }
+    Ok(summaries)
+}
+
+/// One reason why a link that has not failed as a whole is still incomplete.
+fn first_problem(status: &LinkStatus) -> Option<String> {
+    let topics = status.topic_problems.iter().filter(|(_, it)| it.kind == ProblemKind::Failed);
+    let topics = topics.map(|(name, it)| format!("{name}: {}", it.message));
+    let partitions = status.partitions().filter(|it| is_stalled(it));
+    let partitions = partitions.map(|it| format!("{}-{}: {}", it.topic, it.index, it.problem));
+    let groups = status.group_problems.iter().map(|(name, why)| format!("group {name}: {why}"));
+    topics.chain(partitions).chain(groups).next()
+}
+
+fn is_stalled(partition: &PartitionReport) -> bool {
+    partition.confirmation_age.is_none() && !partition.problem.is_empty()
+}
+
+/// A link's state and lag, by topic and partition.
+#[derive(Clone, Debug, Serialize)]
+pub struct LinkDetails {
+    /// The link name.
+    pub link: String,
+    state: String,
+    #[serde(rename = "what")]
+    problem: String,
+    /// The source's bootstrap servers.
+    pub source: String,
+    source_cluster_id: String,
+    behind_records: Option<i64>,
+    behind_records_min: i64,
+    behind_s: Option<f64>,
+    groups_s: Option<f64>,
+    unsynced_groups: Vec<UnsyncedGroup>,
+    silent_brokers: Vec<i32>,
+    /// The mirrors, and the topics that could not become one.
+    pub topics: Vec<MirrorSummary>,
+    failovers: Vec<TopicFailover>,
+    partitions: Vec<MirrorPartition>,
+    /// The link's topic patterns.
+    #[serde(skip)]
+    pub topic_patterns: String,
+    /// The brokers' merged reports, from which the other fields are derived.
+    #[serde(skip)]
+    pub status: LinkStatus,
+}
+
+/// The state and lag of one topic of a link.
+#[derive(Clone, Debug, Serialize)]
+pub struct MirrorSummary {
+    topic: String,
+    state: &'static str,
+    partitions: usize,
+    behind_records: Option<i64>,
+    behind_s: Option<f64>,
+    #[serde(rename = "what")]
+    problem: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct UnsyncedGroup {
+    group: String,
+    #[serde(rename = "what")]
+    problem: String,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct TopicFailover {
+    topic: String,
+    ago_s: f64,
+    took_s: f64,
+}
+
+#[derive(Clone, Debug, Serialize)]
+struct MirrorPartition {
+    topic: String,
+    partition: i32,
+    source_end: Option<i64>,
+    end: Option<i64>,
+    behind_ms: Option<u64>,
+    confirmed: bool,
+    bytes: i64,
+    #[serde(rename = "what")]
+    problem: String,
+}
+
+/// Describes a link.
+pub async fn describe(admin: &Admin, name: &str) -> Result<LinkDetails, Failure> {
+    let mut options = query::link(admin, name).await?;
+    let status = query::status(admin, name, &query::mirrors(admin).await?).await?;
+    let partitions = status.partitions().map(|it| MirrorPartition {
+        topic: it.topic.clone(),
+        partition: it.index,
+        source_end: it.source_end,
+        end: it.end,
+        behind_ms: it.lag.and_then(|lag| u64::try_from(lag.as_millis()).ok()),
+        confirmed: it.confirmation_age.is_some(),
+        bytes: it.bytes,
+        problem: it.problem.clone(),
+    });
+    let failovers = status.failovers.iter().map(|(topic, it)| TopicFailover {
+        topic: topic.clone(),
+        ago_s: seconds(it.age),
+        took_s: seconds(it.downtime),
+    });
+    let groups = status.group_problems.iter();
+    let groups = groups
+        .map(|(group, it)| UnsyncedGroup { group: group.clone(), problem: it.message.clone() });
+    let lag = status.lag();
+    Ok(LinkDetails {
+        link: name.to_owned(),
+        state: status.state.to_string(),
+        problem: status.problem.clone(),
+        source: options.remove("bootstrap.servers").unwrap_or_default(),
+        source_cluster_id: status.cluster_id.clone(),
+        behind_records: lag.records,
+        behind_records_min: lag.records_min,
+        behind_s: lag.seconds(),
+        groups_s: status.groups_age.map(seconds),
+        unsynced_groups: groups.collect(),
+        silent_brokers: status.silent_brokers.keys().map(|id| id.get()).collect(),
+        topics: topics(&status),
+        failovers: failovers.collect(),
+        partitions: partitions.collect(),
+        topic_patterns: options.remove("topics").unwrap_or_else(|| "*".to_owned()),
+        status,
+    })
+}
+
+impl LinkDetails {
+    /// The age of the last failover, and the longest downtime of its topics.
+    pub fn last_failover(&self) -> Option<(Duration, Duration)> {
+        let age = self.status.failovers.values().map(|it| it.age).min()?;
+        let of_last = self.status.failovers.values().filter(|it| it.age - age < SAME_FAILOVER);
+        Some((age, of_last.map(|it| it.downtime).max()?))
+    }
+}
+
+/// Summarizes each mirror, and each topic that could not become one.
+fn topics(status: &LinkStatus) -> Vec<MirrorSummary> {
+    let mut summaries = Vec::new();
+    let names: BTreeSet<&String> =
+        status.mirrors.keys().chain(status.topic_problems.keys()).collect();
+    for name in names {
+        let mirror = status.mirrors.get(name);
+        let partitions = || mirror.into_iter().flat_map(|partitions| partitions.values());
+        let reported = partitions().filter(|it| !it.problem.is_empty());
+        let problem = reported.min_by_key(|it| !is_stalled(it)).map(|it| &it.problem);
+        let problem = status.topic_problems.get(name).map(|it| &it.message).or(problem);
+        let state = match status.state {
+            _ if mirror.is_none() => "not mirrored",
+            LinkState::Paused => "paused",
+            _ if partitions().any(|it| it.source_end.is_none() || is_stalled(it)) => "waiting",
+            _ => "mirrored",
+        };
+        let lag = status.topic_lag(name);
+        summaries.push(MirrorSummary {
+            topic: name.clone(),
+            state,
+            partitions: partitions().count(),
+            behind_records: lag.records,
+            behind_s: lag.seconds(),
+            problem: problem.cloned(),
+        });
+    }
+    summaries
+}

@@ -1,0 +1,205 @@
+//! Makes mirror topics writable: by promotion, which waits until nothing is missing, or by failover.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use keld_client::{Admin, ConfigOperation};
+use keld_env::Monotonic;
+use keld_links::{Blocker, LinkStatus, MIRROR_OPTIONS, Promotion};
+use keld_types::TopicName;
+use serde::Serialize;
+
+use super::change::{Changes, alter};
+use super::query::{self, Mirrors};
+use crate::failure::Failure;
+use crate::text::shell_quote;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The least time between two progress messages.
+const MESSAGE_INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// The time after which an unchanged progress message is repeated.
+const MESSAGE_INTERVAL_MAX: Duration = Duration::from_secs(30);
+/// The blockers that one message names; the rest are counted.
+const BLOCKERS_MAX: usize = 5;
+
+/// Selects mirrors of a link.
+#[derive(Clone, Debug)]
+pub struct MirrorSelection {
+    /// The link name.
+    pub link: String,
+    /// The mirror topics. Empty selects all.
+    pub topics: Vec<TopicName>,
+    /// Whether to report what would happen and change nothing.
+    pub dry_run: bool,
+}
+
+/// A topic that became writable, and the data that it may lack.
+#[derive(Clone, Debug, Serialize)]
+pub struct PromotedTopic {
+    topic: String,
+    missing_records: Option<i64>,
+    missing_s: Option<f64>,
+}
+
+/// The result of a promotion or failover.
+#[derive(Clone, Debug)]
+pub struct Promoted {
+    /// The topics that became writable.
+    pub topics: Vec<PromotedTopic>,
+    /// Warnings about the link and about data that may be missing.
+    pub warnings: Vec<String>,
+}
+
+/// Checks that the named topics are mirrors of the link, and returns them with all mirrors.
+async fn named_mirrors(
+    admin: &Admin,
+    target: &MirrorSelection,
+) -> Result<(BTreeSet<String>, Mirrors), Failure> {
+    let link = &target.link;
+    query::link(admin, link).await?;
+    let mirrors = query::mirrors(admin).await?;
+    let named = &target.topics;
+    let hint = query::describe_hint(link);
+    if let Some(other) = named.iter().find(|name| mirrors.get(*name) != Some(link)) {
+        return Err(
+            Failure::failed(format!("{other} is not a mirror of link {link}")).with_hint(hint)
+        );
+    }
+    if !mirrors.values().any(|of| of == link) {
+        return Err(Failure::failed(format!("link {link} has no mirrors")).with_hint(hint));
+    }
+    Ok((named.iter().map(ToString::to_string).collect(), mirrors))
+}
+
+/// Makes mirrors writable at once, even if records are missing.
+pub async fn failover(admin: &Admin, target: &MirrorSelection) -> Result<Promoted, Failure> {
+    let (named, mirrors) = named_mirrors(admin, target).await?;
+    let status = query::status(admin, &target.link, &mirrors).await?;
+    let topics = Promotion::new(named).topics(&status);
+    let mut promoted = make_writable(admin, target, &topics, &status).await?;
+    for topic in &topics {
+        let lag = status.topic_lag(topic);
+        if lag.records.is_none() {
+            promoted.warnings.push(format!("warning: topic {topic} may lack {lag}"));
+        }
+    }
+    for (group, problem) in &status.group_problems {
+        promoted
+            .warnings
+            .push(format!("warning: the offsets of group {group} are not synced: {problem}"));
+    }
+    Ok(promoted)
+}
+
+/// Waits until the source confirms that nothing is missing, then makes the mirrors writable.
+///
+/// `progress` receives a line for each thing that the promotion waits for. If `timeout` elapses or
+/// `interrupted` completes first, this fails and changes nothing.
+pub async fn promote(
+    admin: &Admin,
+    target: &MirrorSelection,
+    timeout: Option<Duration>,
+    interrupted: impl Future<Output = ()>,
+    mut progress: impl FnMut(String),
+) -> Result<Promoted, Failure> {
+    let wait = async {
+        let (named, mirrors) = named_mirrors(admin, target).await?;
+        let mut promotion = Promotion::new(named);
+        let status = if target.dry_run {
+            let status = query::status(admin, &target.link, &mirrors).await?;
+            for line in summary(&promotion.current_blockers(&status)) {
+                progress(format!("would wait for {line}"));
+            }
+            status
+        } else {
+            let deadline = timeout.map(|it| admin.client().env().clock.monotonic() + it);
+            let waiting = Waiting { admin, link: &target.link, mirrors: &mirrors, deadline };
+            waiting.until_complete(&mut promotion, &mut progress).await?
+        };
+        Ok::<_, Failure>((promotion.topics(&status), status))
+    };
+    let (topics, status) = tokio::select! {
+        biased;
+        () = interrupted => return Err(Failure::failed("interrupted; nothing was changed")),
+        complete = wait => complete?,
+    };
+    make_writable(admin, target, &topics, &status).await
+}
+
+struct Waiting<'a> {
+    admin: &'a Admin,
+    link: &'a str,
+    mirrors: &'a Mirrors,
+    deadline: Option<Monotonic>,
+}
+
+impl Waiting<'_> {
+    /// Polls until nothing blocks the promotion, reporting what does. Returns the status that proves it.
+    async fn until_complete(
+        &self,
+        promotion: &mut Promotion,
+        progress: &mut impl FnMut(String),
+    ) -> Result<LinkStatus, Failure> {
+        let clock = &self.admin.client().env().clock;
+        let mut reported: Option<(Monotonic, Vec<String>)> = None;
+        loop {
+            let asked = clock.monotonic();
+            let status = query::status(self.admin, self.link, self.mirrors).await?;
+            let now = clock.monotonic();
+            let lines = summary(&promotion.observe(&status, asked, now));
+            if lines.is_empty() {
+                return Ok(status);
+            }
+            if self.deadline.is_some_and(|deadline| now >= deadline) {
+                let message = format!("timed out waiting for {}", lines.join("; "));
+                return Err(Failure::failed(message).with_hint(format!(
+                    "nothing was changed; `keld link failover {}` does not wait, and may lose records",
+                    shell_quote(self.link)
+                )));
+            }
+            let is_due = reported.as_ref().is_none_or(|(at, before)| {
+                now >= *at
+                    + if *before == lines { MESSAGE_INTERVAL_MAX } else { MESSAGE_INTERVAL_MIN }
+            });
+            if is_due {
+                lines.iter().for_each(|line| progress(format!("waiting for {line}")));
+                reported = Some((now, lines));
+            }
+            clock.sleep_until(asked + POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn summary(blockers: &[Blocker]) -> Vec<String> {
+    let mut lines: Vec<String> =
+        blockers.iter().take(BLOCKERS_MAX).map(Blocker::to_string).collect();
+    if blockers.len() > BLOCKERS_MAX {
+        lines.push(format!("{} more; see `keld link describe`", blockers.len() - BLOCKERS_MAX));
+    }
+    lines
+}
+
+/// Removes the mirror options from `topics`, and reports what each may lack according to `status`.
+async fn make_writable(
+    admin: &Admin,
+    target: &MirrorSelection,
+    topics: &BTreeSet<String>,
+    status: &LinkStatus,
+) -> Result<Promoted, Failure> {
+    if !target.dry_run {
+        let removals = MIRROR_OPTIONS.map(|name| (name.to_owned(), ConfigOperation::Delete));
+        let changes: Changes =
+            topics.iter().map(|name| (query::topic_resource(name), removals.to_vec())).collect();
+        alter(admin, &changes).await?;
+    }
+    let topics = topics.iter().map(|name| {
+        let lag = status.topic_lag(name);
+        PromotedTopic {
+            topic: name.clone(),
+            missing_records: lag.records,
+            missing_s: lag.seconds(),
+        }
+    });
+    let warning = (!status.problem.is_empty()).then(|| format!("warning: {}", status.problem));
+    Ok(Promoted { topics: topics.collect(), warnings: warning.into_iter().collect() })
+}

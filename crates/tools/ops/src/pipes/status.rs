@@ -1,0 +1,253 @@
+//! The status of pipes, and the documentation of source and sink types.
+
+use std::collections::BTreeMap;
+
+use keld_client::Admin;
+use keld_pipes::{Counts, Kind, Pipe, State, Status};
+use serde::Serialize;
+
+use super::handle::Pipes;
+use crate::failure::Failure;
+
+/// The hint for a pipe that no node is running.
+pub const NOT_RUNNING_HINT: &str = "hint: no node has started the pipe yet; set keld.pipes.enable=true \
+     on a broker, or run it locally with `keld pipe run`";
+
+/// A pipe's status on each node.
+pub(super) fn statuses<'a>(state: &'a State, pipe: &str) -> Vec<(&'a str, &'a Status)> {
+    let own = state.statuses.iter().filter(|((name, _), _)| name == pipe);
+    own.map(|((_, node), status)| (&**node, status)).collect()
+}
+
+/// Returns the pipe state without the statuses of nodes that have left the cluster.
+async fn live_state(pipes: &Pipes, admin: &Admin) -> Result<State, Failure> {
+    let mut state = pipes.state().await?;
+    let brokers = admin.describe_cluster(false).await?.brokers;
+    let is_broker = |node: &str| brokers.iter().any(|broker| broker.broker_id.to_string() == node);
+    state.statuses.retain(|(_, node), _| is_broker(node));
+    Ok(state)
+}
+
+fn sum<'a>(statuses: impl IntoIterator<Item = &'a Status>) -> Counts {
+    let mut all = Counts::default();
+    let counts = statuses.into_iter().flat_map(|status| status.counts.values());
+    counts.for_each(|counts| all.add(*counts));
+    all
+}
+
+/// A pipe's overall state and the reason for any problem.
+fn overall_state(state: &State, name: &str) -> (&'static str, String) {
+    let statuses = statuses(state, name);
+    let first = |state: &str| statuses.iter().find(|(_, status)| status.state == state);
+    if state.pipes.get(name).is_some_and(|pipe| pipe.is_paused) {
+        return ("paused", String::new());
+    }
+    if let Some((node, status)) = first("failed") {
+        return ("failed", format!("{} (node {node})", status.reason));
+    }
+    match first("running") {
+        Some((_, status)) => ("running", status.reason.clone()),
+        None => ("waiting", "no node is running it".to_owned()),
+    }
+}
+
+/// A pipe's source and destination.
+fn endpoints(pipe: &Pipe) -> (String, String) {
+    match &pipe.way {
+        keld_pipes::PipeDirection::In { kind, to, .. } => (kind.name.to_owned(), to.clone()),
+        keld_pipes::PipeDirection::Out { from, kind, .. } => (from.join(","), kind.name.to_owned()),
+    }
+}
+
+/// A pipe's state and its event counts, summed over nodes and classes.
+#[derive(Clone, Debug, Serialize)]
+pub struct PipeSummary {
+    pipe: String,
+    from: String,
+    to: String,
+    state: &'static str,
+    written: u64,
+    /// Includes events dropped by sampling.
+    shed: u64,
+    errors: u64,
+    #[serde(rename = "what_is_wrong")]
+    problem: String,
+}
+
+/// Lists all pipes.
+pub async fn list(admin: &Admin) -> Result<Vec<PipeSummary>, Failure> {
+    let pipes = Pipes::of(admin);
+    let state = live_state(&pipes, admin).await?;
+    let summaries = state.pipes.iter().map(|(name, definition)| {
+        let parsed = Pipe::parse(name, &definition.settings, pipes.kinds());
+        let (from, to) = parsed.as_ref().map(endpoints).unwrap_or_default();
+        let total = sum(statuses(&state, name).into_iter().map(|(_, status)| status));
+        let (state, problem) = overall_state(&state, name);
+        let (written, shed, errors) = (total.written, total.shed + total.sampled, total.errors);
+        PipeSummary { pipe: name.clone(), from, to, state, written, shed, errors, problem }
+    });
+    Ok(summaries.collect())
+}
+
+/// The event counts of one pipe, node and class.
+#[derive(Clone, Debug, Serialize)]
+pub struct ClassCounts {
+    pipe: String,
+    node: String,
+    class: String,
+    written: u64,
+    filtered: u64,
+    sampled: u64,
+    shed: u64,
+    errors: u64,
+}
+
+/// Event counts by pipe, node and class.
+pub fn counts(state: &State) -> Vec<ClassCounts> {
+    let counts = state.statuses.iter().flat_map(|((pipe, node), status)| {
+        status.counts.iter().map(|(class, counts)| ClassCounts {
+            pipe: pipe.clone(),
+            node: node.clone(),
+            class: class.clone(),
+            written: counts.written,
+            filtered: counts.filtered,
+            sampled: counts.sampled,
+            shed: counts.shed,
+            errors: counts.errors,
+        })
+    });
+    counts.collect()
+}
+
+/// A pipe's status on one node.
+#[derive(Clone, Debug, Serialize)]
+pub struct NodeStatus {
+    /// The node ID.
+    pub node: String,
+    /// The state, such as `running` or `failed`.
+    pub state: String,
+    reason: String,
+    /// The time of the last state change, in epoch milliseconds.
+    #[serde(rename = "since")]
+    pub since_ms: i64,
+    /// The number of restarts after a failure.
+    pub restarts: u32,
+    /// The addresses that the source listens on.
+    #[serde(rename = "at")]
+    pub addresses: Vec<String>,
+}
+
+/// A pipe's settings and its status on each node.
+#[derive(Clone, Debug, Serialize)]
+pub struct PipeDetails {
+    /// The pipe name.
+    pub pipe: String,
+    /// `running`, `paused`, `failed` or `waiting`.
+    pub state: &'static str,
+    /// The current problem. Empty if there is none.
+    #[serde(rename = "what_is_wrong")]
+    pub problem: String,
+    /// The settings, with secrets hidden.
+    pub settings: BTreeMap<String, String>,
+    /// The dead-letter topic.
+    pub errors_topic: String,
+    /// The status on each node.
+    pub nodes: Vec<NodeStatus>,
+    /// The event counts.
+    pub counts: Vec<ClassCounts>,
+    /// The source and the destination.
+    #[serde(skip)]
+    pub endpoints: (String, String),
+    /// [`NOT_RUNNING_HINT`] if the pipe is waiting for a node.
+    #[serde(skip)]
+    pub hint: Option<&'static str>,
+}
+
+/// The documentation of a source or sink type. It serializes as the list of its settings.
+#[derive(Clone, Debug, Serialize)]
+#[serde(transparent)]
+pub struct ConnectorDoc {
+    /// The setting that selects the type, and its description.
+    #[serde(skip)]
+    pub title: String,
+    /// The settings.
+    pub settings: Vec<SettingDoc>,
+}
+
+/// The documentation of a source or sink setting.
+#[derive(Clone, Debug, Serialize)]
+pub struct SettingDoc {
+    setting: String,
+    default: Option<&'static str>,
+    #[serde(rename = "what_it_is")]
+    description: &'static str,
+}
+
+/// The result of [`explain`].
+#[derive(Clone, Debug)]
+pub enum Explanation {
+    /// The name is a pipe.
+    Pipe(Box<PipeDetails>),
+    /// The name is a source type, a sink type or both.
+    Connectors(Vec<ConnectorDoc>),
+}
+
+/// Describes the pipe `name`, or else the source and sink types of that name.
+pub async fn explain(admin: &Admin, name: &str) -> Result<Explanation, Failure> {
+    let pipes = Pipes::of(admin);
+    let kinds = pipes.kinds();
+    let mut state = live_state(&pipes, admin).await?;
+    let Some(definition) = state.pipes.get(name) else {
+        let sources = kinds.sources.iter().map(|kind| ("source", kind));
+        let all = sources.chain(kinds.sinks.iter().map(|kind| ("sink", kind)));
+        let matching = all.clone().filter(|(_, kind)| kind.name == name);
+        let docs: Vec<_> =
+            matching.map(|(direction, kind)| connector_doc(direction, kind)).collect();
+        if !docs.is_empty() {
+            return Ok(Explanation::Connectors(docs));
+        }
+        let names = state.pipes.keys().map(String::as_str).chain(all.map(|(_, kind)| kind.name));
+        let hint = match keld_config::nearest(name, names) {
+            Some(near) => format!("did you mean {near}?"),
+            None => "`keld pipe list` shows all pipes".to_owned(),
+        };
+        return Err(
+            Failure::failed(format!("there is no pipe, source or sink {name}")).with_hint(hint)
+        );
+    };
+    let pipe = Pipe::parse(name, &definition.settings, kinds).map_err(Failure::failed)?;
+    let (overall, problem) = overall_state(&state, name);
+    state.statuses.retain(|(pipe, _), _| pipe == name);
+    let nodes = statuses(&state, name).into_iter().map(|(node, status)| NodeStatus {
+        node: node.to_owned(),
+        state: status.state.clone(),
+        reason: status.reason.clone(),
+        since_ms: status.since_ms,
+        restarts: status.restarts,
+        addresses: status.at.clone(),
+    });
+    Ok(Explanation::Pipe(Box::new(PipeDetails {
+        pipe: name.to_owned(),
+        state: overall,
+        problem,
+        settings: pipe.shown(),
+        errors_topic: pipe.errors.to_string(),
+        nodes: nodes.collect(),
+        counts: counts(&state),
+        endpoints: endpoints(&pipe),
+        hint: (overall == "waiting").then_some(NOT_RUNNING_HINT),
+    })))
+}
+
+fn connector_doc(direction: &str, kind: &Kind) -> ConnectorDoc {
+    let settings = kind.settings.iter().map(|setting| {
+        let placeholder = if setting.name.ends_with('.') { "NAME" } else { "" };
+        SettingDoc {
+            setting: format!("{direction}.{}{placeholder}", setting.name),
+            default: setting.default,
+            description: setting.about,
+        }
+    });
+    let title = format!("{direction}={}: {}", kind.name, kind.about);
+    ConnectorDoc { title, settings: settings.collect() }
+}

@@ -1,0 +1,71 @@
+//! Traces sample input through a pipe's transforms, without writing anything.
+
+use std::collections::BTreeMap;
+
+use keld_pipes::{Classes, Item, LookupTables, Pipe, PipeDirection};
+use serde::{Serialize, Serializer};
+use serde_json::Value;
+
+/// The path of one item through a pipe.
+#[derive(Clone, Debug, Serialize)]
+pub struct Trace {
+    /// The input, followed by the output of each transform.
+    pub steps: Vec<TraceStep>,
+    /// The item's `topic` and `class`, or its `sink`, and its `key`. Empty if a transform dropped it.
+    #[serde(flatten)]
+    pub destination: BTreeMap<&'static str, String>,
+}
+
+/// A transform and its output.
+#[derive(Clone, Debug, Serialize)]
+pub struct TraceStep {
+    /// The transform. Empty for the input.
+    pub step: String,
+    /// The item after the transform.
+    #[serde(rename = "value", serialize_with = "json_or_string")]
+    pub text: String,
+}
+
+fn json_or_string<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {
+    match serde_json::from_str::<Value>(text) {
+        Ok(json) => json.serialize(serializer),
+        Err(_) => serializer.serialize_str(text),
+    }
+}
+
+/// Passes one item through the pipe's transforms. `latest` has the lookup tables.
+pub fn trace(pipe: &Pipe, classes: &Classes, latest: &LookupTables, mut item: Item) -> Trace {
+    let mut steps = vec![TraceStep { step: String::new(), text: item.text().into_owned() }];
+    let mut destination = BTreeMap::new();
+    for step in &pipe.steps {
+        let result = step.apply(&mut item, latest);
+        let text = match &result {
+            Ok(true) => match (step.subject().and(latest.schema.as_ref()), item.bytes()) {
+                (Some(schema), Some(bytes)) => {
+                    format!("{} bytes by schema {}", bytes.len(), schema.id)
+                }
+                _ => item.text().into_owned(),
+            },
+            Ok(false) => "goes no further".to_owned(),
+            Err(reason) => format!("goes to {}: {reason}", pipe.errors),
+        };
+        steps.push(TraceStep { step: step.text.clone(), text });
+        if result != Ok(true) {
+            return Trace { steps, destination };
+        }
+    }
+    match &pipe.way {
+        PipeDirection::In { .. } => {
+            let class = pipe.class_of(classes, &item);
+            destination.insert("topic", pipe.topic_of(class, &item).0);
+            destination.insert("class", class.name.clone());
+        }
+        PipeDirection::Out { kind, .. } => {
+            destination.insert("sink", kind.name.to_owned());
+        }
+    }
+    if let Some(key) = &item.key {
+        destination.insert("key", String::from_utf8_lossy(key).into_owned());
+    }
+    Trace { steps, destination }
+}

@@ -1,0 +1,119 @@
+//! Audits a running cluster or a `server.properties` file for exposed resources, and suggests fixes.
+//!
+//! This module gathers the configs and ACLs. `rules` evaluates them without any I/O.
+
+mod rules;
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt as _;
+
+use keld_client::{Admin, ConfigResource, ConfigResourceType};
+use keld_config::describe::is_secret;
+use keld_config::{NodeConfig, Properties, Scope, definition};
+use keld_security::acl::AclFilter;
+use keld_types::ErrorCode;
+use serde::Serialize;
+
+pub use self::rules::{Finding, Level};
+use crate::failure::Failure;
+use crate::files::properties;
+use crate::text::shell_quote;
+
+/// Findings with the brokers that they apply to.
+type Findings = BTreeMap<Finding, Vec<String>>;
+
+/// The result of an audit.
+#[derive(Clone, Debug, Serialize)]
+pub struct SecurityReport {
+    /// The audited cluster or file.
+    #[serde(rename = "what")]
+    pub target: String,
+    /// Whether there is no critical finding and no warning.
+    pub secure: bool,
+    /// The findings, most severe first.
+    pub findings: Vec<LocatedFinding>,
+}
+
+/// A finding and the brokers that it applies to.
+#[derive(Clone, Debug, Serialize)]
+pub struct LocatedFinding {
+    /// The finding.
+    #[serde(flatten)]
+    pub finding: Finding,
+    /// Empty if the finding is not specific to a broker.
+    #[serde(rename = "places")]
+    pub brokers: Vec<String>,
+}
+
+impl SecurityReport {
+    fn new(target: String, findings: Findings) -> Self {
+        let secure = findings.keys().all(|finding| finding.level == Level::Note);
+        let findings =
+            findings.into_iter().map(|(finding, brokers)| LocatedFinding { finding, brokers });
+        Self { target, secure, findings: findings.collect() }
+    }
+}
+
+/// Audits a `server.properties` file.
+pub fn audit_file(file: &str) -> Result<SecurityReport, Failure> {
+    let given = properties(Some(file))?;
+    let config = NodeConfig::from_properties(&given)
+        .map_err(|error| Failure::failed(format!("{file}: {error}")))?;
+    let mut findings = rules::node(&config, None);
+    let is_password = |name: &str| {
+        let is_known = definition(Scope::Broker, name).is_some() || name.ends_with("jaas.config");
+        is_known && is_secret(Scope::Broker, name)
+    };
+    let mode = std::fs::metadata(file).map(|metadata| metadata.permissions().mode());
+    if given.iter().any(|(name, _)| is_password(name)) && mode.is_ok_and(|mode| mode & 0o004 != 0) {
+        findings.push(Finding {
+            level: Level::Warning,
+            open: format!("{file}, which contains passwords,"),
+            to: "every user of this machine".to_owned(),
+            may: "read them".to_owned(),
+            remedy: format!("chmod 640 {}", shell_quote(file)),
+        });
+    }
+    let findings = findings.into_iter().map(|finding| (finding, Vec::new())).collect();
+    Ok(SecurityReport::new(file.to_owned(), findings))
+}
+
+/// Audits a running cluster's broker configs and ACLs.
+pub async fn audit_cluster(admin: &Admin) -> Result<SecurityReport, Failure> {
+    let cluster = admin.describe_cluster(false).await?;
+    let acls = match admin.describe_acls(&AclFilter::ALL).await {
+        Ok(acls) => Some(acls),
+        // There is no authorizer, which the broker configs also show.
+        Err(error) if error.code() == Some(ErrorCode::SECURITY_DISABLED) => Some(Vec::new()),
+        // Without permission to list ACLs, audit the configs alone.
+        Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => None,
+        Err(error) => return Err(error.into()),
+    };
+    let brokers: Vec<ConfigResource> = cluster
+        .brokers
+        .iter()
+        .map(|broker| ConfigResource::new(ConfigResourceType::Broker, broker.broker_id.to_string()))
+        .collect();
+    let mut findings = Findings::new();
+    for (broker, entries) in admin.describe_configs(&brokers, false, false).await? {
+        let name = format!("broker {}", broker.name);
+        let entries = entries.map_err(|error| {
+            Failure::failed(format!("{name}: {error}"))
+                .with_hint("the audit requires DESCRIBE_CONFIGS on the cluster")
+        })?;
+        let mut given = Properties::new();
+        for entry in entries.iter().filter(|entry| !entry.is_default()) {
+            if let Some(value) = &entry.value {
+                given.set(&*entry.name, &**value);
+            }
+        }
+        let config = NodeConfig::from_properties(&given)
+            .map_err(|error| Failure::failed(format!("{name}: {error}")))?;
+        for finding in rules::node(&config, acls.as_deref()) {
+            findings.entry(finding).or_default().push(name.clone());
+        }
+    }
+    let of_acls = acls.iter().flat_map(|acls| rules::acls(acls));
+    findings.extend(of_acls.map(|finding| (finding, Vec::new())));
+    Ok(SecurityReport::new(format!("cluster {}", cluster.cluster_id), findings))
+}
