@@ -13,7 +13,6 @@
 //! Subcommands (called verbs in the code) print tables or JSON and suggest a fix when they fail.
 //! The scripts accept Kafka's flags and print Kafka's output, so existing automation keeps working.
 
-mod in_process;
 mod manual;
 mod profiles;
 mod verbs;
@@ -22,12 +21,10 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-pub use in_process::{CommandOutput, answer};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
-pub use keld_ops::failure::Refused;
 pub use keld_ops::files::SURROUNDINGS;
-pub use keld_ops::stop::{Stop, StopSignals, Stopper};
+pub use keld_ops::stop::StopSignals;
 pub use keld_terminal::console::{Buffer, Terminal};
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
 

@@ -390,22 +390,11 @@ pub(crate) async fn run(console: &mut Terminal, env: &Env, words: &[String]) -> 
             return error.exit_code();
         }
     };
-    let outcome = carry_out(console, env, line.verb).await;
+    let outcome = dispatch(console, env, line.verb).await;
     finish(console, outcome)
 }
 
-/// Runs a subcommand for an in-process caller. Usage errors carry no help text.
-pub(crate) async fn answer(console: &mut Terminal, env: &Env, words: &[String]) -> Outcome {
-    let matches = Line::command().try_get_matches_from(words);
-    let line = matches.and_then(|matches| Line::from_arg_matches(&matches)).map_err(|error| {
-        let text = error.render().to_string();
-        let first = text.lines().next().unwrap_or_default();
-        Failure::usage(first.strip_prefix("error: ").unwrap_or(first))
-    })?;
-    carry_out(console, env, line.verb).await
-}
-
-async fn carry_out(console: &mut Terminal, env: &Env, verb: Verb) -> Outcome {
+async fn dispatch(console: &mut Terminal, env: &Env, verb: Verb) -> Outcome {
     match verb {
         Verb::Topic(verb) => topic::run(console, env, verb).await,
         Verb::Produce(verb) => produce::run(console, env, verb).await,

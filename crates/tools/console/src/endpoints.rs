@@ -3,12 +3,27 @@
 //!
 //! To add one, list it in the `ENDPOINTS` of its area with its parameters and its handler.
 
+mod access;
 mod cluster;
+mod configs;
+mod groups;
+mod links;
+mod pipes;
+mod schemas;
 mod topics;
 
 use crate::endpoint::Endpoint;
 
-const AREAS: &[&[Endpoint]] = &[cluster::ENDPOINTS, topics::ENDPOINTS];
+const AREAS: &[&[Endpoint]] = &[
+    access::ENDPOINTS,
+    cluster::ENDPOINTS,
+    configs::ENDPOINTS,
+    groups::ENDPOINTS,
+    links::ENDPOINTS,
+    pipes::ENDPOINTS,
+    schemas::ENDPOINTS,
+    topics::ENDPOINTS,
+];
 
 /// Looks up the endpoint at a path below `api/`.
 pub(crate) fn find(path: &str, is_change: bool) -> Option<&'static Endpoint> {

@@ -15,19 +15,19 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use keld_cli::{CommandOutput, Stop, answer};
 use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
 use keld_ops::records::{SchemaEncoding, write_record};
 use keld_ops::report::Done;
+use keld_ops::stop::Stop;
+use keld_ops::text::shell_quote;
 use serde_json::{Map, Value, json};
 
 use crate::assets::ASSETS;
 use crate::broker_access::BrokerAccess;
-use crate::calls::{Call, Command, find, quoted};
 use crate::csrf::{AllowedHosts, TOKEN_HEADER, cookie, refusal};
-use crate::endpoint::{self, Endpoint, Params};
+use crate::endpoint::{Call, Endpoint, Params};
 use crate::http_error::HttpError;
 use crate::pagination::Pagination;
 use crate::rebalance::{self, MOVES_START, MOVES_STOP};
@@ -204,8 +204,7 @@ async fn read_params(at: &str, head: &Parts, body: Body) -> Result<Map<String, V
         Err(_) if bytes.is_empty() => Map::new(),
         Err(error) => return Err(HttpError::bad_request(format!("the body is not JSON: {error}"))),
     };
-    let has_dry_run = find(at, true).is_some_and(|call| call.takes(DRY_RUN))
-        || endpoints::find(at, true).is_some_and(|endpoint| endpoint.takes(DRY_RUN));
+    let has_dry_run = endpoints::find(at, true).is_some_and(|endpoint| endpoint.takes(DRY_RUN));
     // Like every switch of a call, `dry_run` may also be the string "true" or "false".
     let is_switch = params.get(DRY_RUN).is_some_and(|value| value == "true" || value == "false");
     let body: &[u8] = if has_dry_run && is_switch { &[] } else { &bytes };
@@ -276,14 +275,11 @@ async fn api(
         ("moves/run", false) => Ok(json!({ "answer": runtime.rebalances.status() })),
         _ => match (endpoints::find(at, is_change), users::UserOperation::find(at, is_change)) {
             (Some(endpoint), _) => caller.handle(endpoint, params).await,
-            (None, Some(request)) => caller.ask(request, params).await,
-            (None, None) => match find(at, is_change) {
-                Some(call) => caller.call(call, params).await,
-                None => {
-                    let error = format!("there is no endpoint {} {at}", head.method);
-                    Err(HttpError::new(StatusCode::NOT_FOUND, error))
-                }
-            },
+            (None, Some(request)) => caller.handle_user_operation(request, params).await,
+            (None, None) => {
+                let error = format!("there is no endpoint {} {at}", head.method);
+                Err(HttpError::new(StatusCode::NOT_FOUND, error))
+            }
         },
     };
     match answered {
@@ -374,30 +370,6 @@ impl Caller<'_> {
         !matches!(entered, Ok(Err(error)) if error.kind() == std::io::ErrorKind::PermissionDenied)
     }
 
-    /// Builds the endpoint's command and the arguments to execute it with.
-    fn line(
-        &self,
-        call: &Call,
-        params: &Map<String, Value>,
-    ) -> Result<(Command, Vec<String>), HttpError> {
-        let command = call
-            .command(params, self.broker_access.advertised.as_deref())
-            .map_err(HttpError::bad_request)?;
-        let mut common = vec!["--output=json".to_owned()];
-        if call.is_of_cluster {
-            let timeout = if call.is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
-            common.extend([
-                format!("--bootstrap-server={}", self.broker_access.address),
-                format!("-Xdefault.api.timeout.ms={}", timeout.as_millis()),
-                "-Xclient.id=keld-console".to_owned(),
-                // Ignore the CLI profiles on this machine.
-                "--profile=".to_owned(),
-            ]);
-        }
-        let line = command.line(&common);
-        Ok((command, line))
-    }
-
     /// Starts a rebalance in the background. It outlives the request.
     fn start_rebalance(&self, params: &Map<String, Value>) -> Result<Value, HttpError> {
         let params = Params::parse(MOVES_START, &[rebalance::THROTTLE], params)?;
@@ -436,39 +408,14 @@ impl Caller<'_> {
         let handler = endpoint.handler;
         // Lists can be long, so they are paginated on the console's thread too.
         let work = async move {
-            // An operation must not install signal handlers in the node's process.
-            let (_stopper, stop) = Stop::by_wish();
-            let reply = stop.ending(handler(endpoint::Call { admin, params })).await;
+            let reply = handler(Call { admin, params }).await;
             reply.map(|reply| (page.take(reply.report), reply.notes.join("\n")))
         };
         let ((report, total), notes) = self.runtime.run(work).await??;
         Ok(json!({ "command": command, "answer": report, "total": total, "said": notes }))
     }
 
-    /// Runs a command and returns its output.
-    async fn call(&self, call: &Call, mut params: Map<String, Value>) -> Result<Value, HttpError> {
-        let part = Pagination::of(&mut params).map_err(HttpError::bad_request)?;
-        let input = call.input.and_then(|name| params.get(name)).and_then(Value::as_str);
-        let input = input.unwrap_or_default().as_bytes().to_vec();
-        let (command, line) = self.line(call, &params)?;
-        let env = self.session.env.clone();
-        let work = async move {
-            let (_stopper, stop) = Stop::by_wish();
-            let CommandOutput { value, said, refused } = answer(&env, &line, input, stop).await;
-            // Lists can be long, so they are paginated on the console's thread too.
-            let (value, total) = part.take(value);
-            (value, total, said, refused)
-        };
-        let (value, total, said, refused) = self.runtime.run(work).await?;
-        match refused {
-            Some(refused) => Err(refused.into()),
-            None => Ok(json!({
-                "command": command.shown, "answer": value, "total": total, "said": said,
-            })),
-        }
-    }
-
-    async fn ask(
+    async fn handle_user_operation(
         &self,
         request: users::UserOperation,
         params: Map<String, Value>,
@@ -489,10 +436,10 @@ impl Caller<'_> {
             .broker_access
             .advertised
             .as_deref()
-            .map(|bootstrap| format!(" -b {}", quoted(bootstrap)));
+            .map(|bootstrap| format!(" -b {}", shell_quote(bootstrap)));
         let bootstrap = bootstrap.unwrap_or_default();
         let command =
-            format!("keld produce {} -J{bootstrap} <<< {}", quoted(&topic), quoted(&line));
+            format!("keld produce {} -J{bootstrap} <<< {}", shell_quote(&topic), shell_quote(&line));
         let is_asked = |name: &str| params.get(name) == Some(&json!(true));
         let encoding =
             SchemaEncoding { key: is_asked("key_by_schema"), value: is_asked("by_schema") };

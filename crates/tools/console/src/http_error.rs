@@ -1,7 +1,6 @@
 //! Error responses of the console API.
 
 use axum::http::StatusCode;
-use keld_cli::Refused;
 use keld_client::{ApiError, ClientError};
 use keld_ops::failure::Failure;
 use serde_json::{Value, json};
@@ -34,17 +33,14 @@ impl HttpError {
     }
 }
 
-impl From<Refused> for HttpError {
-    fn from(Refused { message, hint, is_misuse }: Refused) -> Self {
-        let status =
-            if is_misuse { StatusCode::BAD_REQUEST } else { StatusCode::UNPROCESSABLE_ENTITY };
-        Self { status, error: message, hint }
-    }
-}
-
 impl From<Failure> for HttpError {
     fn from(failure: Failure) -> Self {
-        Refused::from(failure).into()
+        let status = StatusCode::UNPROCESSABLE_ENTITY;
+        match failure {
+            Failure::Usage(error) => Self::bad_request(error),
+            Failure::Failed { message, hint } => Self { status, error: message, hint },
+            Failure::Silent => Self::new(status, "the operation failed"),
+        }
     }
 }
 

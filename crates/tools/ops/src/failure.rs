@@ -104,27 +104,3 @@ impl From<std::io::Error> for Failure {
         Self::failed(error.to_string())
     }
 }
-
-/// A command error, as returned to in-process callers.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Refused {
-    /// The error message.
-    pub message: String,
-    /// A suggested fix.
-    pub hint: Option<String>,
-    /// Whether this is a usage error, which does not depend on the state of the cluster.
-    pub is_misuse: bool,
-}
-
-impl From<Failure> for Refused {
-    fn from(failure: Failure) -> Self {
-        let is_misuse = matches!(failure, Failure::Usage(_));
-        match failure {
-            Failure::Failed { message, hint } => Self { message, hint, is_misuse },
-            Failure::Usage(message) => Self { message, hint: None, is_misuse },
-            Failure::Silent => {
-                Self { message: "the operation failed".to_owned(), hint: None, is_misuse }
-            }
-        }
-    }
-}

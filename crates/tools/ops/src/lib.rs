@@ -1,16 +1,20 @@
 //! Cluster operations that the command line and the console share, with typed reports.
 
 pub mod apply;
+pub mod acls;
 pub mod archive;
 pub mod backup;
 pub mod cluster;
+pub mod configs;
 pub mod diagnostics;
 pub mod failure;
 pub mod files;
 pub mod format;
+pub mod groups;
 pub mod hanging;
 pub mod json_record;
 pub mod librdkafka;
+pub mod links;
 pub mod measure;
 pub mod moment;
 pub mod monitor;
@@ -19,12 +23,16 @@ pub mod positions;
 pub mod records;
 pub mod registry;
 pub mod report;
+pub mod roles;
 pub mod schemas;
 pub mod search;
+pub mod security_audit;
 pub mod shared;
 pub mod slow;
 pub mod stop;
+pub mod subjects;
 pub mod text;
 pub mod throttle;
 pub mod topics;
 pub mod why;
+pub mod transactions;

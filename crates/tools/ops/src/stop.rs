@@ -74,11 +74,6 @@ fn is_hangup_ignored() -> bool {
     mask.is_none_or(|mask| mask & 1 != 0)
 }
 
-tokio::task_local! {
-    /// The stop handle of an embedded command, which must not handle its host process's signals.
-    static GIVEN: Stop;
-}
-
 /// The receiving side of a request to stop a command.
 #[derive(Clone, Debug)]
 pub struct Stop(watch::Receiver<Option<Monotonic>>);
@@ -101,16 +96,8 @@ impl Stop {
         (Stopper(wished), Self(stop))
     }
 
-    /// Runs a command that is stopped by this handle instead of by signals.
-    pub async fn ending<T>(self, command: impl Future<Output = T>) -> T {
-        GIVEN.scope(self, command).await
-    }
-
     /// Installs signal handlers. A second signal after [`GRACE`] exits the process.
     pub fn on_signals(env: &Env) -> io::Result<Self> {
-        if let Ok(given) = GIVEN.try_with(Clone::clone) {
-            return Ok(given);
-        }
         let mut signals = StopSignals::catch()?;
         let (wished, stop) = watch::channel(None);
         let clock = env.clock.clone();

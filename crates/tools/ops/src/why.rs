@@ -29,7 +29,7 @@ use self::history::Histories;
 pub use self::history::MetricHistory;
 use self::samples::Samples;
 use crate::failure::Failure;
-use crate::groups::{self as group, Measure};
+use crate::groups::{self, LagOptions};
 use crate::slow::{self, SlowRequest};
 use crate::text::plural;
 
@@ -202,7 +202,7 @@ async fn of_topic(
     let held = samples.held(&topic);
     let open = match held.is_empty() || !is_watched {
         true => BTreeMap::new(),
-        false => group::open(admin, &held).await?,
+        false => groups::open_transactions(admin, &held).await?,
     };
     let key = match samples.hot() {
         Some(hot) => keys::most(admin, &hot.of(&topic)).await?,
@@ -225,8 +225,7 @@ async fn of_group(
     watch: u32,
     history: &Histories,
 ) -> Result<(Vec<Cause>, String), Failure> {
-    let measure = Measure::over(watch);
-    let (lag, findings) = group::reasons(admin, GroupId::new(name), &measure).await?;
+    let groups::Diagnosis { lag, findings, .. } = groups::explain(admin, &GroupId::new(name), &LagOptions::over(watch)).await?;
     let since_ms = history.since("lag", |lag| lag > 0);
     let causes = findings.into_iter().map(|finding| Cause {
         kind: finding.kind,
@@ -276,7 +275,7 @@ async fn groups_of(admin: &Admin, client: &str) -> Result<Vec<String>, Failure> 
     let groups = admin.list_groups(&[], &[]).await?;
     let groups = groups.into_iter().filter(|group| !matches!(&*group.state, "Empty" | "Dead"));
     let asked = stream::iter(groups).map(|group| async move {
-        let found = group::described(admin, &group.group).await.ok()?.ok()?;
+        let found = groups::described(admin, &group.group).await.ok()?.ok()?;
         let is_in = found.members.iter().any(|member| member.client_id == client);
         is_in.then(|| group.group.as_str().to_owned())
     });

@@ -74,8 +74,6 @@ pub struct Terminal {
     is_displayed: bool,
     /// Whether a status line is displayed. The next write erases it.
     has_status: bool,
-    /// JSON results collected for an in-process caller, which avoids serializing and parsing them.
-    values: Option<Vec<Value>>,
 }
 
 /// The width assumed when the terminal does not report one.
@@ -125,7 +123,6 @@ impl Terminal {
             escapes: true,
             is_displayed: false,
             has_status: false,
-            values: None,
         }
     }
 
@@ -190,10 +187,7 @@ impl Terminal {
 
     /// Outputs a JSON result.
     pub fn json(&mut self, value: Value) {
-        match &mut self.values {
-            Some(values) => values.push(value),
-            None => self.line(format!("{value:#}")),
-        }
+        self.line(format!("{value:#}"));
     }
 
     /// Outputs a report of `keld-ops` as JSON.
@@ -202,16 +196,6 @@ impl Terminal {
             Ok(value) => self.json(value),
             Err(error) => self.with_output(|out| out.failure = Some(error.into())),
         }
-    }
-
-    /// Collects later JSON results as values instead of printing them.
-    pub fn keep_values(&mut self) {
-        self.values = Some(Vec::new());
-    }
-
-    /// Takes the collected JSON results.
-    pub fn take_values(&mut self) -> Vec<Value> {
-        self.values.take().unwrap_or_default()
     }
 
     /// Writes bytes unchanged, such as record data.

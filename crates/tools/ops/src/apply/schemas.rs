@@ -11,7 +11,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::super::schema::{Format, may_follow};
+use crate::subjects::{Format, may_follow};
 use super::names;
 use crate::failure::{Failure, Outcome};
 use crate::files;

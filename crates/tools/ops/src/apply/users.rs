@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use keld_security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
 use keld_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramHash};
 
-use super::super::acl::{fitting, pattern};
+use crate::acls::{operation_on, pattern};
 use super::names::decoded;
 use crate::failure::Failure;
 
@@ -175,7 +175,7 @@ fn parse_acls(user: &str, key: &str, value: &str) -> Result<BTreeSet<Acl>, Failu
     for resource in value.split(',').map(str::trim) {
         let (resource_type, pattern, name) = read_resource(resource)?;
         for operation in operations.split(',') {
-            let operation = fitting(operation, resource_type)
+            let operation = operation_on(operation, resource_type)
                 .map_err(|failure| Failure::failed(failure.message()))?;
             acls.insert(Acl {
                 resource_type,
@@ -255,9 +255,9 @@ mod tests {
             ("password=env:X\nscram=MD5", "scram=MD5: expected"),
             ("password=env:X\niterations=5", "iterations=5 is not a number from 4096 to 16384"),
             ("producer_byte_rate=much", "producer_byte_rate=much is not a number above 0"),
-            ("raed=topic:orders", "raed is no operation"),
+            ("raed=topic:orders", "unknown operation raed"),
             ("read=orders", "invalid ACL resource `orders`"),
-            ("write=group:billing", "nobody can write a group"),
+            ("write=group:billing", "operation write does not apply to a group"),
         ] {
             let failure = read(text).expect_err(text);
             assert!(failure.contains(reason) && !failure.contains("hush"), "{failure}");

@@ -63,7 +63,7 @@ impl TrimPlan {
         let starts = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Earliest));
         let starts = admin.list_offsets(&starts.collect(), IsolationLevel::ReadUncommitted).await?;
         let mut plan = Self { offsets: BTreeMap::new(), partitions: Vec::new() };
-        for (partition, to) in target(admin.client().env(), admin, &partitions, to).await? {
+        for (partition, to) in target(admin, &partitions, to).await? {
             let first = starts.get(&partition).and_then(|found| found.as_ref().ok());
             let first = first.map_or(to, |found| found.offset.get());
             plan.partitions.push(PartitionTrim {

@@ -9,7 +9,7 @@ use super::cause::Cause;
 use super::history::Histories;
 use super::keys::HotKey;
 use super::samples::{ClientSample, QuotaSample, Samples};
-use crate::groups::Open;
+use crate::groups::OpenTransaction;
 use crate::text::{plural, shell_quote};
 
 /// The minimum percentage of samples with a waiting producer for waits to be reported.
@@ -29,7 +29,7 @@ const QUOTA_PERCENT_MIN: i64 = 100;
 pub(super) struct TopicEvidence<'a> {
     pub(super) topic: &'a TopicDescription,
     pub(super) samples: &'a Samples,
-    pub(super) open: &'a BTreeMap<TopicPartition, Open>,
+    pub(super) open: &'a BTreeMap<TopicPartition, OpenTransaction>,
     pub(super) key: Option<&'a HotKey>,
     pub(super) wall_ms: i64,
     pub(super) cluster: &'a Histories,
@@ -174,7 +174,7 @@ fn hot(evidence: &TopicEvidence<'_>) -> Option<Cause> {
 }
 
 fn transactions(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
-    let silent = |open: &&Open| open.hangs || evidence.wall_ms - open.last_ms >= SILENT_MS_MIN;
+    let silent = |open: &&OpenTransaction| open.hangs || evidence.wall_ms - open.last_ms >= SILENT_MS_MIN;
     let mut seen = BTreeSet::new();
     let open = evidence.open.iter().filter(|(_, open)| silent(open) && seen.insert(open.producer));
     open.map(|(partition, open)| {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::diagnose::TopicEvidence;
 use super::keys::HotKey;
 use super::*;
-use crate::groups::Open;
+use crate::groups::OpenTransaction;
 
 fn described(partitions: i32) -> keld_client::TopicDescription {
     let partition = |index| PartitionDescription {
@@ -49,7 +49,7 @@ fn causes_of(lines: &[Value], key: Option<&HotKey>) -> Vec<(&'static str, String
     let (topic, samples, cluster) = (described(2), samples(lines), Histories::default());
     let open = [(
         keld_types::TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1)),
-        Open { start: 5, producer: ProducerId::new(7), id: None, last_ms: 1_000, hangs: false },
+        OpenTransaction { start: 5, producer: ProducerId::new(7), id: None, last_ms: 1_000, hangs: false },
     )];
     let open = if samples.held(&topic.name).is_empty() { BTreeMap::new() } else { open.into() };
     let evidence = TopicEvidence {

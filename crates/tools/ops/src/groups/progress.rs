@@ -1,0 +1,331 @@
+//! Measures a group's lag in records and in time, and its rate of change.
+//!
+//! Time lag is the age of the first unread record, which is fetched from the broker. For
+//! `read_committed` consumers the log ends at the last stable offset, and aborted and control
+//! records do not count as unread.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::try_join3;
+use keld_client::{
+    Admin, ApiResult, Consumer, ConsumerConfig, GroupDescription, OffsetReset, OffsetSpec,
+};
+use keld_env::Monotonic;
+use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
+
+use super::group_types::{committed, described};
+use crate::failure::Failure;
+
+/// Timeout for fetching the first unread records.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The timeout of each poll, which expires if only aborted or control records remain.
+const POLL_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Interval between samples while waiting for a group to commit.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A group's offsets in one partition. `None` where a value is unavailable.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct PartitionOffsets {
+    /// The committed offset.
+    pub(super) committed: Option<i64>,
+    /// The log start offset.
+    pub(super) start: Option<i64>,
+    /// The high watermark.
+    pub(super) end: Option<i64>,
+    /// The last stable offset.
+    pub(super) stable: Option<i64>,
+    /// The ID of the assigned member.
+    pub(super) member: Option<String>,
+}
+
+/// A sample of a group's members and offsets.
+#[derive(Clone, Debug)]
+pub(super) struct GroupSample {
+    pub(super) description: ApiResult<GroupDescription>,
+    pub(super) partitions: BTreeMap<TopicPartition, PartitionOffsets>,
+    pub(super) at: Monotonic,
+}
+
+/// Whether a partition has unread records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Unread {
+    /// The timestamp of the first unread record, in epoch milliseconds.
+    Since(i64),
+    /// No unread record is visible at this isolation level.
+    Nothing,
+}
+
+impl PartitionOffsets {
+    /// The group's next offset: the committed one, or else the log start.
+    pub(super) fn next(&self) -> Option<i64> {
+        self.committed.or(self.start)
+    }
+
+    pub(super) fn end(&self, isolation: IsolationLevel) -> Option<i64> {
+        match isolation {
+            IsolationLevel::ReadUncommitted => self.end,
+            IsolationLevel::ReadCommitted => self.stable,
+        }
+    }
+
+    /// The lag in offsets.
+    pub(super) fn lag(&self, isolation: IsolationLevel) -> Option<i64> {
+        let (end, next) = self.end(isolation).zip(self.next())?;
+        Some(end.saturating_sub(next).max(0))
+    }
+}
+
+impl GroupSample {
+    /// Takes a sample. Includes assigned partitions that have no committed offset.
+    pub(super) async fn take(admin: &Admin, group: &GroupId) -> Result<Self, Failure> {
+        let description = described(admin, group).await?;
+        let mut partitions: BTreeMap<TopicPartition, PartitionOffsets> = BTreeMap::new();
+        for (partition, offset) in committed(admin, group, &description).await? {
+            partitions.entry(partition).or_default().committed = Some(offset);
+        }
+        for member in description.iter().flat_map(|found| &found.members) {
+            for partition in &member.assignment {
+                partitions.entry(partition.clone()).or_default().member =
+                    Some(member.member_id.clone());
+            }
+        }
+        let wanted = |spec| partitions.keys().map(|partition| (partition.clone(), spec)).collect();
+        let (earliest, latest) = (wanted(OffsetSpec::Earliest), wanted(OffsetSpec::Latest));
+        let (starts, ends, stable) = try_join3(
+            admin.list_offsets(&earliest, IsolationLevel::ReadUncommitted),
+            admin.list_offsets(&latest, IsolationLevel::ReadUncommitted),
+            admin.list_offsets(&latest, IsolationLevel::ReadCommitted),
+        )
+        .await?;
+        for (partition, offsets) in &mut partitions {
+            let found = |listed: &BTreeMap<_, ApiResult<keld_client::ListedOffset>>| {
+                Some(listed.get(partition)?.as_ref().ok()?.offset.get())
+            };
+            offsets.start = found(&starts);
+            offsets.end = found(&ends);
+            offsets.stable = found(&stable);
+        }
+        let at = admin.client().env().clock.monotonic();
+        Ok(Self { description, partitions, at })
+    }
+
+    /// The total lag in offsets.
+    pub(super) fn lag(&self, isolation: IsolationLevel) -> i64 {
+        let lags = self.partitions.values().filter_map(|offsets| offsets.lag(isolation));
+        lags.fold(0, i64::saturating_add)
+    }
+
+    /// Fetches the timestamp of each partition's first unread record. Partitions that do not
+    /// respond are omitted.
+    pub(super) async fn unread(
+        &self,
+        admin: &Admin,
+        isolation: IsolationLevel,
+    ) -> Result<BTreeMap<TopicPartition, Unread>, Failure> {
+        let mut unread = BTreeMap::new();
+        let mut left: BTreeMap<TopicPartition, (i64, i64)> = BTreeMap::new();
+        for (partition, offsets) in &self.partitions {
+            match offsets.next().zip(offsets.end(isolation)) {
+                Some((next, end)) if next < end => {
+                    left.insert(partition.clone(), (next, end));
+                }
+                Some(_) => {
+                    unread.insert(partition.clone(), Unread::Nothing);
+                }
+                None => {}
+            }
+        }
+        if left.is_empty() {
+            return Ok(unread);
+        }
+        // Fetch one record per partition with the smallest possible response.
+        let mut reader = Consumer::new(
+            admin.client(),
+            ConsumerConfig {
+                isolation,
+                offset_reset: OffsetReset::Earliest,
+                auto_commit: false,
+                poll_records_max: 1,
+                partition_fetch_bytes_max: 1,
+                create_topics: false,
+                ..ConsumerConfig::default()
+            },
+        )?;
+        reader.assign(left.keys().cloned())?;
+        for (partition, (next, _)) in &left {
+            reader.seek(partition, Offset::new(*next))?;
+        }
+        let clock = &admin.client().env().clock;
+        let deadline = clock.monotonic() + FETCH_TIMEOUT;
+        while !left.is_empty() && clock.monotonic() < deadline {
+            let records = reader.poll(POLL_TIMEOUT).await?;
+            let mut seen: BTreeSet<TopicPartition> = BTreeSet::new();
+            for record in &records {
+                unread.insert(record.partition.clone(), Unread::Since(record.timestamp));
+                seen.insert(record.partition.clone());
+            }
+            if records.is_empty() {
+                for (partition, (_, end)) in &left {
+                    if reader.position(partition).await?.get() >= *end {
+                        unread.insert(partition.clone(), Unread::Nothing);
+                        seen.insert(partition.clone());
+                    }
+                }
+            }
+            let seen: Vec<TopicPartition> = seen.into_iter().collect();
+            reader.pause(&seen)?;
+            left.retain(|partition, _| !seen.contains(partition));
+        }
+        Ok(unread)
+    }
+
+    /// Whether every partition has either a new commit since `before` or no lag.
+    fn has_moved_since(&self, before: &Self, isolation: IsolationLevel) -> bool {
+        self.partitions.iter().all(|(partition, offsets)| {
+            let earlier = before.partitions.get(partition).and_then(|offsets| offsets.committed);
+            offsets.lag(isolation).is_none_or(|lag| lag == 0) || offsets.committed != earlier
+        })
+    }
+}
+
+/// Resamples the groups until all have advanced or `longest` elapses. Consumers commit only every
+/// few seconds.
+pub(super) async fn resample(
+    admin: &Admin,
+    groups: &BTreeMap<GroupId, GroupSample>,
+    isolation: IsolationLevel,
+    longest: Duration,
+) -> Result<BTreeMap<GroupId, GroupSample>, Failure> {
+    let clock = &admin.client().env().clock;
+    let deadline = clock.monotonic() + longest;
+    let mut later = groups.clone();
+    loop {
+        let stalled = groups.iter().filter(|(group, before)| {
+            before.lag(isolation) > 0
+                && later.get(*group).is_some_and(|now| !now.has_moved_since(before, isolation))
+        });
+        let stalled: Vec<GroupId> = stalled.map(|(group, _)| group.clone()).collect();
+        let now = clock.monotonic();
+        if stalled.is_empty() || now >= deadline {
+            return Ok(later);
+        }
+        clock.sleep_until(deadline.min(now + SAMPLE_INTERVAL)).await;
+        for group in stalled {
+            let progress = GroupSample::take(admin, &group).await?;
+            later.insert(group, progress);
+        }
+    }
+}
+
+/// The records consumed and produced between two samples, in one or more partitions.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Rates {
+    pub(super) read: i64,
+    pub(super) written: i64,
+    pub(super) lag: i64,
+    pub(super) over: Duration,
+}
+
+impl Rates {
+    pub(super) fn of(
+        before: &PartitionOffsets,
+        now: &PartitionOffsets,
+        over: Duration,
+        isolation: IsolationLevel,
+    ) -> Self {
+        let grown = |of: fn(&PartitionOffsets) -> Option<i64>| {
+            of(now).zip(of(before)).map_or(0, |(now, before)| now.saturating_sub(before).max(0))
+        };
+        Self {
+            read: grown(PartitionOffsets::next),
+            written: grown(|offsets| offsets.end),
+            lag: now.lag(isolation).unwrap_or_default(),
+            over,
+        }
+    }
+
+    /// Adds two measurements.
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self {
+            read: self.read.saturating_add(other.read),
+            written: self.written.saturating_add(other.written),
+            lag: self.lag.saturating_add(other.lag),
+            over: self.over.max(other.over),
+        }
+    }
+
+    /// Converts a count to a rate per second.
+    pub(super) fn per_second(self, count: i64) -> i64 {
+        let ms = i64::try_from(self.over.as_millis()).unwrap_or(i64::MAX).max(1);
+        count.saturating_mul(1000) / ms
+    }
+
+    /// Describes the lag trend. `None` if there is no lag or no time has passed.
+    pub(super) fn trend(self) -> Option<String> {
+        let Self { read, written, lag, over } = self;
+        Some(match written - read {
+            _ if lag == 0 => return None,
+            _ if over.is_zero() => return None,
+            _ if read == 0 => "stands still".to_owned(),
+            growth if growth > 0 => format!("grows by {}/s", self.per_second(growth).max(1)),
+            0 => "steady".to_owned(),
+            growth => {
+                let shrinks = self.per_second(-growth).max(1);
+                format!("shrinks, {} s left", lag / shrinks)
+            }
+        })
+    }
+}
+
+/// Computes the rates of each of a group's partitions.
+pub(super) fn partition_rates(
+    before: &GroupSample,
+    now: &GroupSample,
+    isolation: IsolationLevel,
+) -> BTreeMap<TopicPartition, Rates> {
+    let over = now.at.saturating_sub(before.at);
+    let partitions = now.partitions.iter();
+    partitions
+        .map(|(partition, offsets)| {
+            let earlier = before.partitions.get(partition).unwrap_or(offsets);
+            (partition.clone(), Rates::of(earlier, offsets, over, isolation))
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_trend_compares_consume_and_produce_rates() {
+        let rates = |read, written, lag, seconds| {
+            Rates { read, written, lag, over: Duration::from_secs(seconds) }.trend()
+        };
+        assert_eq!(rates(5, 5, 0, 2), None);
+        assert_eq!(rates(0, 9, 9, 0), None, "one sample has no trend");
+        assert_eq!(rates(0, 9, 9, 2).as_deref(), Some("stands still"));
+        assert_eq!(rates(10, 30, 50, 2).as_deref(), Some("grows by 10/s"));
+        assert_eq!(rates(30, 10, 50, 2).as_deref(), Some("shrinks, 5 s left"));
+        assert_eq!(rates(3, 3, 50, 2).as_deref(), Some("steady"));
+    }
+
+    #[test]
+    fn read_committed_lag_ends_at_the_last_stable_offset() {
+        let offsets = PartitionOffsets {
+            committed: Some(5),
+            end: Some(20),
+            stable: Some(7),
+            ..PartitionOffsets::default()
+        };
+        assert_eq!(offsets.lag(IsolationLevel::ReadUncommitted), Some(15));
+        assert_eq!(offsets.lag(IsolationLevel::ReadCommitted), Some(2));
+        let offsets =
+            PartitionOffsets { start: Some(4), end: Some(6), ..PartitionOffsets::default() };
+        assert_eq!(offsets.lag(IsolationLevel::ReadUncommitted), Some(2));
+        assert_eq!(offsets.lag(IsolationLevel::ReadCommitted), None);
+    }
+}

@@ -1,0 +1,395 @@
+//! Republishes a share group's dead-letter records to their source partitions.
+//!
+//! The consumer group `GROUP.redrive` stores the progress, so a second run continues where the first
+//! one ended. Concurrent runs are members of that group and work on different partitions. Each batch
+//! is announced in the committed offset before it is produced, so an interrupted batch is completed
+//! without duplicates (`intent`).
+
+mod intent;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use bytes::Bytes;
+use keld_client::{
+    Admin, Client, ClientError, ConfigResource, ConfigResourceType, Consumer, ConsumerConfig,
+    ConsumerRecord, OffsetAndMetadata, OffsetReset, OffsetSpec, Producer, ProducerConfig,
+    ProducerRecord, SharedLog,
+};
+use keld_record::Header;
+use keld_types::{
+    ErrorCode, GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition,
+};
+use serde::Serialize;
+
+use crate::failure::{Failure, Outcome};
+use crate::shared::words;
+use crate::text::{plural, shell_quote};
+use intent::Intent;
+
+/// The group config that names the dead-letter topic.
+pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
+/// The prefix of the headers that describe a dead-letter record's origin.
+const ORIGIN_PREFIX: &str = "__dlq.errors.";
+/// The timeout for fetching a record from its source topic.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time for which a killed run blocks the next one. Brokers allow no less by default.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
+/// The wait for a rebalance, or for a concurrent run.
+const IDLE_WAIT: Duration = Duration::from_millis(200);
+/// Dead-letter records per commit.
+const BATCH_RECORDS: usize = 500;
+/// Bytes per fetch.
+const READ_BYTES: i32 = 1 << 20;
+
+/// The number of records republished to one topic.
+#[derive(Clone, Debug, Serialize)]
+pub struct RedrivenTopic {
+    /// The source topic.
+    pub topic: String,
+    /// The number of records.
+    pub records: u64,
+}
+
+/// The result of a redrive.
+#[derive(Clone, Debug)]
+pub struct RedriveReport {
+    /// The dead-letter topic that was read.
+    pub dead_letter_topic: TopicName,
+    /// The topics that received records.
+    pub topics: Vec<RedrivenTopic>,
+    /// A warning origin records that could not be republished.
+    pub warning: Option<String>,
+}
+
+/// The origin of a dead-letter record, from its headers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Origin {
+    group: String,
+    partition: TopicPartition,
+    offset: Offset,
+}
+
+impl Origin {
+    fn read(headers: &[Header]) -> Option<Self> {
+        let text = |name: &str| {
+            let is_it = |header: &&Header| {
+                header.key_text().strip_prefix(ORIGIN_PREFIX).is_some_and(|rest| rest == name)
+            };
+            let value = headers.iter().find(is_it)?.value.as_deref()?;
+            std::str::from_utf8(value).ok()
+        };
+        let partition = PartitionIndex::new(text("partition")?.parse().ok()?);
+        Some(Self {
+            group: text("group")?.to_owned(),
+            partition: TopicPartition::new(TopicName::new(text("topic")?), partition),
+            offset: Offset::new(text("offset")?.parse().ok()?),
+        })
+    }
+}
+
+/// Republishes the group's new dead-letter records to their source partitions.
+pub async fn redrive(admin: &Admin, group: &str) -> Result<RedriveReport, Failure> {
+    let client = admin.client();
+    let topic = dead_letter_topic(admin, group).await?;
+    let ends = ends(admin, &topic).await?;
+    // Fetch one batch at a time: only one record of it is needed.
+    let plain = ConsumerConfig {
+        create_topics: false,
+        partition_fetch_bytes_max: 1,
+        ..ConsumerConfig::default()
+    };
+    let mut run = Redrive {
+        group,
+        client,
+        admin,
+        sources: Consumer::new(client, plain)?,
+        producer: Producer::new(client, ProducerConfig::default())?,
+        last_timestamp: 0,
+        seen: BTreeSet::new(),
+        sent: BTreeMap::new(),
+        gone: 0,
+    };
+    run.drain(&topic, &ends).await?;
+    let Redrive { producer, sent, gone, .. } = run;
+    producer.close(Duration::from_secs(30)).await?;
+    let topics = sent.into_iter();
+    let topics = topics.map(|(topic, records)| RedrivenTopic { topic: topic.to_string(), records });
+    let warning = (gone > 0).then(|| {
+        format!("warning: skipped {} that the source topics no longer have", plural(gone, "record"))
+    });
+    Ok(RedriveReport { dead_letter_topic: topic, topics: topics.collect(), warning })
+}
+
+/// The state of one `redrive` command.
+struct Redrive<'a> {
+    group: &'a str,
+    client: &'a Client,
+    admin: &'a Admin,
+    /// Reads the records of which the dead-letter topic has no copy.
+    sources: Consumer,
+    producer: Producer,
+    /// The timestamp of the previous batch. No two batches share one.
+    last_timestamp: i64,
+    /// Position and content hash of the records handled so far. A leader change can write a
+    /// dead-letter record twice.
+    seen: BTreeSet<(TopicPartition, Offset, u64)>,
+    sent: BTreeMap<TopicName, u64>,
+    /// Records that their topics no longer have.
+    gone: u64,
+}
+
+/// The unfinished part of one dead-letter partition.
+struct Backlog {
+    partition: TopicPartition,
+    from: Offset,
+    end: Offset,
+    /// The batch that an earlier run did not finish.
+    interrupted: Option<Intent>,
+}
+
+impl Redrive<'_> {
+    /// Returns once every record before `ends` has been handled, by this run or a concurrent one.
+    async fn drain(&mut self, topic: &TopicName, ends: &Ends) -> Outcome {
+        if self.backlogs(ends).await?.is_empty() {
+            return Ok(());
+        }
+        for session_timeout in [SESSION_TIMEOUT, ConsumerConfig::default().session_timeout] {
+            let mut member = self.member(topic, session_timeout)?;
+            let drained = self.drain_as(&mut member, ends).await;
+            // Leave after a failure too, or the next run waits for the session to expire.
+            let closed = member.close(Duration::from_secs(10)).await;
+            if drained? {
+                return Ok(closed?);
+            }
+        }
+        Err(Failure::failed(format!(
+            "the coordinator rejected the session timeout of group {}",
+            progress_group(self.group)
+        ))
+        .with_hint("set the brokers' group.min.session.timeout.ms to 45000 or less"))
+    }
+
+    fn member(
+        &self,
+        topic: &TopicName,
+        session_timeout: Duration,
+    ) -> Result<Consumer, ClientError> {
+        let config = ConsumerConfig {
+            group: Some(progress_group(self.group)),
+            auto_commit: false,
+            offset_reset: OffsetReset::Earliest,
+            create_topics: false,
+            session_timeout,
+            heartbeat_interval: Duration::from_millis(500),
+            ..ConsumerConfig::default()
+        };
+        let mut member = Consumer::new(self.client, config)?;
+        member.subscribe([topic.clone()])?;
+        Ok(member)
+    }
+
+    /// The member only holds partitions and commits. A rebalance waits for its next poll, so
+    /// partitions change hands between batches. False if the broker refuses the session timeout.
+    async fn drain_as(&mut self, member: &mut Consumer, ends: &Ends) -> Result<bool, Failure> {
+        loop {
+            let assigned = member.assignment();
+            member.pause(&assigned)?;
+            let backlogs = self.backlogs(ends).await?;
+            if backlogs.is_empty() {
+                return Ok(true);
+            }
+            let mut wait = IDLE_WAIT;
+            if let Some(backlog) = backlogs.iter().find(|it| assigned.contains(&it.partition)) {
+                self.redrive_batch(member, backlog).await?;
+                wait = Duration::ZERO;
+            }
+            match member.poll(wait).await {
+                Ok(_) => {}
+                Err(ClientError::Api { error, .. })
+                    if error.code == ErrorCode::INVALID_SESSION_TIMEOUT =>
+                {
+                    return Ok(false);
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    async fn backlogs(&self, ends: &Ends) -> Result<Vec<Backlog>, Failure> {
+        let wanted = ends.keys().map(|at| (at.clone(), OffsetSpec::Earliest)).collect();
+        let starts = self.admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
+        let mut committed =
+            self.admin.list_group_offsets(&progress_group(self.group), None).await?;
+        let mut backlogs = Vec::new();
+        for (partition, start) in starts {
+            let (start, stored) = (start?.offset, committed.remove(&partition).transpose()?);
+            let from = stored.as_ref().map_or(start, |stored| stored.offset.max(start));
+            let interrupted = stored.and_then(|stored| Intent::parse(&stored.metadata));
+            let interrupted = interrupted.filter(|intent| intent.until > from);
+            if let Some(end) = ends.get(&partition).copied().filter(|end| *end > from) {
+                backlogs.push(Backlog { partition, from, end, interrupted });
+            }
+        }
+        Ok(backlogs)
+    }
+
+    async fn redrive_batch(&mut self, member: &mut Consumer, backlog: &Backlog) -> Outcome {
+        let (letters, until) = self.read_batch(backlog).await?;
+        let mut records = Vec::new();
+        for letter in letters {
+            let origin = Origin::read(&letter.headers).filter(|origin| origin.group == self.group);
+            let Some(origin) = origin else { continue };
+            let mut hasher = DefaultHasher::new();
+            (&letter.key, &letter.value).hash(&mut hasher);
+            if self.seen.insert((origin.partition.clone(), origin.offset, hasher.finish())) {
+                match original(&mut self.sources, self.admin, letter, &origin).await? {
+                    Some(record) => records.push(record),
+                    None => self.gone += 1,
+                }
+            }
+        }
+        let intent = match backlog.interrupted {
+            Some(intent) => {
+                intent.remove_produced(self.admin, &mut records).await?;
+                intent
+            }
+            None => {
+                let now = self.client.env().clock.wall_ms();
+                self.last_timestamp = now.max(self.last_timestamp + 1);
+                Intent { until, timestamp: self.last_timestamp }
+            }
+        };
+        let commit = |offset, metadata| {
+            BTreeMap::from([(backlog.partition.clone(), OffsetAndMetadata { offset, metadata })])
+        };
+        // This commit also fails if the group has given the partition to another run.
+        member.commit_offsets(&commit(backlog.from, intent.to_string())).await?;
+        let mut deliveries = Vec::new();
+        for record in records {
+            *self.sent.entry(record.topic.clone()).or_default() += 1;
+            let record = ProducerRecord { timestamp: Some(intent.timestamp), ..record };
+            deliveries.push(self.producer.send(record).await?);
+        }
+        for delivery in deliveries {
+            delivery.await?;
+        }
+        Ok(member.commit_offsets(&commit(until, String::new())).await?)
+    }
+
+    /// The next batch and the offset after it. An interrupted batch is read with its former bounds.
+    async fn read_batch(
+        &self,
+        backlog: &Backlog,
+    ) -> Result<(Vec<ConsumerRecord>, Offset), Failure> {
+        let log = SharedLog::sharing(self.client, backlog.partition.clone(), READ_BYTES);
+        let mut until = backlog.interrupted.map_or(backlog.end, |intent| intent.until);
+        let (mut letters, mut next) = (Vec::new(), backlog.from);
+        while next < until {
+            let read = log.read(next, IDLE_WAIT).await?;
+            if read.next <= next {
+                let partition = &backlog.partition;
+                return Err(Failure::failed(format!("{partition} ends at {next}, before {until}"))
+                    .with_hint("its leader may have changed; run the command again"));
+            }
+            next = read.next;
+            letters.extend(read.records.into_iter().filter(|letter| letter.offset < until));
+            if backlog.interrupted.is_none() {
+                until = letters.get(BATCH_RECORDS).map_or(next.min(until), |first| first.offset);
+                letters.truncate(BATCH_RECORDS);
+            }
+        }
+        Ok((letters, until))
+    }
+}
+
+/// The end offsets of the dead-letter topic when the command started.
+type Ends = BTreeMap<TopicPartition, Offset>;
+
+/// The consumer group whose offsets record the progress of redriving.
+pub(super) fn progress_group(group: &str) -> GroupId {
+    GroupId::new(format!("{group}.redrive"))
+}
+
+async fn dead_letter_topic(admin: &Admin, group: &str) -> Result<TopicName, Failure> {
+    let resource = ConfigResource::new(ConfigResourceType::Group, group);
+    let found = admin.describe_config(std::slice::from_ref(&resource), TOPIC_OPTION).await?;
+    let name = found.get(&resource).and_then(|entry| entry.value.as_deref());
+    name.filter(|name| !name.is_empty()).map(TopicName::new).ok_or_else(|| {
+        let resource = shell_quote(&format!("group:{group}"));
+        Failure::failed(format!("share group {group} has no dead-letter queue"))
+            .with_hint(format!("set one: keld config set {resource} {TOPIC_OPTION}=TOPIC"))
+    })
+}
+
+async fn ends(
+    admin: &Admin,
+    topic: &TopicName,
+) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
+    let mut wanted = BTreeMap::new();
+    for (name, result) in admin.describe_topics(std::slice::from_ref(topic)).await? {
+        let described =
+            result.map_err(|error| Failure::failed(format!("topic {name}: {}", words(&error))))?;
+        for partition in described.partitions {
+            let partition = TopicPartition::new(name.clone(), partition.index);
+            wanted.insert(partition, OffsetSpec::Latest);
+        }
+    }
+    let found = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
+    found.into_iter().map(|(partition, result)| Ok((partition, result?.offset))).collect()
+}
+
+/// The original of a dead-letter record: its copy if it has one, else read from the source topic.
+async fn original(
+    sources: &mut Consumer,
+    admin: &Admin,
+    letter: ConsumerRecord,
+    origin: &Origin,
+) -> Result<Option<ProducerRecord>, Failure> {
+    let record = |key: Option<Bytes>, value: Option<Bytes>, mut headers: Vec<Header>| {
+        headers.retain(|header| !header.key_text().starts_with(ORIGIN_PREFIX));
+        ProducerRecord {
+            partition: Some(origin.partition.partition),
+            timestamp: None,
+            key,
+            value,
+            headers,
+            ..ProducerRecord::new(origin.partition.topic.clone(), Bytes::new())
+        }
+    };
+    if letter.key.is_some() || letter.value.is_some() {
+        return Ok(Some(record(letter.key, letter.value, letter.headers)));
+    }
+    let wanted = [(origin.partition.clone(), OffsetSpec::Earliest)].into();
+    let starts = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await?;
+    let start = match starts.into_values().next() {
+        Some(Err(error)) if error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => None,
+        other => other.transpose()?,
+    };
+    if start.is_none_or(|start| start.offset > origin.offset) {
+        return Ok(None);
+    }
+    sources.assign([origin.partition.clone()])?;
+    sources.seek(&origin.partition, origin.offset)?;
+    let found = sources.poll(READ_TIMEOUT).await?.into_iter().next();
+    let found = found.filter(|found| found.offset == origin.offset);
+    Ok(found.map(|found| record(found.key, found.value, found.headers)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_origin_is_read_from_the_headers() {
+        let mut headers = vec![Header::new("x", "1")];
+        assert_eq!(Origin::read(&headers), None);
+        for (name, text) in [("topic", "t"), ("partition", "2"), ("offset", "7"), ("group", "g")] {
+            headers.push(Header::new(format!("{ORIGIN_PREFIX}{name}"), text));
+        }
+        let origin = Origin::read(&headers).expect("complete");
+        assert_eq!((origin.group.as_str(), origin.offset), ("g", Offset::new(7)));
+        assert_eq!(origin.partition.to_string(), "t-2");
+    }
+}
