@@ -97,18 +97,23 @@ fn a_consumer_that_is_asked_to_end_commits_and_leaves() {
         dev.address
     );
     let verb = "consume -t t -o beginning -g verb -X auto.commit.interval.ms=600000";
-    for (group, line, wish) in [
-        ("verb", verb, Signal::TERM),
-        ("verb", verb, Signal::INT),
-        ("script", &*script, Signal::TERM),
+    for (group, line, wish, is_new) in [
+        ("verb", verb, Signal::TERM, true),
+        ("verb", verb, Signal::INT, false),
+        ("script", &*script, Signal::TERM, true),
     ] {
-        let before = lag(&dev, group).0;
+        if is_new {
+            let unknown = run(&dev, &format!("group lag {group} --json"));
+            let error = text(&unknown.stderr);
+            assert_eq!(unknown.status.code(), Some(1), "{error}");
+            assert!(error.contains(&format!("group {group} does not exist")), "{error}");
+        }
         produce(&dev, "t", 1);
         let mut child =
             at(&dev, line).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("starts");
         let mut out = BufReader::new(child.stdout.take().expect("its output"));
         out.read_line(&mut String::new()).expect("a record");
-        if before.is_none() {
+        if is_new {
             // Nothing is committed, and the lag includes all pending records.
             let (committed, waiting) = lag(&dev, group);
             assert!(committed.is_none() && waiting >= Some(4), "{waiting:?}");

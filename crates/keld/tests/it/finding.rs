@@ -167,7 +167,7 @@ fn a_cluster_is_measured_and_nothing_of_it_is_left() {
     let line = format!("bench produce --seconds 1 --rate 500 --against {}", dev.address);
     let both = ok(&dev, &line, "");
     assert!(both.lines().all(|line| line.chars().count() <= 100), "{both}");
-    assert!(both.contains("times the records"), "{both}");
+    assert!(both.contains("x the throughput"), "{both}");
     assert_eq!(ok(&dev, "topic list -o json", ""), "[]\n");
     assert!(refused(&dev, "bench consume -t nothing").contains("hint: "));
     dev.stop();
@@ -203,7 +203,7 @@ fn a_cluster_of_production_is_asked_for_by_name() {
     assert!(with_profiles("topic delete orders -P prod --yes prod").0);
     let (_, told) = with_profiles("topic list -P prdo");
     assert!(
-        told.contains("there is no profile prdo") && told.contains("did you mean prod?"),
+        told.contains("profile prdo does not exist") && told.contains("did you mean prod?"),
         "{told}"
     );
     assert!(with_profiles("profile list").1.contains(&dev.address));

@@ -67,7 +67,7 @@ fn a_run_that_failed_halfway_is_completed_without_duplicates() {
     assert_eq!(values(&dev, "jobs").len(), 6);
 
     run(&dev, "config set topic:mail max.message.bytes=100000");
-    assert_eq!(run(&dev, REDRIVE), "records that went back to mail: 1\n");
+    assert_eq!(run(&dev, REDRIVE), "republished 1 record to mail\n");
     assert_eq!(values(&dev, "jobs"), ["0", "1", "2", "0", "1", "2"]);
     assert_eq!(values(&dev, "mail"), ["0", "0"]);
 }

@@ -34,10 +34,10 @@ fn each_trouble_has_its_word() {
         text(&output.stdout)
     };
     for (words, status, reason) in [
-        (&["topic", "list", "-P", "none"][..], 1, "there is no profile none"),
+        (&["topic", "list", "-P", "none"][..], 1, "profile none does not exist"),
         (&["topic", "list", "-P", "folder"], 1, "cannot read "),
         (&["topic", "list", "-P", "odd"], 1, "odd.properties: "),
-        (&["topic", "list", "-P", "a b"], 2, "`a b` is no name of a profile"),
+        (&["topic", "list", "-P", "a b"], 2, "`a b` is not a valid profile name"),
         (&["topic", "create", "two words"], 1, "two words"),
         (&["apply", "-f", "no such folder"], 1, "no such folder says nothing"),
         (&["topic", "load", "no such file"], 1, "no such file"),

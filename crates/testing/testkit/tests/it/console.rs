@@ -222,7 +222,7 @@ fn every_page_shows_data_and_does_what_it_offers() {
         (
             "group",
             "groups/billing%2Feu%20%231%20%E2%98%83",
-            &["300 records to read", "has no members, and 300 records wait", "records not read"],
+            &["300 records to read", "has no members and a lag of 300 records", "records not read"],
         ),
         ("letters", "letters", &["dlq.jobs", "keld group letters"]),
         ("pipes", "pipes", &["There are none"]),
@@ -230,7 +230,7 @@ fn every_page_shows_data_and_does_what_it_offers() {
         ("moves", "moves", &["Nothing is being moved", "there is nothing to move"]),
         ("schemas", "schemas", &["decoded-value", "AVRO"]),
         ("schema", "schemas/decoded-value", &["Each reads what the other writes", "\"note\""]),
-        ("access", "access", &["is open to every program of this machine"]),
+        ("access", "access", &["is open to every process on this machine"]),
         ("rights", "access/rights", &["no authorizer is set"]),
         ("quotas", "access/quotas", &["Nobody has a quota"]),
         ("links", "links", &["keld link create"]),

@@ -157,7 +157,7 @@ fn a_group_that_does_not_get_on_is_explained() {
         let found = explained(&[]);
         let first = &found["findings"][0];
         let is_named = first["kind"] == "rebalancing"
-            && first["what"].as_str().is_some_and(|what| what.contains("to join again"));
+            && first["what"].as_str().is_some_and(|what| what.contains("to rejoin"));
         if is_named { Ok(()) } else { Err(found.to_string()) }
     });
 }

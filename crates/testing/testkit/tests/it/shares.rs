@@ -232,8 +232,8 @@ fn what_a_group_gives_up_is_told_of_and_can_come_back() {
     assert_eq!(found[0]["value"], Value::Null);
     let servers = node.bootstrap();
     let again = ["group", "redrive", &group, "--to-source", "-b", &servers];
-    assert_eq!(keld(&again), format!("records that went back to {topic}: 1\n"));
-    assert_eq!(keld(&again), format!("there is nothing new in {letters} of group {group}\n"));
+    assert_eq!(keld(&again), format!("republished 1 record to {topic}\n"));
+    assert_eq!(keld(&again), format!("no new dead-letter records in {letters}\n"));
     let found = driver.call("poll", json!({ "consumer": "a", "count": 1, "timeout_ms": 20_000 }));
     assert_eq!((&found[0]["offset"], &found[0]["value"]), (&json!(3), &json!("1")));
 
@@ -253,7 +253,7 @@ fn what_a_group_gives_up_is_told_of_and_can_come_back() {
     let found = driver.call("read", json!({ "topic": copies, "count": 1 }));
     assert_eq!(found[0]["value"], json!("1"));
     assert_eq!(found[0]["headers"]["__dlq.errors.offset"], json!("3"));
-    assert_eq!(keld(&again), format!("records that went back to {topic}: 1\n"));
+    assert_eq!(keld(&again), format!("republished 1 record to {topic}\n"));
     assert_eq!(poll(&mut driver, "a", 1), [(4, 1)]);
     driver.call("close", json!({ "consumer": "a" }));
 }

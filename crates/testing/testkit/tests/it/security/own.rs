@@ -133,7 +133,7 @@ fn gives_a_role_to_strangers(node: &TestNode, inner: &str) {
     // The listeners are local and access is denied by default, but the file with the password is
     // readable by others.
     let told = as_node(&["secure"]);
-    assert!(told.contains("nothing is open that should not be"), "{told}");
+    assert!(told.contains("no security problems found"), "{told}");
     let file = node.properties_file().display().to_string();
     let (is_secure, told) = keld(&["secure", &file]);
     assert!(!is_secure && told.contains(&format!("do: chmod 640 {file}")), "{told}");

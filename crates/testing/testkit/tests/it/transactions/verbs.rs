@@ -106,9 +106,9 @@ fn transactions_are_shown_written_and_ended_from_the_command_line() {
     let abort = ["transaction", "abort", &id];
     assert!(keld(&node, &abort, "").expect("aborted").starts_with("aborted the transaction"));
     driver.call_err("end", json!({ "producer": "p", "commit": true }));
-    assert!(keld(&node, &abort, "").expect("nothing to do").contains("has nothing open"));
+    assert!(keld(&node, &abort, "").expect("nothing to do").contains("has no open transaction"));
     let unknown = keld(&node, &["transaction", "abort", "nobody"], "").expect_err("unknown");
-    assert!(unknown.contains("transactional id nobody is not known"), "{unknown}");
+    assert!(unknown.contains("transactional ID nobody does not exist"), "{unknown}");
 
     leave_hanging(&node, &topic);
     let found = rows(&node, &hanging);
