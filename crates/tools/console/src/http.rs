@@ -438,8 +438,11 @@ impl Caller<'_> {
             .as_deref()
             .map(|bootstrap| format!(" -b {}", shell_quote(bootstrap)));
         let bootstrap = bootstrap.unwrap_or_default();
-        let command =
-            format!("keld produce {} -J{bootstrap} <<< {}", shell_quote(&topic), shell_quote(&line));
+        let command = format!(
+            "keld produce {} -J{bootstrap} <<< {}",
+            shell_quote(&topic),
+            shell_quote(&line)
+        );
         let is_asked = |name: &str| params.get(name) == Some(&json!(true));
         let encoding =
             SchemaEncoding { key: is_asked("key_by_schema"), value: is_asked("by_schema") };

@@ -28,8 +28,9 @@ use std::collections::BTreeMap;
 use keld_record::crc32c;
 use serde_json::{Value, json};
 
-pub use read::{Contents, Entry, Reader, survey};
-pub use write::Writer;
+pub use read::{Contents, Damage, SavedRange};
+pub(crate) use read::{Entry, Reader, survey};
+pub(crate) use write::Writer;
 
 const MAGIC: [u8; 4] = *b"KTF1";
 const HEAD: usize = 44;
@@ -103,11 +104,14 @@ impl Head {
 /// Topic metadata stored in an archive.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SavedTopic {
+    /// The topic name.
     pub name: String,
     /// The topic ID, which distinguishes a recreated topic of the same name. Empty if the brokers
     /// have no topic IDs.
     pub id: String,
+    /// The number of partitions.
     pub partitions: i32,
+    /// The replication factor.
     pub replicas: usize,
     /// Topic-level config overrides, without defaults.
     pub configs: BTreeMap<String, String>,

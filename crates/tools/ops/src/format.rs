@@ -69,6 +69,7 @@ fn escape(letters: &mut Chars<'_>, literal: &mut Vec<u8>) -> Result<(), Failure>
 const LETTERS: &str = "%t %p %o %k %K %s %S %R %T %h %%";
 
 impl Format {
+    /// Parses a format string in the syntax of `keld consume -f`.
     pub fn parse(text: &str) -> Result<Self, Failure> {
         let mut pieces = Vec::new();
         let mut literal = Vec::new();

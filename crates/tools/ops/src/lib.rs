@@ -1,7 +1,7 @@
 //! Cluster operations that the command line and the console share, with typed reports.
 
-pub mod apply;
 pub mod acls;
+pub mod apply;
 pub mod archive;
 pub mod backup;
 pub mod cluster;
@@ -34,5 +34,5 @@ pub mod subjects;
 pub mod text;
 pub mod throttle;
 pub mod topics;
-pub mod why;
 pub mod transactions;
+pub mod why;

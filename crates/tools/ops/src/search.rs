@@ -1,7 +1,7 @@
 //! Record filters: regular expressions and conditions on record fields.
 
 mod batches;
-mod stretches;
+mod scan;
 
 use std::sync::atomic::AtomicU32;
 
@@ -11,7 +11,7 @@ use keld_record::Record;
 use keld_wire::{FetchFilter, Str};
 
 pub use self::batches::ScanResult;
-pub use self::stretches::{Stretch, stretches};
+pub use self::scan::{ScannedFetch, scan_range};
 use crate::failure::Failure;
 
 /// A record filter. A record must match every pattern and condition.

@@ -225,7 +225,8 @@ async fn of_group(
     watch: u32,
     history: &Histories,
 ) -> Result<(Vec<Cause>, String), Failure> {
-    let groups::Diagnosis { lag, findings, .. } = groups::explain(admin, &GroupId::new(name), &LagOptions::over(watch)).await?;
+    let groups::Diagnosis { lag, findings, .. } =
+        groups::explain(admin, &GroupId::new(name), &LagOptions::over(watch)).await?;
     let since_ms = history.since("lag", |lag| lag > 0);
     let causes = findings.into_iter().map(|finding| Cause {
         kind: finding.kind,

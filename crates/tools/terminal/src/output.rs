@@ -27,14 +27,17 @@ pub struct Rows {
 }
 
 impl Rows {
+    /// Creates an empty table. The column names are also the JSON field names.
     pub fn new(columns: &[&'static str]) -> Self {
         Self { columns: columns.to_vec(), rows: Vec::new() }
     }
 
+    /// Appends a row with one value per column.
     pub fn push(&mut self, row: Vec<Value>) {
         self.rows.push(row);
     }
 
+    /// Whether there are no rows.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }

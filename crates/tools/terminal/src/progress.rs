@@ -26,11 +26,13 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// Starts timing.
     pub fn new(clock: &Arc<dyn Clock>) -> Self {
         let began = clock.monotonic();
         Self { clock: Arc::clone(clock), began, told: began }
     }
 
+    /// The time since the start.
     pub fn elapsed(&self) -> Duration {
         self.clock.monotonic() - self.began
     }

@@ -23,7 +23,9 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 #[derive(Debug)]
 pub struct Receiving<'a> {
     env: &'a Env,
+    /// The destination of the records.
     pub console: &'a mut Terminal,
+    /// The source of the records.
     pub consumer: &'a mut Consumer,
     /// Records written.
     pub count: u64,
@@ -61,6 +63,7 @@ impl PendingWrite {
 }
 
 impl<'a> Receiving<'a> {
+    /// Creates a writer that has written no records yet.
     pub fn new(env: &'a Env, console: &'a mut Terminal, consumer: &'a mut Consumer) -> Self {
         Self { env, console, consumer, count: 0, pending: None }
     }

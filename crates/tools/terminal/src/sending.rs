@@ -81,6 +81,7 @@ impl Sending {
         })
     }
 
+    /// Queues a record. An error means that no further record can be written.
     pub async fn send(&mut self, console: &mut Terminal, record: ProducerRecord) -> Outcome {
         tokio::select! {
             biased;

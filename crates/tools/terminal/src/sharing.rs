@@ -15,8 +15,11 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// A share consumer connected to standard output.
 #[derive(Debug)]
 pub struct Sharing<'a> {
+    /// The environment for blocking writes.
     pub env: &'a Env,
+    /// The destination of the records.
     pub console: &'a mut Terminal,
+    /// The source of the records.
     pub consumer: ShareConsumer,
     /// The acknowledgement type for written records.
     pub kind: AcknowledgeType,

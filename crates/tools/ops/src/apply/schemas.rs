@@ -11,11 +11,11 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::subjects::{Format, may_follow};
 use super::names;
 use crate::failure::{Failure, Outcome};
 use crate::files;
 use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
+use crate::subjects::{Format, may_follow};
 
 /// A subject's declaration.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

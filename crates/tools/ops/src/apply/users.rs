@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 use keld_security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, WILDCARD};
 use keld_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramHash};
 
-use crate::acls::{operation_on, pattern};
 use super::names::decoded;
+use crate::acls::{operation_on, pattern};
 use crate::failure::Failure;
 
 /// The quotas that a user or client ID can have.

@@ -46,7 +46,7 @@ impl fmt::Display for Damage {
 
 /// The decoded contents of a frame.
 #[derive(Clone, Debug)]
-pub enum Entry {
+pub(crate) enum Entry {
     Topic(SavedTopic),
     /// Batches of a partition.
     Records {
@@ -60,10 +60,14 @@ pub enum Entry {
 
 /// The offset range and size of a partition in an archive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Stretch {
+pub struct SavedRange {
+    /// The first offset.
     pub first: i64,
+    /// The offset after the last.
     pub next: i64,
+    /// The number of records.
     pub records: u64,
+    /// Their size.
     pub bytes: u64,
 }
 
@@ -72,42 +76,46 @@ pub struct Stretch {
 pub struct Contents {
     /// Topic metadata as of the last save.
     pub topic: Option<SavedTopic>,
-    pub partitions: BTreeMap<i32, Stretch>,
+    /// The saved range of each partition.
+    pub partitions: BTreeMap<i32, SavedRange>,
     /// Whether the last save completed.
     pub is_complete: bool,
+    /// The unreadable ranges.
     pub damages: Vec<Damage>,
     /// The byte position after the last intact frame.
     pub(super) whole: u64,
 }
 
 impl Contents {
+    /// The number of readable records.
     pub fn records(&self) -> u64 {
-        self.partitions.values().map(|stretch| stretch.records).sum()
+        self.partitions.values().map(|range| range.records).sum()
     }
 
+    /// The size of the readable records.
     pub fn bytes(&self) -> u64 {
-        self.partitions.values().map(|stretch| stretch.bytes).sum()
+        self.partitions.values().map(|range| range.bytes).sum()
     }
 
     fn note(&mut self, head: &Head) {
         self.is_complete = head.kind == Kind::End;
         if head.kind == Kind::Records {
-            let new = Stretch { first: head.first, next: head.next, records: 0, bytes: 0 };
-            let stretch = self.partitions.entry(head.partition).or_insert(new);
-            stretch.next = head.next;
-            stretch.records += u64::from(head.records);
-            stretch.bytes += u64::from(head.length);
+            let new = SavedRange { first: head.first, next: head.next, records: 0, bytes: 0 };
+            let range = self.partitions.entry(head.partition).or_insert(new);
+            range.next = head.next;
+            range.records += u64::from(head.records);
+            range.bytes += u64::from(head.length);
         }
     }
 }
 
 /// Reads frames sequentially.
 #[derive(Debug)]
-pub struct Reader {
+pub(crate) struct Reader {
     file: BufReader<File>,
     /// Where the next frame begins.
-    pub at: u64,
-    pub length: u64,
+    pub(crate) at: u64,
+    pub(crate) length: u64,
     /// The header of the last intact frame.
     head: Option<Head>,
     /// A buffer to reuse for the next payload.
@@ -116,7 +124,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let length = file.metadata()?.len();
         let file = BufReader::with_capacity(BUFFER_BYTES, file);
@@ -132,7 +140,7 @@ impl Reader {
 
     /// Returns the next entry, or `None` at the end. Meant for the final pass: it evicts what has
     /// been read from the page cache.
-    pub fn next(&mut self) -> io::Result<Option<Entry>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
         self.passing.passed(self.file.get_ref(), self.at);
         Ok(self.next_of()?.map(|(entry, _)| entry))
     }
@@ -230,7 +238,7 @@ fn find(file: &mut impl Read, wanted: &[u8]) -> io::Result<Option<u64>> {
 
 /// Reads the whole file and verifies every checksum. `tell` receives the position and the file
 /// length.
-pub fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<Contents> {
+pub(crate) fn survey(path: &Path, mut tell: impl FnMut(u64, u64)) -> io::Result<Contents> {
     let mut reader = Reader::open(path)?;
     let mut contents = Contents::default();
     while let Some((entry, payload)) = reader.next_of()? {

@@ -64,9 +64,9 @@ fn a_file_has_what_was_written_and_more_can_be_added() {
     let contents = survey(&path, |_, _| {}).expect("a file");
     assert_eq!(contents.topic, Some(topic()));
     assert!(contents.is_complete && contents.damages.is_empty());
-    let stretch = |partition: i32| contents.partitions[&partition];
-    assert_eq!((stretch(0).first, stretch(0).next, stretch(0).records), (0, 6, 6));
-    assert_eq!((stretch(1).first, stretch(1).next, stretch(1).records), (10, 20, 4));
+    let range = |partition: i32| contents.partitions[&partition];
+    assert_eq!((range(0).first, range(0).next, range(0).records), (0, 6, 6));
+    assert_eq!((range(1).first, range(1).next, range(1).records), (10, 20, 4));
     let (mut writer, known) = Writer::open(&path).expect("opened");
     assert_eq!(known, contents);
     writer.records(0, &[batch(6, 2)], 8).expect("written");
@@ -88,7 +88,7 @@ fn a_file_that_is_cut_anywhere_is_gone_on_with() {
             let (mut writer, contents) = Writer::open(&path).expect("opened");
             assert_eq!(contents.records(), found, "{length}");
             assert!(!contents.is_complete);
-            let next = contents.partitions.get(&0).map_or(0, |stretch| stretch.next);
+            let next = contents.partitions.get(&0).map_or(0, |range| range.next);
             writer.records(0, &[batch(next, 1)], next + 1).expect("written");
             writer.end().expect("written");
             assert_eq!(read(&path), (found + 1, Vec::new()), "{length}");

@@ -15,7 +15,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// Appends frames to an archive.
 #[derive(Debug)]
-pub struct Writer {
+pub(crate) struct Writer {
     file: BufWriter<File>,
     /// Where the next frame begins.
     at: u64,
@@ -24,7 +24,7 @@ pub struct Writer {
 
 impl Writer {
     /// Opens a file and summarizes its contents. Truncates an incomplete last frame.
-    pub fn open(path: &Path) -> io::Result<(Self, Contents)> {
+    pub(crate) fn open(path: &Path) -> io::Result<(Self, Contents)> {
         let mut file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         let contents = survey_heads(&mut file)?;
@@ -46,7 +46,7 @@ impl Writer {
         Ok((Self { file, at: contents.whole, passing: PageCacheEvictor::default() }, contents))
     }
 
-    pub fn topic(&mut self, topic: &SavedTopic) -> io::Result<()> {
+    pub(crate) fn topic(&mut self, topic: &SavedTopic) -> io::Result<()> {
         let text = topic.to_json().to_string();
         let head = Head {
             kind: Kind::Topic,
@@ -61,7 +61,7 @@ impl Writer {
     }
 
     /// Writes consecutive batches of a partition. `next` is the offset at which to resume.
-    pub fn records(
+    pub(crate) fn records(
         &mut self,
         partition: i32,
         batches: &[RecordBatch],
@@ -76,7 +76,7 @@ impl Writer {
     }
 
     /// Writes the end frame and syncs the file.
-    pub fn end(&mut self) -> io::Result<()> {
+    pub(crate) fn end(&mut self) -> io::Result<()> {
         let head = Head {
             kind: Kind::End,
             partition: 0,
@@ -90,7 +90,7 @@ impl Writer {
         self.sync()
     }
 
-    pub fn sync(&mut self) -> io::Result<()> {
+    pub(crate) fn sync(&mut self) -> io::Result<()> {
         self.file.flush()?;
         let file = self.file.get_ref();
         if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }

@@ -18,7 +18,7 @@ use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::failure::Failure;
 use crate::moment::{self, Moment};
 use crate::positions::{Bounds, Start, decode_cursor, described, encode_cursor};
-use crate::search::{Search, Stretch, stretches};
+use crate::search::{ScannedFetch, Search, scan_range};
 use crate::shared::topic_name;
 
 /// The number of partitions scanned concurrently, each on its own connection.
@@ -106,13 +106,13 @@ impl Source {
         };
         let isolation = IsolationLevel::ReadUncommitted;
         let place = (part.name.clone(), window.clone());
-        let mut stretches = stretches(connection.env(), log, isolation, &self.search, place);
+        let mut fetches = scan_range(connection.env(), log, isolation, &self.search, place);
         let mut is_cut = false;
-        while let Some(stretch) = stretches.next().await {
-            let Stretch { looked, .. } = stretch?;
-            scanned.records += looked.records;
-            scanned.bytes += looked.bytes;
-            for (place, record) in looked.found.into_iter().enumerate() {
+        while let Some(fetch) = fetches.next().await {
+            let ScannedFetch { result, .. } = fetch?;
+            scanned.records += result.records;
+            scanned.bytes += result.bytes;
+            for (place, record) in result.found.into_iter().enumerate() {
                 if let Some(search) = &self.in_text {
                     if place % YIELD_INTERVAL == YIELD_INTERVAL - 1 {
                         tokio::task::yield_now().await;

@@ -11,6 +11,7 @@ use super::Search;
 /// The result of scanning batches.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ScanResult {
+    /// The matching records.
     pub found: Vec<ConsumerRecord>,
     /// The number of records scanned.
     pub records: u64,

@@ -174,7 +174,8 @@ fn hot(evidence: &TopicEvidence<'_>) -> Option<Cause> {
 }
 
 fn transactions(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
-    let silent = |open: &&OpenTransaction| open.hangs || evidence.wall_ms - open.last_ms >= SILENT_MS_MIN;
+    let silent =
+        |open: &&OpenTransaction| open.hangs || evidence.wall_ms - open.last_ms >= SILENT_MS_MIN;
     let mut seen = BTreeSet::new();
     let open = evidence.open.iter().filter(|(_, open)| silent(open) && seen.insert(open.producer));
     open.map(|(partition, open)| {

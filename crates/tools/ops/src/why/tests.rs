@@ -49,7 +49,13 @@ fn causes_of(lines: &[Value], key: Option<&HotKey>) -> Vec<(&'static str, String
     let (topic, samples, cluster) = (described(2), samples(lines), Histories::default());
     let open = [(
         keld_types::TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1)),
-        OpenTransaction { start: 5, producer: ProducerId::new(7), id: None, last_ms: 1_000, hangs: false },
+        OpenTransaction {
+            start: 5,
+            producer: ProducerId::new(7),
+            id: None,
+            last_ms: 1_000,
+            hangs: false,
+        },
     )];
     let open = if samples.held(&topic.name).is_empty() { BTreeMap::new() } else { open.into() };
     let evidence = TopicEvidence {

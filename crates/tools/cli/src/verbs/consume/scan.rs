@@ -6,7 +6,7 @@ use keld_types::IsolationLevel;
 
 use super::Reading;
 use keld_ops::failure::Outcome;
-use keld_ops::search::{Stretch, stretches};
+use keld_ops::search::{ScannedFetch, scan_range};
 
 /// Maximum number of partitions scanned concurrently.
 const PARTITIONS_MAX: usize = 4;
@@ -30,20 +30,20 @@ impl Reading<'_> {
         self.scan.all = self.scan.left.values().sum();
         let streams = stream::iter(ranges).map(|(partition, range)| {
             let log = SharedLog::new(client, partition.clone());
-            stretches(client.env(), log, isolation, &search, (partition, range))
+            scan_range(client.env(), log, isolation, &search, (partition, range))
         });
-        let mut stretches = std::pin::pin!(streams.flatten_unordered(PARTITIONS_MAX));
+        let mut fetches = std::pin::pin!(streams.flatten_unordered(PARTITIONS_MAX));
         let limit = self.verb.count;
         while !self.receiving.is_full(limit) && !self.receiving.console.is_closed {
-            let Some(stretch) = stretches.next().await else { break };
-            let Stretch { partition, next, looked } = stretch?;
-            self.scan.records += looked.records;
-            self.scan.bytes += looked.bytes;
+            let Some(fetch) = fetches.next().await else { break };
+            let ScannedFetch { partition, next, result } = fetch?;
+            self.scan.records += result.records;
+            self.scan.bytes += result.bytes;
             let end = self.ends.get(&partition).copied().unwrap_or_default();
             self.scan.left.insert(partition, u64::try_from(end - next).unwrap_or(0));
             let (verb, format) = (self.verb, self.format);
             self.receiving
-                .write(&looked.found, limit, |record| Some(verb.print(format, record)))
+                .write(&result.found, limit, |record| Some(verb.print(format, record)))
                 .await?;
             self.report_progress();
         }

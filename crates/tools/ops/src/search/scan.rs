@@ -24,20 +24,23 @@ const UNTOLD: u32 = 32;
 
 /// The scan result of one fetch response.
 #[derive(Debug)]
-pub struct Stretch {
+pub struct ScannedFetch {
+    /// The partition.
     pub partition: TopicPartition,
+    /// The offset after the scanned range.
     pub next: i64,
-    pub looked: ScanResult,
+    /// The matches and totals.
+    pub result: ScanResult,
 }
 
 /// Streams a partition's scan results in offset order.
-pub fn stretches(
+pub fn scan_range(
     env: &Env,
     log: SharedLog,
     isolation: IsolationLevel,
     search: &Arc<Search>,
     (partition, range): (TopicPartition, Range<i64>),
-) -> stream::BoxStream<'static, Result<Stretch, Failure>> {
+) -> stream::BoxStream<'static, Result<ScannedFetch, Failure>> {
     let (env, search, end) = (env.clone(), Arc::clone(search), range.end);
     let told = Arc::clone(&search);
     let answers = stream::unfold(Some(range.start), move |at| {
@@ -58,23 +61,23 @@ pub fn stretches(
             Some((answer, next))
         }
     });
-    let looked = answers.map(move |answer| {
+    let result = answers.map(move |answer| {
         let (env, search) = (env.clone(), Arc::clone(&search));
         let (partition, range) = (partition.clone(), range.clone());
         async move {
             let (StoredBatches { batches, next }, sifted) = answer?;
             let work = move || {
-                let mut looked = search.look(&partition, &batches, &range)?;
+                let mut result = search.look(&partition, &batches, &range)?;
                 if let Some(sifted) = sifted {
-                    looked.records = looked.records.saturating_add(sifted.records);
-                    looked.bytes = looked.bytes.saturating_add(sifted.bytes);
+                    result.records = result.records.saturating_add(sifted.records);
+                    result.bytes = result.bytes.saturating_add(sifted.bytes);
                 }
-                Ok(Stretch { partition, next: next.get(), looked })
+                Ok(ScannedFetch { partition, next: next.get(), result })
             };
-            let done: Option<Result<Stretch, String>> =
+            let done: Option<Result<ScannedFetch, String>> =
                 env.block("look through records", work).await;
             done.ok_or(Failure::Silent)?.map_err(Failure::failed)
         }
     });
-    looked.buffered(AHEAD_MAX).boxed()
+    result.buffered(AHEAD_MAX).boxed()
 }
