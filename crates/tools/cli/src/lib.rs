@@ -13,7 +13,6 @@
 //! Subcommands (called verbs in the code) print tables or JSON and suggest a fix when they fail.
 //! The scripts accept Kafka's flags and print Kafka's output, so existing automation keeps working.
 
-mod in_process;
 mod manual;
 mod profiles;
 mod verbs;
@@ -22,28 +21,14 @@ use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::process::ExitCode;
 
-pub use in_process::{CommandOutput, answer};
 use keld_env::Env;
 use keld_env::os::OsRuntime;
-pub use keld_ops::failure::Refused;
 pub use keld_ops::files::SURROUNDINGS;
-pub use keld_ops::pipes::{OpenPipes, PipeRefusal, Pipes};
-pub use keld_ops::registry::{OpenRegistry, RegistryCall, RegistryRefusal, SchemaRegistry};
-pub use keld_ops::stop::{Stop, StopSignals, Stopper};
+pub use keld_ops::stop::StopSignals;
 pub use keld_terminal::console::{Buffer, Terminal};
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
-pub use verbs::{RecordChunk, RecordQuery, Records, Tail, write_record};
 
 use keld_kafka_tools::scripts::Script;
-
-/// Services from other crates of the same layer, injected by the binary.
-#[derive(Clone, Copy, Debug)]
-pub struct CliBackends {
-    /// Opens the schema registry.
-    pub registry: OpenRegistry,
-    /// Opens the pipe manager.
-    pub pipes: OpenPipes,
-}
 
 /// Whether a program name or first argument names a Kafka script, such as `bin/kafka-topics.sh`.
 pub fn is_kafka_script(name: &str) -> bool {
@@ -74,7 +59,7 @@ pub fn command() -> clap::Command {
 ///
 /// The program name must be a script name, or the first argument a script name or a subcommand.
 /// Anything else is a usage error.
-pub fn run(arguments: Vec<OsString>, lent: CliBackends) -> ExitCode {
+pub fn run(arguments: Vec<OsString>) -> ExitCode {
     let runtime = match OsRuntime::start(1, 4) {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -85,19 +70,14 @@ pub fn run(arguments: Vec<OsString>, lent: CliBackends) -> ExitCode {
     let env = runtime.env();
     let code = runtime.block_on(async move {
         let mut console = Terminal::process();
-        run_with(&mut console, &env, arguments, lent).await
+        run_with(&mut console, &env, arguments).await
     });
     // `None` means a panic, whose message has already been printed.
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(70))
 }
 
 /// Runs a command with the given streams and environment, and returns the exit code.
-pub async fn run_with(
-    console: &mut Terminal,
-    env: &Env,
-    arguments: Vec<OsString>,
-    lent: CliBackends,
-) -> i32 {
+pub async fn run_with(console: &mut Terminal, env: &Env, arguments: Vec<OsString>) -> i32 {
     let mut words: Vec<String> = Vec::with_capacity(arguments.len());
     for argument in arguments {
         match argument.into_string() {
@@ -110,10 +90,13 @@ pub async fn run_with(
     }
     let by_program = words.first().and_then(|name| Script::by_name(name));
     let by_argument = words.get(1).and_then(|name| Script::by_name(name));
+    if by_program.is_some() || by_argument.is_some() {
+        console.keep_redirected_output_exact();
+    }
     let code = match (by_program, by_argument) {
         (Some(script), _) => script.run(console, env, &words[1..]).await,
         (None, Some(script)) => script.run(console, env, &words[2..]).await,
-        (None, None) => verbs::run(console, env, &words, lent).await,
+        (None, None) => verbs::run(console, env, &words).await,
     };
     console.flush();
     match console.take_failure() {

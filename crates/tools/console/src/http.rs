@@ -15,21 +15,25 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use keld_cli::{CliBackends, CommandOutput, Stop, answer, write_record};
 use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
+use keld_ops::records::{SchemaEncoding, write_record};
+use keld_ops::report::Done;
+use keld_ops::stop::Stop;
+use keld_ops::text::shell_quote;
 use serde_json::{Map, Value, json};
 
 use crate::assets::ASSETS;
 use crate::broker_access::BrokerAccess;
-use crate::calls::{Call, Command, MOVES_START, MOVES_STOP, find, quoted};
 use crate::csrf::{AllowedHosts, TOKEN_HEADER, cookie, refusal};
+use crate::endpoint::{Call, Endpoint, Params};
 use crate::http_error::HttpError;
 use crate::pagination::Pagination;
+use crate::rebalance::{self, MOVES_START, MOVES_STOP};
 use crate::runtime::ConsoleRuntime;
 use crate::sessions::{Session, is_same, secret};
-use crate::{records, users};
+use crate::{endpoints, records, users};
 
 /// Large enough to produce a record of several megabytes again.
 const BODY_BYTES_MAX: usize = 48 << 20;
@@ -48,15 +52,13 @@ const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-
                       connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// Information about the node, and services that the binary provides to the console.
+/// Information about the node.
 #[derive(Clone, Debug)]
 pub struct About {
     /// The cluster's id.
     pub cluster_id: String,
     /// Keld's version.
     pub version: &'static str,
-    /// Opens the cluster's schema registry and pipes.
-    pub lent: CliBackends,
 }
 
 /// The console of a node. It starts no threads before the first request.
@@ -193,16 +195,16 @@ async fn read_params(at: &str, head: &Parts, body: Body) -> Result<Map<String, V
         return Ok(params);
     }
     let bytes = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
-        let error = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
+        let error = format!("the request body is incomplete or larger than {BODY_BYTES_MAX} bytes");
         HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error)
     })?;
     let mut params = match serde_json::from_slice(&bytes) {
         Ok(Value::Object(params)) => params,
-        Ok(_) => return Err(HttpError::bad_request("the body is a JSON object")),
+        Ok(_) => return Err(HttpError::bad_request("the body must be a JSON object")),
         Err(_) if bytes.is_empty() => Map::new(),
         Err(error) => return Err(HttpError::bad_request(format!("the body is not JSON: {error}"))),
     };
-    let has_dry_run = find(at, true).is_some_and(|call| call.takes(DRY_RUN));
+    let has_dry_run = endpoints::find(at, true).is_some_and(|endpoint| endpoint.takes(DRY_RUN));
     // Like every switch of a call, `dry_run` may also be the string "true" or "false".
     let is_switch = params.get(DRY_RUN).is_some_and(|value| value == "true" || value == "false");
     let body: &[u8] = if has_dry_run && is_switch { &[] } else { &bytes };
@@ -225,7 +227,12 @@ async fn api(
     let is_change = match head.method {
         Method::GET => false,
         Method::POST => true,
-        _ => return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "ask by GET or POST")),
+        _ => {
+            return Err(HttpError::new(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "the method must be GET or POST",
+            ));
+        }
     };
     if let Some(reason) = refusal(&head.headers, &console.names, broker_access.has_login()) {
         return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
@@ -245,11 +252,13 @@ async fn api(
         session.ok_or_else(|| HttpError::new(StatusCode::UNAUTHORIZED, "log in first"))?;
     let token = head.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
     if !token.is_some_and(|token| is_same(token, &session.token)) {
-        let error = format!("say {TOKEN_HEADER}: api/session tells it");
+        let error = format!(
+            "the {TOKEN_HEADER} header is missing or wrong: get the token from api/session"
+        );
         return Err(HttpError::new(StatusCode::FORBIDDEN, error));
     }
     let params = read_params(at, &head, body).await?;
-    let caller = Caller { console, runtime, broker_access, session };
+    let caller = Caller { runtime, broker_access, session };
     let answered = match (at, is_change) {
         ("logout", true) => {
             console.forget(runtime, &head.headers);
@@ -262,22 +271,15 @@ async fn api(
             return Ok(request.answer(runtime, caller.client()));
         }
         ("record", true) => caller.write(params).await,
+        (MOVES_START, true) => caller.start_rebalance(&params),
         ("moves/run", false) => Ok(json!({ "answer": runtime.rebalances.status() })),
-        _ => match users::UserOperation::find(at, is_change) {
-            Some(request) => caller.ask(request, params).await,
-            None => match find(at, is_change) {
-                Some(call) if at == MOVES_START => caller.begin(call, &params),
-                Some(call) => {
-                    if at == MOVES_STOP {
-                        runtime.rebalances.stop(&runtime.env).await;
-                    }
-                    caller.call(call, params).await
-                }
-                None => {
-                    let error = format!("there is nothing for {} at {at}", head.method);
-                    Err(HttpError::new(StatusCode::NOT_FOUND, error))
-                }
-            },
+        _ => match (endpoints::find(at, is_change), users::UserOperation::find(at, is_change)) {
+            (Some(endpoint), _) => caller.handle(endpoint, params).await,
+            (None, Some(request)) => caller.handle_user_operation(request, params).await,
+            (None, None) => {
+                let error = format!("there is no endpoint {} {at}", head.method);
+                Err(HttpError::new(StatusCode::NOT_FOUND, error))
+            }
         },
     };
     match answered {
@@ -288,7 +290,7 @@ async fn api(
             console.forget(runtime, &head.headers);
             Err(HttpError::new(
                 StatusCode::UNAUTHORIZED,
-                "the brokers do not take this login any more",
+                "the brokers no longer accept this session's credentials",
             ))
         }
     }
@@ -338,7 +340,6 @@ async fn log_in(
 
 /// The context of an authenticated console API request.
 struct Caller<'a> {
-    console: &'a Console,
     runtime: &'a ConsoleRuntime,
     broker_access: &'a BrokerAccess,
     session: Session,
@@ -369,70 +370,52 @@ impl Caller<'_> {
         !matches!(entered, Ok(Err(error)) if error.kind() == std::io::ErrorKind::PermissionDenied)
     }
 
-    /// Builds the endpoint's command and the arguments to execute it with.
-    fn line(
-        &self,
-        call: &Call,
-        params: &Map<String, Value>,
-    ) -> Result<(Command, Vec<String>), HttpError> {
-        let command = call
-            .command(params, self.broker_access.advertised.as_deref())
-            .map_err(HttpError::bad_request)?;
-        let mut common = vec!["--output=json".to_owned()];
-        if call.is_of_cluster {
-            let timeout = if call.is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
-            common.extend([
-                format!("--bootstrap-server={}", self.broker_access.address),
-                format!("-Xdefault.api.timeout.ms={}", timeout.as_millis()),
-                "-Xclient.id=keld-console".to_owned(),
-                // Ignore the CLI profiles on this machine.
-                "--profile=".to_owned(),
-            ]);
-        }
-        let line = command.line(&common);
-        Ok((command, line))
-    }
-
-    /// Starts a command in the background. It outlives the request.
-    fn begin(&self, call: &Call, params: &Map<String, Value>) -> Result<Value, HttpError> {
-        let (command, line) = self.line(call, params)?;
+    /// Starts a rebalance in the background. It outlives the request.
+    fn start_rebalance(&self, params: &Map<String, Value>) -> Result<Value, HttpError> {
+        let params = Params::parse(MOVES_START, &[rebalance::THROTTLE], params)?;
+        let command = rebalance::command(&params, self.broker_access.advertised.as_deref());
         let (stopper, stop) = Stop::by_wish();
-        let ConsoleRuntime { env: own, rebalances, .. } = self.runtime;
-        let begun = rebalances.begin(own.clock.wall_ms(), self.session.user.clone(), stopper);
-        let begun = begun.ok_or_else(|| {
-            HttpError::new(StatusCode::CONFLICT, "one runs already: stop it first, or let it end")
+        let ConsoleRuntime { env, rebalances, .. } = self.runtime;
+        let handle = rebalances.begin(env.clock.wall_ms(), self.session.user.clone(), stopper);
+        let handle = handle.ok_or_else(|| {
+            let error = "a rebalance is already running: stop it or wait for it to finish";
+            HttpError::new(StatusCode::CONFLICT, error)
         })?;
-        let (env, lent) = (self.session.env.clone(), self.console.about.lent);
-        let work = async move { begun.end(answer(&env, &line, Vec::new(), lent, stop).await) };
-        own.spawn.spawn_on(0, "moves", Box::pin(work));
-        Ok(json!({ "command": command.shown, "answer": { "done": "it has begun" } }))
+        env.spawn.spawn_on(
+            0,
+            "moves",
+            Box::pin(handle.run(Admin::new(self.client()), params, stop)),
+        );
+        Ok(json!({ "command": command, "answer": Done::new("the rebalance has started") }))
     }
 
-    /// Runs a command and returns its output.
-    async fn call(&self, call: &Call, mut params: Map<String, Value>) -> Result<Value, HttpError> {
-        let part = Pagination::of(&mut params).map_err(HttpError::bad_request)?;
-        let input = call.input.and_then(|name| params.get(name)).and_then(Value::as_str);
-        let input = input.unwrap_or_default().as_bytes().to_vec();
-        let (command, line) = self.line(call, &params)?;
-        let (env, lent) = (self.session.env.clone(), self.console.about.lent);
-        let work = async move {
-            let (_stopper, stop) = Stop::by_wish();
-            let CommandOutput { value, said, refused } =
-                answer(&env, &line, input, lent, stop).await;
-            // Lists can be long, so they are paginated on the console's thread too.
-            let (value, total) = part.take(value);
-            (value, total, said, refused)
-        };
-        let (value, total, said, refused) = self.runtime.run(work).await?;
-        match refused {
-            Some(refused) => Err(refused.into()),
-            None => Ok(json!({
-                "command": command.shown, "answer": value, "total": total, "said": said,
-            })),
+    /// Runs the endpoint's handler and paginates its report.
+    async fn handle(
+        &self,
+        endpoint: &Endpoint,
+        mut params: Map<String, Value>,
+    ) -> Result<Value, HttpError> {
+        let page = Pagination::of(&mut params).map_err(HttpError::bad_request)?;
+        let params = endpoint.parse(&params)?;
+        let command = endpoint.command(&params, self.broker_access.advertised.as_deref())?;
+        if endpoint.path == MOVES_STOP {
+            // Otherwise the console's own rebalance would start the next reassignments.
+            self.runtime.rebalances.stop(&self.runtime.env).await;
         }
+        let mut config = self.client().config().clone();
+        config.api_timeout = if endpoint.is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
+        let admin = Admin::new(Client::lazy(self.session.env.clone(), config));
+        let handler = endpoint.handler;
+        // Lists can be long, so they are paginated on the console's thread too.
+        let work = async move {
+            let reply = handler(Call { admin, params }).await;
+            reply.map(|reply| (page.take(reply.report), reply.notes.join("\n")))
+        };
+        let ((report, total), notes) = self.runtime.run(work).await??;
+        Ok(json!({ "command": command, "answer": report, "total": total, "said": notes }))
     }
 
-    async fn ask(
+    async fn handle_user_operation(
         &self,
         request: users::UserOperation,
         params: Map<String, Value>,
@@ -453,16 +436,18 @@ impl Caller<'_> {
             .broker_access
             .advertised
             .as_deref()
-            .map(|bootstrap| format!(" -b {}", quoted(bootstrap)));
+            .map(|bootstrap| format!(" -b {}", shell_quote(bootstrap)));
         let bootstrap = bootstrap.unwrap_or_default();
-        let command =
-            format!("keld produce {} -J{bootstrap} <<< {}", quoted(&topic), quoted(&line));
+        let command = format!(
+            "keld produce {} -J{bootstrap} <<< {}",
+            shell_quote(&topic),
+            shell_quote(&line)
+        );
         let is_asked = |name: &str| params.get(name) == Some(&json!(true));
-        let by_schema = [("key", is_asked("key_by_schema")), ("value", is_asked("by_schema"))];
-        let by_schema: Vec<&str> =
-            by_schema.into_iter().filter_map(|(part, is)| is.then_some(part)).collect();
+        let encoding =
+            SchemaEncoding { key: is_asked("key_by_schema"), value: is_asked("by_schema") };
         let client = self.client();
-        let work = async move { write_record(&client, &topic, line.as_bytes(), &by_schema).await };
+        let work = async move { write_record(&client, &topic, line.as_bytes(), encoding).await };
         Ok(json!({ "command": command, "answer": self.runtime.run(work).await?? }))
     }
 }

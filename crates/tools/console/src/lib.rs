@@ -1,7 +1,7 @@
-//! The web console, its JSON API, and the Confluent-compatible REST proxy (`rest`).
+//! The web console and its JSON API. It also hosts the Confluent-compatible REST proxy.
 //!
-//! A console API call runs a `keld` command in this process as the requesting user. `calls` maps
-//! endpoints to commands, `broker_access` selects the listener, `sessions` tracks logged-in users,
+//! An API call runs an operation of `keld-ops` as the requesting user. `endpoints` lists
+//! the calls, `broker_access` selects the listener, `sessions` tracks logged-in users,
 //! and `csrf` rejects cross-site requests. `records` and `users` implement what has no single
 //! command: record streams, passwords and quotas.
 //!
@@ -10,8 +10,9 @@
 
 mod assets;
 mod broker_access;
-mod calls;
 mod csrf;
+mod endpoint;
+mod endpoints;
 mod http;
 mod http_error;
 mod pagination;

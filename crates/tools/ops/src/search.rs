@@ -1,7 +1,7 @@
 //! Record filters: regular expressions and conditions on record fields.
 
 mod batches;
-mod stretches;
+mod scan;
 
 use std::sync::atomic::AtomicU32;
 
@@ -11,7 +11,7 @@ use keld_record::Record;
 use keld_wire::{FetchFilter, Str};
 
 pub use self::batches::ScanResult;
-pub use self::stretches::{Stretch, stretches};
+pub use self::scan::{ScannedFetch, scan_range};
 use crate::failure::Failure;
 
 /// A record filter. A record must match every pattern and condition.
@@ -40,6 +40,11 @@ impl Search {
         let sought =
             FetchFilter { patterns: words(patterns), conditions: words(conditions), ignore_case };
         Ok(Some(Self { tests, sought: Some(sought), untold: AtomicU32::new(0) }))
+    }
+
+    /// Whether a condition refers to a JSON field of the value.
+    pub fn reads_value_fields(&self) -> bool {
+        self.tests.reads_value_fields()
     }
 
     /// Whether the record matches.
@@ -92,6 +97,9 @@ mod tests {
         }
         assert!(Search::new(&[], false, &[]).expect("valid").is_none());
         let failure = Search::new(&["(a".to_owned()], false, &[]).expect_err("no pattern");
-        assert!(failure.message().starts_with("`(a` is no pattern: unclosed group"), "{failure:?}");
+        assert!(
+            failure.message().starts_with("invalid regular expression `(a`: unclosed group"),
+            "{failure:?}"
+        );
     }
 }

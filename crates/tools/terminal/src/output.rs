@@ -4,6 +4,7 @@ use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 
 use crate::console::Terminal;
+use crate::escape;
 
 /// Minimum width of wrapped text.
 const WIDTH_MIN: usize = 20;
@@ -26,14 +27,17 @@ pub struct Rows {
 }
 
 impl Rows {
+    /// Creates an empty table. The column names are also the JSON field names.
     pub fn new(columns: &[&'static str]) -> Self {
         Self { columns: columns.to_vec(), rows: Vec::new() }
     }
 
+    /// Appends a row with one value per column.
     pub fn push(&mut self, row: Vec<Value>) {
         self.rows.push(row);
     }
 
+    /// Whether there are no rows.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -79,6 +83,25 @@ impl Rows {
     }
 }
 
+/// Prints a list of reports: as they are in JSON, or as a table of the fields named in `columns`.
+pub fn print_list<T: serde::Serialize>(
+    console: &mut Terminal,
+    form: Form,
+    columns: &[&'static str],
+    reports: &[T],
+) {
+    if form == Form::Json {
+        return console.report(&reports);
+    }
+    let mut rows = Rows::new(columns);
+    for report in reports {
+        let fields = serde_json::to_value(report).unwrap_or_default();
+        debug_assert!(columns.iter().all(|name| fields.get(name).is_some()), "{columns:?}");
+        rows.push(columns.iter().map(|name| fields[name].clone()).collect());
+    }
+    rows.print(console, form);
+}
+
 /// Prints `text` after `first` with a hanging indent, wrapped at `columns`. `None` disables
 /// wrapping.
 pub fn beside(first: &str, text: &str, columns: Option<usize>) -> String {
@@ -107,7 +130,7 @@ pub fn beside(first: &str, text: &str, columns: Option<usize>) -> String {
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => escape::single_line(text).into_owned(),
         Value::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(","),
         Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
     }
@@ -127,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_stand_beside_their_first_word() {
+    fn long_text_wraps_with_a_hanging_indent() {
         let text = "the volume is nearly full, so say what may go";
         assert_eq!(beside("warning", text, None), format!("warning {text}"));
         assert_eq!(
@@ -136,6 +159,13 @@ mod tests {
         );
         let long = "a-word-that-is-longer-than-all-the-room-there-is";
         assert_eq!(beside("do:", long, Some(10)), format!("do: {long}"));
+    }
+
+    #[test]
+    fn a_cell_stays_on_its_row() {
+        let mut rows = Rows::new(&["group", "lag"]);
+        rows.push(vec![json!("a\nb\x1b"), json!(5)]);
+        assert_eq!(rows.table(), "GROUP           LAG\na\\u000ab\\u001b    5");
     }
 
     #[test]

@@ -1,17 +1,12 @@
 //! `keld cluster`: brokers, quorum, features and log directories; health checks; draining and
 //! rebalancing.
 
-mod drain;
-mod execute;
 mod health;
-mod moves;
-mod plan;
-mod rebalance;
-mod report;
+mod reassign;
 mod slow;
-mod survey;
 
 use clap::Subcommand;
+use keld_client::Admin;
 use keld_env::Env;
 use keld_wire::ApiKey;
 use serde_json::json;
@@ -19,9 +14,11 @@ use serde_json::json;
 use super::watch::Watch;
 use super::{Connect, Shown};
 use keld_kafka_tools::scripts::{of_all_brokers, usable};
+use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE, REQUEST_TIMEOUT};
+use keld_ops::cluster::{info, reassignments};
 use keld_ops::failure::Outcome;
 use keld_terminal::console::Terminal;
-use keld_terminal::output::{Form, Rows};
+use keld_terminal::output::{Form, Rows, print_list};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -43,17 +40,13 @@ Examples:
   keld cluster health --json | jq .findings
   until keld cluster health -b broker-1:9092 >/dev/null; do sleep 5; done";
 
-/// Timeouts after which a broker or controller is reported as unresponsive.
-const HEALTH_TIMEOUTS: [(&str, &str); 2] =
-    [("default.api.timeout.ms", "10000"), ("request.timeout.ms", "5000")];
-
 #[derive(Debug, Subcommand)]
 pub(super) enum Cluster {
     /// Check cluster health and suggest fixes. Exit status 0 means healthy.
     #[command(after_help = HEALTH_EXAMPLES)]
     Health {
         /// Warn when a volume has less than this percentage free.
-        #[arg(long, value_name = "PERCENT", env = "KELD_FREE_MIN", default_value_t = 10)]
+        #[arg(long, value_name = "PERCENT", env = FREE_PERCENT_VARIABLE, default_value_t = FREE_PERCENT_MIN)]
         #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
         free_min: u8,
         #[command(flatten)]
@@ -64,9 +57,9 @@ pub(super) enum Cluster {
         watch: Watch,
     },
     /// Move all leaders, then all replicas, off a broker.
-    Drain(drain::Drain),
+    Drain(reassign::Drain),
     /// Balance replicas and leaders across brokers.
-    Rebalance(rebalance::Rebalance),
+    Rebalance(reassign::Rebalance),
     /// Show the progress of partition reassignments, or cancel them.
     Moves {
         /// Cancel the reassignments of these partitions (TOPIC-PARTITION), or of all if none is
@@ -125,9 +118,13 @@ pub(super) enum Cluster {
 }
 
 pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Outcome {
-    let (rows, shown) = match verb {
+    match verb {
         Cluster::Health { free_min, connect, shown, watch } => {
-            let admin = connect.admin_with(env, &HEALTH_TIMEOUTS)?;
+            // Each call has time for one retry.
+            let [request, api] =
+                [1, 2].map(|times| (REQUEST_TIMEOUT * times).as_millis().to_string());
+            let timeouts = [("request.timeout.ms", &*request), ("default.api.timeout.ms", &*api)];
+            let admin = connect.admin_with(env, &timeouts)?;
             let form = shown.form();
             let mut watching = watch.start(console, env)?;
             loop {
@@ -140,12 +137,13 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
         Cluster::Moves { cancel, connect, shown, watch } => {
             let admin = connect.admin(env)?;
             if let Some(wanted) = cancel {
-                connect.confirm(console, "stop moving partitions")?;
-                return moves::cancel(console, &admin, &wanted, &shown).await;
+                connect.confirm(console, "cancel partition reassignments")?;
+                shown.done(console, &reassignments::cancel(&admin, &wanted).await?.done);
+                return Ok(());
             }
             let mut watching = watch.start(console, env)?;
             loop {
-                let answer = moves::run(console, &admin, shown.form()).await;
+                let answer = print_moves(console, &admin, shown.form()).await;
                 if let Some(outcome) = watching.end(console, answer).await {
                     return outcome;
                 }
@@ -154,60 +152,25 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
         Cluster::Slow { connect, shown } => {
             return slow::run(console, &connect.admin(env)?, shown.form()).await;
         }
-        Cluster::Drain(verb) => return drain::run(console, env, verb).await,
-        Cluster::Rebalance(verb) => return rebalance::run(console, env, verb).await,
+        Cluster::Drain(verb) => return reassign::drain(console, env, verb).await,
+        Cluster::Rebalance(verb) => return reassign::rebalance(console, env, verb).await,
         Cluster::Info { connect, shown } => {
-            let cluster = connect.admin(env)?.describe_cluster(true).await?;
-            let mut rows = Rows::new(&["broker", "host", "port", "rack", "fenced", "controller"]);
-            for broker in &cluster.brokers {
-                rows.push(vec![
-                    json!(broker.broker_id),
-                    json!(&*broker.host),
-                    json!(broker.port),
-                    json!(broker.rack.as_deref()),
-                    json!(broker.is_fenced),
-                    json!(broker.broker_id == cluster.controller_id),
-                ]);
-            }
+            let cluster = info::brokers(&connect.admin(env)?).await?;
             if shown.form() == Form::Table {
-                console.line(format!("cluster {}", &*cluster.cluster_id));
+                console.line(format!("cluster {}", cluster.cluster_id));
             }
-            (rows, shown)
+            let columns = ["broker", "host", "port", "rack", "fenced", "controller"];
+            print_list(console, shown.form(), &columns, &cluster.brokers);
         }
         Cluster::Quorum { connect, shown } => {
-            let quorum = connect.admin(env)?.describe_quorum().await?;
-            let mut rows =
-                Rows::new(&["node", "role", "leader", "epoch", "end_offset", "high_watermark"]);
-            for partition in quorum.topics.iter().flat_map(|topic| &topic.partitions) {
-                let voters = partition.current_voters.iter().map(|state| (state, "voter"));
-                let observers = partition.observers.iter().map(|state| (state, "observer"));
-                for (state, role) in voters.chain(observers) {
-                    rows.push(vec![
-                        json!(state.replica_id),
-                        json!(role),
-                        json!(state.replica_id == partition.leader_id),
-                        json!(partition.leader_epoch),
-                        json!(state.log_end_offset),
-                        json!(partition.high_watermark),
-                    ]);
-                }
-            }
-            (rows, shown)
+            let members = info::quorum(&connect.admin(env)?).await?;
+            let columns = ["node", "role", "leader", "epoch", "end_offset", "high_watermark"];
+            print_list(console, shown.form(), &columns, &members);
         }
         Cluster::Features { connect, shown } => {
-            let versions = connect.admin(env)?.describe_features(None).await?;
-            let mut rows = Rows::new(&["feature", "supported_min", "supported_max", "finalized"]);
-            for feature in &versions.supported_features {
-                let finalized =
-                    versions.finalized_features.iter().find(|found| found.name == feature.name);
-                rows.push(vec![
-                    json!(&*feature.name),
-                    json!(feature.min_version),
-                    json!(feature.max_version),
-                    json!(finalized.map_or(0, |found| found.max_version_level)),
-                ]);
-            }
-            (rows, shown)
+            let features = info::features(&connect.admin(env)?).await?;
+            let columns = ["feature", "supported_min", "supported_max", "finalized"];
+            print_list(console, shown.form(), &columns, &features);
         }
         Cluster::Apis { connect, shown } => {
             let mut rows = Rows::new(&["broker", "api", "key", "min", "max", "usable"]);
@@ -223,38 +186,24 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, verb: Cluster) -> Out
                     ]);
                 }
             }
-            (rows, shown)
+            rows.print(console, shown.form());
         }
         Cluster::Dirs { connect, shown } => {
-            let brokers = connect.admin(env)?.describe_log_dirs(&[], None).await?;
-            let mut rows = Rows::new(&[
-                "broker",
-                "directory",
-                "error",
-                "replicas",
-                "bytes",
-                "usable",
-                "total",
-            ]);
-            for (broker, dirs) in brokers {
-                for dir in dirs {
-                    let replicas = || dir.topics.iter().flat_map(|topic| &topic.partitions);
-                    let bytes: i64 = replicas()
-                        .fold(0, |sum, replica| sum.saturating_add(replica.partition_size));
-                    rows.push(vec![
-                        json!(broker.get()),
-                        json!(&*dir.log_dir),
-                        json!((!dir.error_code.is_none()).then(|| dir.error_code.to_string())),
-                        json!(replicas().count()),
-                        json!(bytes),
-                        json!(dir.usable_bytes),
-                        json!(dir.total_bytes),
-                    ]);
-                }
-            }
-            (rows, shown)
+            let dirs = info::log_dirs(&connect.admin(env)?).await?;
+            let columns = ["broker", "directory", "error", "replicas", "bytes", "usable", "total"];
+            print_list(console, shown.form(), &columns, &dirs);
         }
-    };
-    rows.print(console, shown.form());
+    }
+    Ok(())
+}
+
+async fn print_moves(console: &mut Terminal, admin: &Admin, form: Form) -> Outcome {
+    let moves = reassignments::list(admin).await?;
+    if moves.is_empty() && form == Form::Table {
+        console.line(reassignments::NONE_IN_PROGRESS);
+    } else {
+        let columns = ["partition", "adding", "removing", "bytes", "copied_percent"];
+        print_list(console, form, &columns, &moves);
+    }
     Ok(())
 }

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicPartition};
 
 use super::Reading;
 use keld_ops::failure::{Failure, Outcome};
+use keld_ops::records::detached;
 
 /// The growth factor between successive ranges.
 const GROWTH: i64 = 8;
@@ -77,9 +77,9 @@ impl Reading<'_> {
         while !reading.is_empty() {
             for record in self.poll().await? {
                 let Some((_, to)) = stretches.get(&record.partition) else { continue };
-                let is_sought = record.offset.get() < *to
+                let is_match = record.offset.get() < *to
                     && self.search.as_ref().is_none_or(|search| search.finds(&record));
-                if is_sought && let Some(left) = open.get_mut(&record.partition) {
+                if is_match && let Some(left) = open.get_mut(&record.partition) {
                     left.found += 1;
                     kept.push(detached(record));
                 }
@@ -97,7 +97,7 @@ impl Reading<'_> {
                 }
             }
             reading = rest;
-            self.tell_progress();
+            self.report_progress();
         }
         for (name, (from, _)) in stretches {
             if let Some(left) = open.get_mut(&name) {
@@ -115,16 +115,4 @@ fn keep_newest(kept: &mut Vec<ConsumerRecord>, count: usize) {
         order(one).cmp(&order(two)).then_with(|| one.partition.cmp(&two.partition))
     });
     kept.drain(..kept.len().saturating_sub(count));
-}
-
-/// Copies a record's bytes, so that it does not keep the whole fetch response alive.
-pub(super) fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
-    let copy = |bytes: &mut Bytes| *bytes = Bytes::copy_from_slice(bytes);
-    record.key.iter_mut().for_each(copy);
-    record.value.iter_mut().for_each(copy);
-    for header in &mut record.headers {
-        copy(&mut header.key);
-        header.value.iter_mut().for_each(copy);
-    }
-    record
 }

@@ -1,0 +1,177 @@
+//! Reads the desired cluster state from a directory.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use keld_types::TopicName;
+
+use super::names::{self, DeclarationFile};
+use super::owned::{Kind, Owned};
+use super::schemas::{self, Subject};
+use super::users::{self, Quotas, User};
+use crate::failure::Failure;
+use crate::files::properties;
+use crate::shared::topic_name;
+
+/// The desired state. A part that is `None` is absent from the directory and left unmanaged.
+#[derive(Default, Debug)]
+pub(super) struct DesiredState {
+    pub(super) topics: Option<BTreeMap<TopicName, Topic>>,
+    pub(super) brokers: Option<BTreeMap<String, String>>,
+    pub(super) users: Option<BTreeMap<String, User>>,
+    pub(super) clients: Option<BTreeMap<String, Quotas>>,
+    pub(super) subjects: Option<BTreeMap<String, Subject>>,
+    pub(super) pipes: Option<BTreeMap<String, BTreeMap<String, String>>>,
+    pub(super) classes: Option<BTreeMap<String, String>>,
+    pub(super) owned: Owned,
+}
+
+/// A topic's declaration.
+#[derive(Default, Debug)]
+pub(super) struct Topic {
+    pub(super) partitions: Option<usize>,
+    pub(super) replicas: Option<usize>,
+    pub(super) settings: BTreeMap<String, String>,
+}
+
+impl DesiredState {
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        // A dangling link or an unreadable entry is not absent: reading it reports the error.
+        let is_absent =
+            |path: &Path| path.symlink_metadata().is_err_and(|it| it.kind() == ErrorKind::NotFound);
+        let existing = |name: &str| Some(path.join(name)).filter(|path| !is_absent(path));
+        let folder = Self {
+            topics: existing("topics").map(|path| each(&path, read_topic)).transpose()?,
+            brokers: existing("brokers.properties").map(|path| read_settings(&path)).transpose()?,
+            users: existing("users")
+                .map(|users| {
+                    each(&users, |name, settings| {
+                        Ok((name.to_owned(), User::read(name, &settings, path)?))
+                    })
+                })
+                .transpose()?,
+            clients: existing("clients")
+                .map(|clients| {
+                    each(&clients, |name, settings| {
+                        Ok((name.to_owned(), users::quotas(&settings)?))
+                    })
+                })
+                .transpose()?,
+            subjects: existing("schemas").map(|path| schemas::read(&path)).transpose()?,
+            pipes: existing("pipes")
+                .map(|pipes| each(&pipes, |name, settings| Ok((name.to_owned(), settings))))
+                .transpose()?,
+            classes: existing("classes.properties").map(|path| read_settings(&path)).transpose()?,
+            owned: existing("owned")
+                .map(|path| Owned::read(&path))
+                .transpose()?
+                .unwrap_or_default(),
+        };
+        let is_empty = folder.topics.is_none()
+            && folder.brokers.is_none()
+            && folder.users.is_none()
+            && folder.clients.is_none()
+            && folder.subjects.is_none()
+            && folder.pipes.is_none()
+            && folder.classes.is_none();
+        if is_empty {
+            return Err(Failure::failed(format!("{} declares no resources", path.display()))
+                .with_hint(
+                    "add a file such as topics/NAME.properties; `keld help apply` lists the others",
+                ));
+        }
+        Ok(folder)
+    }
+
+    /// The names of the declared resources of one kind.
+    pub(super) fn names(&self, kind: Kind) -> Vec<&str> {
+        fn keys<V>(declared: Option<&BTreeMap<String, V>>) -> Vec<&str> {
+            declared.into_iter().flatten().map(|(name, _)| name.as_str()).collect()
+        }
+        match kind {
+            Kind::Topic => self.topics.iter().flatten().map(|(name, _)| name.as_str()).collect(),
+            Kind::User => keys(self.users.as_ref()),
+            Kind::Client => keys(self.clients.as_ref()),
+            Kind::Subject => keys(self.subjects.as_ref()),
+            Kind::Pipe => keys(self.pipes.as_ref()),
+        }
+    }
+}
+
+/// Parses each properties file of a directory. Errors include the file name.
+fn each<K: Ord, V>(
+    folder: &Path,
+    read: impl Fn(&str, BTreeMap<String, String>) -> Result<(K, V), Failure>,
+) -> Result<BTreeMap<K, V>, Failure> {
+    let read = |DeclarationFile { name, path, .. }| {
+        let settings = read_settings(&path)?;
+        read(&name, settings).map_err(|failure| match failure {
+            Failure::Failed { message, hint } => {
+                Failure::Failed { message: format!("{}: {message}", path.display()), hint }
+            }
+            other => other,
+        })
+    };
+    names::files(folder, &["properties"])?.into_iter().map(read).collect()
+}
+
+fn read_topic(
+    name: &str,
+    mut settings: BTreeMap<String, String>,
+) -> Result<(TopicName, Topic), Failure> {
+    let mut number = |key: &str| {
+        let text = settings.remove(key);
+        let number = text.as_ref().map(|text| text.trim().parse::<usize>().ok().filter(|n| *n > 0));
+        match number {
+            Some(None) => {
+                let text = text.unwrap_or_default();
+                Err(Failure::failed(format!("{key}={text} is not a number above 0")))
+            }
+            number => Ok(number.flatten()),
+        }
+    };
+    let (partitions, replicas) = (number("partitions")?, number("replicas")?);
+    Ok((topic_name(name)?, Topic { partitions, replicas, settings }))
+}
+
+fn read_settings(file: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    let name = file
+        .to_str()
+        .ok_or_else(|| Failure::failed(format!("the name of {} is not UTF-8", file.display())))?;
+    Ok(properties(Some(name))?.as_map().clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_read_and_what_is_no_topic_is_refused() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let read = || DesiredState::read(dir.path());
+        assert!(read().expect_err("empty").message().contains("declares no resources"));
+        let topics = dir.path().join("topics");
+        std::fs::create_dir(&topics).expect("made");
+        let write =
+            |name: &str, text: &str| std::fs::write(topics.join(name), text).expect("written");
+        write("orders.properties", "partitions=3\nretention.ms=1\n");
+        write("orders.properties~", "partitions=2\n");
+        let folder = read().expect("valid");
+        let (name, topic) = folder.topics.iter().flatten().next().expect("a topic");
+        assert_eq!((name.as_str(), topic.partitions, topic.replicas), ("orders", Some(3), None));
+        assert_eq!(topic.settings.len(), 1);
+        write("clicks.properties", "partitions=none\n");
+        let refused = read().expect_err("no number");
+        let reason = "clicks.properties: partitions=none is not a number";
+        assert!(refused.message().contains(reason), "{}", refused.message());
+        write("clicks.properties", "");
+        write("views.yaml", "");
+        assert!(
+            read()
+                .expect_err("no topic")
+                .message()
+                .contains("views.yaml has an unexpected extension")
+        );
+    }
+}

@@ -1,0 +1,167 @@
+//! Diagnoses why a group is not making progress and suggests the next command.
+//!
+//! [`gather`] takes two samples and queries open transactions. [`diagnose`] evaluates them without any
+//! I/O.
+//!
+//! | observation | finding |
+//! |---|---|
+//! | a rebalance is waiting for members | `rebalancing`, with the members |
+//! | the group has no members | `nobody` |
+//! | the only unread records are above the last stable offset | `transaction`, with its producer |
+//! | an open transaction holds the group's offsets | `transaction`, with its producer |
+//! | the committed offset is below the log start offset | `deleted` |
+//! | a partition is stuck, but its consumer advances on others or was replaced | `record` |
+//! | all partitions of one member are stuck, those of others are not | `member` |
+//! | no offset advances | `standing` |
+//! | one of several partitions has most of the writes and of the lag | `hot-partition` |
+//! | the produce rate exceeds the consume rate | `slow` |
+
+mod diagnose;
+mod pending_offsets;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use keld_client::{Admin, TransactionFilter};
+use keld_types::{GroupId, IsolationLevel, ProducerId, TopicPartition, TransactionalId};
+use serde::{Serialize, Serializer};
+
+use self::pending_offsets::PendingOffsets;
+use super::group_types::check_exists;
+use super::lag::LagOptions;
+use super::progress::{GroupSample, Unread, resample};
+use crate::failure::Failure;
+use crate::hanging;
+
+/// A group's lag and its causes.
+#[derive(Clone, Debug, Serialize)]
+pub struct Diagnosis {
+    /// The group ID.
+    pub group: String,
+    /// The total lag in offsets.
+    pub lag: i64,
+    /// The causes, most significant first. Empty if the group is making progress.
+    pub findings: Vec<Finding>,
+}
+
+/// A cause of lag and its suggested next step.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Finding {
+    /// A machine-readable category.
+    pub kind: &'static str,
+    /// The cause, in one sentence.
+    pub what: String,
+    /// The suggested command.
+    pub next: String,
+    /// The affected partitions.
+    #[serde(serialize_with = "partition_names")]
+    pub partitions: Vec<TopicPartition>,
+}
+
+fn partition_names<S: Serializer>(
+    partitions: &[TopicPartition],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(partitions.iter().map(ToString::to_string))
+}
+
+/// An open transaction that blocks `read_committed` consumers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OpenTransaction {
+    /// The transaction's first offset.
+    pub start: i64,
+    /// The producer ID.
+    pub producer: ProducerId,
+    /// The transactional ID, if a coordinator knows it.
+    pub id: Option<TransactionalId>,
+    /// The time of the last write, in epoch milliseconds.
+    pub last_ms: i64,
+    /// Whether the transaction is hanging and must be aborted manually.
+    pub hangs: bool,
+}
+
+/// The input of the diagnosis.
+#[derive(Debug)]
+struct Symptoms {
+    group: GroupId,
+    before: GroupSample,
+    now: GroupSample,
+    /// Unread records under `read_committed` isolation.
+    unread: BTreeMap<TopicPartition, Unread>,
+    open: BTreeMap<TopicPartition, OpenTransaction>,
+    pending: Option<PendingOffsets>,
+    wall_ms: i64,
+}
+
+/// Diagnoses why a group is not making progress.
+pub async fn explain(
+    admin: &Admin,
+    group: &GroupId,
+    options: &LagOptions,
+) -> Result<Diagnosis, Failure> {
+    let symptoms = gather(admin, group.clone(), options).await?;
+    let (lag, findings) = (symptoms.now.lag(options.isolation), diagnose::findings(&symptoms));
+    Ok(Diagnosis { group: group.to_string(), lag, findings })
+}
+
+async fn gather(admin: &Admin, group: GroupId, options: &LagOptions) -> Result<Symptoms, Failure> {
+    let before = GroupSample::take(admin, &group).await?;
+    check_exists(&group, &before.description, !before.partitions.is_empty())?;
+    let first = BTreeMap::from([(group.clone(), before.clone())]);
+    let later = resample(admin, &first, options.isolation, options.watch).await?;
+    let now = later.into_values().next().ok_or(Failure::Silent)?;
+    let unread = now.unread(admin, IsolationLevel::ReadCommitted).await?;
+    let held: Vec<TopicPartition> = now
+        .partitions
+        .iter()
+        .filter(|(_, offsets)| {
+            offsets.stable.zip(offsets.end).is_some_and(|(stable, end)| stable < end)
+        })
+        .map(|(partition, _)| partition.clone())
+        .collect();
+    let open =
+        if held.is_empty() { BTreeMap::new() } else { open_transactions(admin, &held).await? };
+    let pending = PendingOffsets::find(admin, &group, &now).await;
+    let wall_ms = admin.client().env().clock.wall_ms();
+    Ok(Symptoms { group, before, now, unread, open, pending, wall_ms })
+}
+
+/// The first open transaction of each partition.
+pub async fn open_transactions(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, OpenTransaction>, Failure> {
+    let mut found: BTreeMap<TopicPartition, OpenTransaction> = BTreeMap::new();
+    for (partition, producers) in admin.active_producers(partitions, None).await? {
+        let open = producers.into_iter().flatten().filter_map(|producer| {
+            Some(OpenTransaction {
+                start: producer.transaction_start?.get(),
+                producer: producer.id,
+                id: None,
+                last_ms: producer.last_timestamp,
+                hangs: false,
+            })
+        });
+        if let Some(first) = open.min_by_key(|open| open.start) {
+            found.insert(partition, first);
+        }
+    }
+    let producers: BTreeSet<ProducerId> = found.values().map(|open| open.producer).collect();
+    if producers.is_empty() {
+        return Ok(found);
+    }
+    let producers = producers.into_iter().collect();
+    let filter = TransactionFilter { producers, ..TransactionFilter::default() };
+    let names = admin.list_transactions(&filter).await?;
+    let hanging = hanging::find(admin, partitions, None, i64::MAX).await?;
+    for (partition, open) in &mut found {
+        let name = names.iter().find(|listing| listing.producer_id == open.producer);
+        open.id = name.map(|listing| listing.id.clone());
+        open.hangs = hanging
+            .iter()
+            .any(|one| one.partition == *partition && one.producer.id == open.producer);
+    }
+    Ok(found)
+}

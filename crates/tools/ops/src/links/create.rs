@@ -1,0 +1,254 @@
+//! Checks the source cluster, then creates the link.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use keld_client::{Admin, ConfigOperation};
+use keld_config::{LinkConfig, Properties, link_option};
+use keld_env::Env;
+use keld_links::{NameFilter, is_cluster_internal};
+use keld_types::TopicName;
+use serde::Serialize;
+
+use super::query::{self, all_brokers};
+use crate::failure::Failure;
+use crate::files;
+use crate::shared::{admin, client_config};
+
+/// How long the command waits for the first mirrors.
+const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The timeout of requests to the source.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A link to create. Name lists are comma-separated, and `*` matches any characters.
+#[derive(Clone, Debug)]
+pub struct NewLink {
+    /// The link name.
+    pub link: String,
+    /// The source's bootstrap servers. Overrides `source_properties`.
+    pub from: Option<String>,
+    /// Client properties for the source. Only the address and the TLS and SASL settings are used.
+    pub source_properties: Properties,
+    /// The topics to mirror.
+    pub topics: String,
+    /// The topics to exclude.
+    pub exclude: String,
+    /// The groups whose offsets are copied.
+    pub groups: String,
+    /// The principals whose ACLs are copied.
+    pub acls: String,
+    /// The prefix of mirror names.
+    pub prefix: String,
+    /// The replication factor of the mirrors, if not the cluster's default.
+    pub replication_factor: Option<i16>,
+    /// Whether to create the link without contacting the source first.
+    pub skip_source_check: bool,
+    /// Whether to validate the link and change nothing.
+    pub dry_run: bool,
+}
+
+/// A source topic and the name of its mirror.
+#[derive(Clone, Debug, Serialize)]
+pub struct PlannedMirror {
+    topic: String,
+    partitions: usize,
+    mirror: String,
+}
+
+/// The result of creating a link.
+#[derive(Clone, Debug)]
+pub struct CreatedLink {
+    /// The selected topics. Empty if the source was not contacted.
+    pub mirrors: Vec<PlannedMirror>,
+    /// Problems that the brokers reported while starting the link.
+    pub warnings: Vec<String>,
+}
+
+/// The source's cluster id and the selected topics with their partition counts.
+struct SourceSummary {
+    cluster_id: String,
+    topics: Vec<(TopicName, usize)>,
+}
+
+/// Creates a link and waits for its first mirrors.
+pub async fn create(admin: &Admin, create: &NewLink) -> Result<CreatedLink, Failure> {
+    let env = admin.client().env();
+    let source = source_settings(create)?;
+    let mut options: BTreeMap<String, String> =
+        source.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    for (name, value) in [
+        ("topics", &create.topics),
+        ("topics.exclude", &create.exclude),
+        ("groups", &create.groups),
+        ("acls", &create.acls),
+        ("prefix", &create.prefix),
+    ] {
+        options.insert(name.to_owned(), value.clone());
+    }
+    if let Some(factor) = create.replication_factor {
+        options.insert("replication.factor".to_owned(), factor.to_string());
+    }
+    let config = LinkConfig::new(&options).map_err(|error| Failure::usage(error.to_string()))?;
+    if query::links(admin).await?.contains_key(&create.link) {
+        return Err(Failure::failed(format!("link {} already exists", create.link))
+            .with_hint(query::describe_hint(&create.link)));
+    }
+    let summary = if create.skip_source_check {
+        None
+    } else {
+        Some(inspect_source(env, &source, &config).await?)
+    };
+    if let Some(summary) = &summary {
+        options.insert("cluster.id".to_owned(), summary.cluster_id.clone());
+    }
+    let set = |(option, value): (String, String)| {
+        (link_option(&create.link, &option), ConfigOperation::Set(value))
+    };
+    let changes = BTreeMap::from([(all_brokers(), options.into_iter().map(set).collect())]);
+    for result in admin.alter_configs(&changes, create.dry_run).await?.into_values() {
+        result?;
+    }
+    let mirrors = summary.iter().flat_map(|summary| &summary.topics).map(|(name, partitions)| {
+        PlannedMirror {
+            topic: name.to_string(),
+            partitions: *partitions,
+            mirror: format!("{}{name}", config.prefix),
+        }
+    });
+    let mirrors: Vec<PlannedMirror> = mirrors.collect();
+    let warnings = match create.dry_run {
+        true => Vec::new(),
+        false => wait_for_mirrors(env, admin, &create.link, mirrors.len()).await?,
+    };
+    Ok(CreatedLink { mirrors, warnings })
+}
+
+/// Waits until every expected topic is mirrored or has a reported problem. Returns warnings.
+async fn wait_for_mirrors(
+    env: &Env,
+    admin: &Admin,
+    link: &str,
+    expected: usize,
+) -> Result<Vec<String>, Failure> {
+    let deadline = env.clock.monotonic() + MIRRORS_TIMEOUT;
+    loop {
+        let status = query::status(admin, link, &query::Mirrors::new()).await?;
+        if !status.problem.is_empty() {
+            return Ok(vec![format!("warning: {}", status.problem)]);
+        }
+        let started = status.mirrors.iter().filter(|(topic, partitions)| {
+            !status.topic_problems.contains_key(*topic)
+                && partitions
+                    .values()
+                    .all(|partition| partition.lag.or(partition.confirmation_age).is_some())
+        });
+        let is_settled = started.count() + status.topic_problems.len() >= expected;
+        if is_settled || env.clock.monotonic() >= deadline {
+            let mut warnings = Vec::new();
+            for (topic, problem) in &status.topic_problems {
+                warnings.push(format!("warning: {topic} is not mirrored: {}", problem.message));
+            }
+            let mut unconfirmed = status.partitions().filter(|it| it.confirmation_age.is_none());
+            if let Some(it) = unconfirmed.find(|it| !it.problem.is_empty()) {
+                warnings.push(format!("warning: {}-{}: {}", it.topic, it.index, it.problem));
+            }
+            return Ok(warnings);
+        }
+        env.clock.sleep_until(env.clock.monotonic() + POLL_INTERVAL).await;
+    }
+}
+
+/// The settings that the brokers use to connect to the source. PEM files are embedded, because the
+/// brokers cannot read this machine's files.
+fn source_settings(create: &NewLink) -> Result<Properties, Failure> {
+    let mut settings = Properties::new();
+    for (name, value) in create.source_properties.iter() {
+        let is_needed = ["ssl.", "sasl.", "security.protocol", "bootstrap.servers"];
+        if is_needed.iter().any(|known| name.starts_with(known)) {
+            settings.set(name, value);
+        }
+    }
+    if let Some(servers) = &create.from {
+        settings.set("bootstrap.servers", servers.as_str());
+    }
+    if !settings.contains("bootstrap.servers") {
+        return Err(Failure::usage("specify the source's brokers: --from HOST:PORT"));
+    }
+    for store in ["ssl.truststore", "ssl.keystore"] {
+        let location = format!("{store}.location");
+        let Some(path) = settings.get(&location).map(str::to_owned) else { continue };
+        let text = files::text(&path)?;
+        if !text.contains("-----BEGIN ") {
+            return Err(Failure::failed(format!("{path} is not a PEM file")).with_hint(
+                "convert it to PEM: the certificates are stored in the link, for the brokers",
+            ));
+        }
+        settings.remove(&location);
+        settings.set(format!("{store}.type"), "PEM");
+        let (keys, certificates) = split_pem(&text);
+        if store == "ssl.truststore" {
+            settings.set("ssl.truststore.certificates", certificates);
+        } else {
+            settings.set("ssl.keystore.certificate.chain", certificates);
+            settings.set("ssl.keystore.key", keys);
+        }
+    }
+    Ok(settings)
+}
+
+/// Splits PEM text into its private keys and its certificates.
+fn split_pem(text: &str) -> (String, String) {
+    let (mut keys, mut certificates, mut is_key) = (String::new(), String::new(), false);
+    for line in text.lines() {
+        if line.starts_with("-----BEGIN ") {
+            is_key = line.contains("PRIVATE KEY");
+        }
+        let part = if is_key { &mut keys } else { &mut certificates };
+        part.push_str(line);
+        part.push('\n');
+    }
+    (keys, certificates)
+}
+
+async fn inspect_source(
+    env: &Env,
+    settings: &Properties,
+    config: &LinkConfig,
+) -> Result<SourceSummary, Failure> {
+    let servers = settings.get("bootstrap.servers").unwrap_or_default();
+    let mut client = client_config(servers, settings, "keld")?;
+    client.api_timeout = SOURCE_TIMEOUT;
+    let source = admin(env, client);
+    let metadata = source.client().refresh_all().await.map_err(|error| {
+        Failure::failed(format!("cannot reach the source: {error}"))
+            .with_hint("if only the brokers can reach it, add --unseen")
+    })?;
+    let own = metadata.topics.values();
+    let own = own.filter(|topic| !topic.is_internal && !is_cluster_internal(&topic.name));
+    let names: Vec<&str> = own.clone().map(|topic| topic.name.as_str()).collect();
+    let choice = NameFilter::new(&config.topics, &config.topics_exclude);
+    let unmatched: Vec<&str> = choice.idle(&names).into_iter().filter(|it| *it != "*").collect();
+    if !unmatched.is_empty() {
+        return Err(Failure::failed(format!("the source has no topic {}", unmatched.join(", ")))
+            .with_hint("if the topic will be created later, add --unseen"));
+    }
+    let selected = own.filter(|topic| choice.has(topic.name.as_str()));
+    Ok(SourceSummary {
+        cluster_id: metadata.cluster_id.clone().unwrap_or_default(),
+        topics: selected.map(|topic| (topic.name.clone(), topic.partitions.len())).collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::split_pem;
+
+    #[test]
+    fn pem_text_is_split_into_keys_and_certificates() {
+        let certificate = "-----BEGIN CERTIFICATE-----\na\n-----END CERTIFICATE-----\n";
+        let key = "-----BEGIN PRIVATE KEY-----\nb\n-----END PRIVATE KEY-----\n";
+        let (keys, certificates) = split_pem(&format!("{certificate}{key}{certificate}"));
+        assert_eq!((keys.as_str(), certificates), (key, certificate.repeat(2)));
+    }
+}

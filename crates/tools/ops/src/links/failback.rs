@@ -1,0 +1,132 @@
+//! Turns local topics into mirrors, after checking that they share a history
+//! with the source.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use keld_client::{Admin, ConfigOperation};
+use keld_links::{History, MIRROR_LINK, MIRROR_SOURCE_ID, ProblemKind, history_option};
+use keld_types::TopicName;
+
+use super::change::alter;
+use super::query;
+use crate::failure::Failure;
+use crate::report::Done;
+use crate::text::shell_quote;
+
+/// How long a broker may take to compare a topic. Longer than its own timeout for the source.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long a comparison that gave no verdict is retried. A new link takes a moment to connect.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+const REPLACE: &str = "to replace the topic with a mirror of the source's, delete it here";
+
+/// Local topics that were checked and can become mirrors.
+#[derive(Clone, Debug)]
+pub struct FailbackPlan {
+    link: String,
+    topics: BTreeSet<TopicName>,
+    /// A warning for each topic that was forced without a comparison.
+    pub warnings: Vec<String>,
+}
+
+impl FailbackPlan {
+    fn names(&self) -> String {
+        self.topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ")
+    }
+
+    /// Describes the change, for a confirmation or a dry run.
+    pub fn action(&self) -> String {
+        let (names, link) = (self.names(), &self.link);
+        format!("mirror {names} from {link} and truncate records that the source lacks")
+    }
+
+    /// Turns the topics into mirrors.
+    pub async fn apply(&self, admin: &Admin) -> Result<Done, Failure> {
+        let (names, link, topics) = (self.names(), &self.link, &self.topics);
+        // Without a source id, the link adopts the source's topic and raises the leader epochs.
+        let marks = vec![
+            (MIRROR_LINK.to_owned(), ConfigOperation::Set(link.clone())),
+            (MIRROR_SOURCE_ID.to_owned(), ConfigOperation::Delete),
+        ];
+        let changes =
+            topics.iter().map(|name| (query::topic_resource(name.as_str()), marks.clone()));
+        alter(admin, &changes.collect()).await?;
+        Ok(Done::new(format!(
+            "mirroring {names} from {link}; records that the source lacks are truncated"
+        )))
+    }
+}
+
+/// Checks that `topics` share a history with the source. If `topics` is empty, checks every local
+/// topic that the source also has. With `force`, accepts topics that cannot be compared now.
+pub async fn plan_failback(
+    admin: &Admin,
+    link: &str,
+    topics: &[TopicName],
+    force: bool,
+) -> Result<FailbackPlan, Failure> {
+    query::link(admin, link).await?;
+    let mirrors = query::mirrors(admin).await?;
+    let mut topics: BTreeSet<TopicName> = topics.iter().cloned().collect();
+    if topics.is_empty() {
+        let problems = query::status(admin, link, &mirrors).await?.topic_problems;
+        let taken = problems.into_iter().filter(|(_, problem)| problem.kind == ProblemKind::Taken);
+        let taken = taken.map(|(name, _)| TopicName::new(name));
+        topics = taken.filter(|name| !mirrors.contains_key(name)).collect();
+    }
+    if let Some((name, of)) = topics.iter().find_map(|name| Some((name, mirrors.get(name)?))) {
+        return Err(Failure::failed(format!("{name} is already a mirror of link {of}")));
+    }
+    if topics.is_empty() {
+        return Err(Failure::failed("no topic of this cluster has the name of one at the source")
+            .with_hint(format!(
+                "name the topics: keld link failback {} TOPIC",
+                shell_quote(link)
+            )));
+    }
+    let mut warnings = Vec::new();
+    for topic in &topics {
+        let (reason, hint) = match compare(admin, link, topic).await? {
+            History::Shared | History::Compatible => continue,
+            History::Unknown(reason) if force => {
+                warnings
+                    .push(format!("warning: {topic} was not compared with the source: {reason}"));
+                continue;
+            }
+            History::Unknown(reason) => (
+                format!("it cannot be compared with the source: {reason}"),
+                "try again when the link is active, or add --force if the topics are related",
+            ),
+            History::Disjoint => {
+                ("it has no record in common with the source's".to_owned(), REPLACE)
+            }
+            History::Conflict(reason) => (reason, REPLACE),
+        };
+        return Err(Failure::failed(format!("cannot fail back {topic}: {reason}"))
+            .with_hint(format!("nothing was changed; {hint}")));
+    }
+    Ok(FailbackPlan { link: link.to_owned(), topics, warnings })
+}
+
+/// Has the leaders of `topic` compare it with the source's.
+async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History, Failure> {
+    let partitions = query::partition_count(admin, topic).ok_or_else(|| {
+        Failure::failed(format!("topic {topic} does not exist")).with_hint("see `keld topic list`")
+    })?;
+    let option = history_option(link, topic.as_str());
+    let clock = &admin.client().env().clock;
+    let deadline = clock.monotonic() + RETRY_TIMEOUT;
+    loop {
+        let responses = query::ask_brokers(admin, &option, COMPARE_TIMEOUT).await?;
+        let lines = responses.into_iter().filter_map(|(_, lines)| lines.ok()).flatten();
+        let verdicts = lines.filter_map(|line| History::parse(&line)).collect();
+        match History::of_topic(partitions, &verdicts) {
+            History::Unknown(_) if clock.monotonic() < deadline => {
+                clock.sleep_until(clock.monotonic() + RETRY_INTERVAL).await;
+            }
+            verdict => return Ok(verdict),
+        }
+    }
+}
