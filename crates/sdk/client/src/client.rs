@@ -8,13 +8,13 @@ use crate::error::ClientError;
 use crate::metadata::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub(crate) use coordinators::CoordinatorKey;
 use keld_env::{Address, Env, Monotonic};
-use keld_transport::{protected_later, timer};
+use keld_transport::{protected, protected_later, timer};
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 use keld_wire::messages::metadata_request::MetadataRequestTopic;
 use keld_wire::messages::{ApiVersionsResponse, MetadataRequest};
 use keld_wire::{Rpc, Str};
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,6 +29,8 @@ const OUTAGE_LOG_DELAY: Duration = Duration::from_secs(2);
 pub struct Client {
     inner: Arc<Inner>,
     lane: u32,
+    /// Held while a new connection of this lane is handed to its waiters: see `in_order`.
+    handover: Arc<Mutex<()>>,
 }
 
 #[derive(Debug)]
@@ -96,14 +98,29 @@ impl Client {
     /// `api_timeout`.
     pub async fn connect(env: Env, config: ClientConfig) -> Result<Self, ClientError> {
         let client = Self::lazy(env, config);
-        client.retrying("connecting", || client.refresh(Topics::None, false)).await?;
+        client.fetch_brokers().await?;
         Ok(client)
+    }
+
+    pub(crate) async fn fetch_brokers(&self) -> Result<(), ClientError> {
+        self.retrying("connecting", || self.refresh(Topics::None, false)).await
     }
 
     /// Creates a client that connects on its first request.
     pub fn lazy(env: Env, config: ClientConfig) -> Self {
-        let refreshed = env.clock.monotonic();
         let to_brokers = protected_later(&env, &config.protection);
+        Self::new(env, to_brokers, config)
+    }
+
+    /// Like [`lazy`](Self::lazy), but reports invalid TLS or SASL settings immediately.
+    pub(crate) fn checked(env: Env, config: ClientConfig) -> Result<Self, ClientError> {
+        let to_brokers = protected(&env, &config.protection)
+            .map_err(|error| ClientError::Misuse(error.to_string()))?;
+        Ok(Self::new(env, to_brokers, config))
+    }
+
+    fn new(env: Env, to_brokers: Env, config: ClientConfig) -> Self {
+        let refreshed = env.clock.monotonic();
         Self {
             inner: Arc::new(Inner {
                 env,
@@ -122,6 +139,7 @@ impl Client {
                 }),
             }),
             lane: 0,
+            handover: Arc::default(),
         }
     }
 
@@ -132,7 +150,20 @@ impl Client {
     #[must_use]
     pub fn separate(&self) -> Self {
         let lane = self.inner.lanes.fetch_add(1, Ordering::Relaxed);
-        Self { inner: Arc::clone(&self.inner), lane }
+        Self { inner: Arc::clone(&self.inner), lane, handover: Arc::default() }
+    }
+
+    /// Runs a task that pipelines requests, so that they reach the broker in the order of creation.
+    ///
+    /// On a multi-thread runtime, a connection could otherwise open in the middle of a poll. A new
+    /// request would then use it ahead of the older requests that waited for it.
+    pub(crate) async fn in_order<T>(&self, task: impl Future<Output = T>) -> T {
+        let mut task = pin!(task);
+        poll_fn(|context| {
+            let _handover = self.handover.lock().unwrap_or_else(PoisonError::into_inner);
+            task.as_mut().poll(context)
+        })
+        .await
     }
 
     /// Returns the client's configuration.
@@ -361,6 +392,16 @@ impl Client {
     pub(crate) async fn retrying<T, F: Future<Output = Result<T, ClientError>>>(
         &self,
         what: &str,
+        call: impl FnMut() -> F,
+    ) -> Result<T, ClientError> {
+        self.retrying_if(what, ClientError::is_retriable, call).await
+    }
+
+    /// Like [`retrying`](Self::retrying), with the caller's choice of retriable errors.
+    pub(crate) async fn retrying_if<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        what: &str,
+        is_retriable: fn(&ClientError) -> bool,
         mut call: impl FnMut() -> F,
     ) -> Result<T, ClientError> {
         let clock = &*self.env().clock;
@@ -371,7 +412,7 @@ impl Client {
         loop {
             let error = match timer::until(clock, deadline, call()).await {
                 Ok(Ok(value)) => return Ok(value),
-                Ok(Err(error)) if error.is_retriable() => error,
+                Ok(Err(error)) if is_retriable(&error) => error,
                 Ok(Err(error)) => return Err(error),
                 // The previous error is more informative than the timeout.
                 Err(timer::Elapsed) => {
@@ -513,6 +554,7 @@ impl Client {
             connection
         });
         let key = (address, self.lane);
+        let _handover = self.handover.lock().unwrap_or_else(PoisonError::into_inner);
         let mut slots = self.slots();
         let slot = match &opened {
             Ok(connection) => slots.insert(key, Slot::Open(connection.clone())),

@@ -2,6 +2,7 @@
 
 use keld_config::ConnectionProtection;
 use keld_env::Address;
+use keld_types::Backoff;
 use std::time::Duration;
 
 /// Settings shared by admin, producer and consumer.
@@ -48,8 +49,8 @@ impl ClientConfig {
 
     /// The exponential backoff before retry number `attempt`, counted from 1.
     pub(crate) fn backoff(&self, attempt: u32) -> Duration {
-        let factor = 1u32 << attempt.saturating_sub(1).min(10);
-        self.retry_backoff.saturating_mul(factor).min(self.retry_backoff_max)
+        Backoff::new(self.retry_backoff, self.retry_backoff_max)
+            .delay_after(attempt.saturating_sub(1))
     }
 }
 

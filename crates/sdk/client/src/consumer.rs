@@ -6,27 +6,35 @@
 //! positions.
 
 mod buffer;
+mod classic;
+mod commit;
 mod config;
 mod fetch;
 mod group;
+mod member;
 mod membership;
 mod positions;
+mod reconcile;
 mod shared_log;
 
 pub(crate) use buffer::Buffer;
 pub use config::{
-    ConsumerConfig, ConsumerRecord, GroupMetadata, OffsetAndMetadata, OffsetReset, RebalanceEvent,
+    ConsumerConfig, ConsumerRecord, GroupMetadata, GroupProtocol, OffsetAndMetadata, OffsetReset,
+    RebalanceEvent,
 };
 pub use shared_log::{Append, LogRead, SharedLog, StoredBatches};
 
 use crate::admin::{Admin, ApiResult, GroupOffset, OffsetSpec, fetch_offsets};
 use crate::client::Client;
 use crate::error::ClientError;
+use classic::ClassicMember;
+use commit::Committer;
 use fetch::Fetches;
-use group::{Committer, Group};
+use group::Group;
 use keld_env::Monotonic;
 use keld_transport::timer;
 use keld_types::{LeaderEpoch, Offset, TopicName, TopicPartition};
+use member::Member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -39,6 +47,8 @@ enum Subscription {
     None,
     Topics(BTreeSet<TopicName>),
     Matching(TopicFilter),
+    /// A regular expression that the broker evaluates (KIP-848).
+    Regex(String),
     Manual,
 }
 
@@ -48,6 +58,7 @@ impl fmt::Debug for Subscription {
             Self::None => f.write_str("None"),
             Self::Topics(topics) => f.debug_tuple("Topics").field(topics).finish(),
             Self::Matching(_) => f.write_str("Matching(..)"),
+            Self::Regex(regex) => f.debug_tuple("Regex").field(regex).finish(),
             Self::Manual => f.write_str("Manual"),
         }
     }
@@ -89,11 +100,24 @@ pub struct Consumer {
     snapshot: Option<BTreeMap<TopicName, usize>>,
     matched: BTreeSet<TopicName>,
     retry_at: Option<Monotonic>,
+    /// The earliest time of the next metadata refresh for an unknown topic ID.
+    resolve_not_before: Monotonic,
 }
 
 impl Consumer {
     /// Creates a consumer with its own connections. Fails if `config` is invalid.
+    ///
+    /// It uses the classic group protocol. [`builder`](Self::builder) offers both protocols.
     pub fn new(client: &Client, config: ConsumerConfig) -> Result<Self, ClientError> {
+        Self::with_protocol(client, config, GroupProtocol::Classic, None)
+    }
+
+    pub(crate) fn with_protocol(
+        client: &Client,
+        config: ConsumerConfig,
+        protocol: GroupProtocol,
+        remote_assignor: Option<String>,
+    ) -> Result<Self, ClientError> {
         let refuse = |what: &str| Err(ClientError::Misuse(what.to_owned()));
         if config.assignors.is_empty() {
             return refuse("`partition.assignment.strategy` must name an assignor");
@@ -105,7 +129,12 @@ impl Consumer {
             return refuse("`max.poll.records` must be positive");
         }
         let client = client.separate();
-        let group = config.group.clone().map(|id| Group::new(&client, id, &config));
+        let group = config.group.clone().map(|id| match protocol {
+            GroupProtocol::Classic => Group::Classic(ClassicMember::new(&client, id, &config)),
+            GroupProtocol::Consumer => {
+                Group::Consumer(Member::new(&client, id, &config, remote_assignor))
+            }
+        });
         Ok(Self {
             admin: Admin::new(client.clone()),
             fetches: Fetches::new(&client),
@@ -120,6 +149,7 @@ impl Consumer {
             snapshot: None,
             matched: BTreeSet::new(),
             retry_at: None,
+            resolve_not_before: Monotonic::ZERO,
         })
     }
 
@@ -140,15 +170,31 @@ impl Consumer {
         self.set_subscription(Subscription::Matching(Arc::new(filter)))
     }
 
+    /// Subscribes to every topic whose whole name matches the RE2 expression `regex`, including
+    /// topics created later. Requires [`GroupProtocol::Consumer`].
+    ///
+    /// The broker evaluates the expression, so `poll` reports an invalid one.
+    pub fn subscribe_regex(&mut self, regex: &str) -> Result<(), ClientError> {
+        if !matches!(self.group, Some(Group::Consumer(_))) {
+            let what = "`subscribe_regex` requires `group.protocol=consumer`; with the classic \
+                        protocol, use `subscribe_matching`";
+            return Err(ClientError::Misuse(what.to_owned()));
+        }
+        if regex.is_empty() {
+            return Err(ClientError::Misuse("the topic regex must not be empty".to_owned()));
+        }
+        self.set_subscription(Subscription::Regex(regex.to_owned()))
+    }
+
     fn set_subscription(&mut self, subscription: Subscription) -> Result<(), ClientError> {
-        let Some(group) = &self.group else {
+        if self.group.is_none() {
             let what = "subscribing needs a `group.id`; without one, assign partitions";
             return Err(ClientError::Misuse(what.to_owned()));
-        };
+        }
         if matches!(self.subscription, Subscription::Manual) {
             self.assigned.clear();
         }
-        group.rejoin();
+        self.rejoin();
         self.subscription = subscription;
         self.matched.clear();
         Ok(())
@@ -183,7 +229,7 @@ impl Consumer {
         std::mem::take(&mut self.events)
     }
 
-    /// Returns the consumer's member ID, once the coordinator has assigned one.
+    /// Returns the consumer's member ID, once it has joined its group.
     pub fn member_id(&self) -> Option<String> {
         self.group.as_ref().and_then(Group::member_id)
     }
@@ -280,11 +326,7 @@ impl Consumer {
     /// Fails if the consumer has lost its partitions, because other members may have consumed
     /// further.
     pub fn group_metadata(&self) -> Result<GroupMetadata, ClientError> {
-        let group = self.group()?;
-        match self.committer() {
-            Committer::Member => group.metadata(),
-            Committer::Standalone => Ok(GroupMetadata::standalone(group.id().clone())),
-        }
+        self.group()?.metadata(self.committer())
     }
 
     /// Fetches the group's committed offsets for `partitions`.
@@ -325,7 +367,7 @@ impl Consumer {
     }
 
     fn is_subscribed(&self) -> bool {
-        matches!(self.subscription, Subscription::Topics(_) | Subscription::Matching(_))
+        !matches!(self.subscription, Subscription::None | Subscription::Manual)
     }
 
     fn committer(&self) -> Committer {
@@ -374,6 +416,7 @@ impl Consumer {
             }
             self.maintain_metadata().await?;
             self.maintain_membership().await?;
+            self.reconcile().await?;
             self.commit_if_due(now).await;
             self.find_positions().await?;
             let records = self.drain_records()?;
@@ -382,6 +425,9 @@ impl Consumer {
                 return Ok(records);
             }
             let wake = self.retry_at.take().map_or(deadline, |at| at.min(deadline));
+            // Time spent waiting here must not count against `max.poll.interval.ms`.
+            let wait_max = (self.config.poll_interval_max / 2).max(Duration::from_millis(1));
+            let wake = wake.min(now.saturating_add(wait_max));
             // `biased` keeps simulation runs deterministic.
             tokio::select! {
                 biased;
@@ -406,7 +452,7 @@ impl Consumer {
                 self.commit_best_effort(|_| true).await;
             }
             match self.group.take() {
-                Some(group) if is_member => group.leave("the consumer is being closed").await,
+                Some(group) if is_member => group.leave().await,
                 Some(_) | None => Ok(()),
             }
         };

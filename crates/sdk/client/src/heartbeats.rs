@@ -1,4 +1,4 @@
-//! Heartbeat scheduling for groups with broker-side assignment (share and streams groups).
+//! Heartbeat scheduling for groups with broker-side assignment (KIP-848, share and streams).
 
 use crate::client::Client;
 use crate::error::ClientError;

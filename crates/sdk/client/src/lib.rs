@@ -1,23 +1,50 @@
-//! A Kafka client: producer, consumer and admin.
+//! An async Kafka client in pure Rust: producer, consumer, transactions, share groups and admin.
 //!
-//! The client works with any broker that implements the Kafka protocol. It runs on
-//! [`keld_env::Env`], so it also runs in the simulator. A [`Client`] holds the connections and the
-//! metadata cache and is cheap to clone. [`Admin`], [`Producer`] and [`Consumer`] are built on it.
+//! It works with Keld, Apache Kafka and other brokers that implement the Kafka protocol, and runs
+//! on the application's Tokio runtime. Every type that its API names is exported from this crate.
 //!
-//! Every wait has a timeout. Errors name the affected broker, topic or partition, and
-//! [`ClientError::advice`] suggests a fix where one is known.
+//! ```no_run
+//! use keld_client::{Client, Consumer, OffsetReset, Producer, ProducerRecord, TopicName};
+//! use std::time::Duration;
 //!
-//! ```text
-//!            TransactionalProducer
-//! Admin      Producer          Consumer, ShareConsumer, StreamsMember
-//!    \       accumulator     group, fetcher
-//!     \      sender             /
-//!      Client: brokers, metadata, coordinators
-//!             Connection: frames, versions, pipelining
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let client = Client::builder("localhost:9092").connect().await?;
+//!     let topic = TopicName::new("greetings");
+//!
+//!     let producer = Producer::builder(&client).build()?;
+//!     let delivery = producer.send(ProducerRecord::new(topic.clone(), "hello")).await?;
+//!     println!("written at offset {}", delivery.await?.offset);
+//!
+//!     let mut consumer = Consumer::builder(&client)
+//!         .group_id("hello-rust")
+//!         .offset_reset(OffsetReset::Earliest)
+//!         .build()?;
+//!     consumer.subscribe([topic])?;
+//!     for record in consumer.poll(Duration::from_secs(10)).await? {
+//!         println!("{}", String::from_utf8_lossy(&record.value.unwrap_or_default()));
+//!     }
+//!     consumer.close(Duration::from_secs(10)).await?;
+//!     Ok(())
+//! }
 //! ```
+//!
+//! | Task | Start at |
+//! |---|---|
+//! | Connect, with TLS and SASL | [`ClientBuilder`] |
+//! | Produce | [`ProducerBuilder`] |
+//! | Consume, alone or in a group | [`ConsumerBuilder`] |
+//! | Write exactly once | [`TransactionalProducerBuilder`] |
+//! | Consume as a queue | [`ShareConsumerBuilder`] |
+//! | Manage topics, configs, groups and ACLs | [`Admin`] |
+//!
+//! A [`Client`] holds the connections and the metadata cache, and is cheap to clone. Every wait has
+//! a timeout. Errors name the affected broker, topic or partition, and [`ClientError::advice`]
+//! suggests a fix where one is known.
 
 mod admin;
 mod assignor;
+mod builder;
 mod client;
 mod config;
 mod connection;
@@ -26,6 +53,7 @@ mod error;
 mod heartbeats;
 mod metadata;
 mod producer;
+pub mod runtime;
 mod schemas;
 mod share;
 mod streams;
@@ -41,14 +69,17 @@ pub use admin::{
     TransactionDescription, TransactionFilter, TransactionListing, VoterEndpoint,
 };
 pub use assignor::Assignor;
+pub use builder::{
+    ClientBuilder, ConsumerBuilder, ProducerBuilder, Sasl, ShareConsumerBuilder, Tls,
+    TransactionalProducerBuilder,
+};
 pub use client::Client;
 pub use config::{ClientConfig, InvalidAddress, parse_addresses};
 pub use consumer::{
-    Append, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata, LogRead, OffsetAndMetadata,
-    OffsetReset, RebalanceEvent, SharedLog, StoredBatches,
+    Append, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata, GroupProtocol, LogRead,
+    OffsetAndMetadata, OffsetReset, RebalanceEvent, SharedLog, StoredBatches,
 };
 pub use error::{ApiError, ClientError};
-pub use keld_config::ConnectionProtection;
 pub use metadata::{BrokerMetadata, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub use producer::{
     Delivery, Producer, ProducerConfig, ProducerRecord, RecordMetadata, partition_for_key,
@@ -57,6 +88,41 @@ pub use schemas::{SchemaFault, Schemas};
 pub use share::{AcknowledgeType, ShareConsumer, ShareConsumerConfig, ShareRecord};
 pub use streams::{StreamsMember, StreamsMemberConfig, SubtopologySpec};
 pub use transactions::{TransactionConfig, TransactionError, TransactionalProducer};
+
+pub use bytes::Bytes;
+pub use keld_config::ConnectionProtection;
+pub use keld_env::{Address, Env};
+pub use keld_record::{
+    Compression, CompressionLevel, CompressionWithLevel, Header, RecordBatch, TimestampType,
+};
+pub use keld_schemas::{Format as SchemaFormat, Schema};
+pub use keld_types::{
+    BrokerId, DirectoryId, ErrorCode, GroupId, InvalidTopicName, IsolationLevel, LeaderEpoch,
+    Offset, PartitionIndex, Principal, ProducerEpoch, ProducerId, RequiredAcks, TopicId, TopicName,
+    TopicPartition, TransactionalId, Uuid,
+};
+
+/// ACLs and SCRAM hashes for [`Admin`], and the parts of a [`ConnectionProtection`].
+pub mod security {
+    pub use keld_config::{
+        ClientAuth, ConfigError, InvalidProperties, Properties, Secret, SecurityProtocol,
+        SslOptions, StoreOptions,
+    };
+    pub use keld_security::acl::{
+        Acl, AclFilter, AclOperation, InvalidAcl, PatternFilter, PatternType, Permission,
+        ResourceType,
+    };
+    pub use keld_security::sasl::scram::ScramHash;
+    pub use keld_types::AuthMethod;
+}
+
+/// Kafka protocol messages, for [`Client::call_broker`] and the [`Admin`] calls that return a
+/// broker's response unchanged.
+pub mod wire {
+    pub use keld_wire::{
+        ApiKey, FetchFilter, Message, Records, Rpc, SkippedRecords, Str, TaggedFields, messages,
+    };
+}
 
 /// The former name of [`SubtopologySpec`].
 #[deprecated(note = "renamed to `SubtopologySpec`")]

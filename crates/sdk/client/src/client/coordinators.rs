@@ -98,14 +98,20 @@ impl Client {
         Ok(broker)
     }
 
-    /// The versions of `api` that both the client and the coordinator support.
+    /// The versions of `api` that both the client and the coordinator support. A failure evicts
+    /// the cached coordinator.
     pub(crate) async fn coordinator_versions(
         &self,
         of: impl Into<CoordinatorKey>,
         api: ApiKey,
     ) -> Result<VersionRange, ClientError> {
-        let broker = self.coordinator(of).await?;
-        Ok(self.broker(broker).await?.1.versions(api))
+        let of = of.into();
+        let broker = self.coordinator(of.clone()).await?;
+        let connected = self.broker(broker).await;
+        if connected.is_err() {
+            self.state().coordinators.remove(&of);
+        }
+        Ok(connected?.1.versions(api))
     }
 
     /// Sends a request to the coordinator without retries. A failure evicts the cached coordinator.

@@ -18,6 +18,19 @@ pub enum OffsetReset {
     None,
 }
 
+/// `group.protocol`: how a consumer group divides partitions among its members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum GroupProtocol {
+    /// One member computes the assignment, and every member takes part in each rebalance. Works
+    /// with every broker. The default.
+    #[default]
+    Classic,
+    /// The broker computes the assignment, and a rebalance pauses only the partitions that move
+    /// (KIP-848). Requires Keld, or Kafka 4.0 or later.
+    Consumer,
+}
+
 /// Settings of a consumer, with Kafka's defaults.
 #[derive(Clone, Debug)]
 pub struct ConsumerConfig {

@@ -1,6 +1,7 @@
 //! The consumer's subscription handling: metadata refresh, rejoining and assignment changes.
 
-use super::group::{Group, Joined};
+use super::classic::{ClassicMember, Joined};
+use super::group::Group;
 use super::{Consumer, PartitionState, RebalanceEvent, Subscription};
 use crate::error::ClientError;
 use crate::metadata::ClusterMetadata;
@@ -45,7 +46,7 @@ impl Consumer {
                     }
                 }
             }
-            Subscription::Manual | Subscription::None => {
+            Subscription::Regex(_) | Subscription::Manual | Subscription::None => {
                 let known = self.client.metadata();
                 let mut topics = self.assigned.keys().map(|partition| &partition.topic);
                 let is_missing = topics.any(|topic| !known.topics.contains_key(topic));
@@ -85,7 +86,7 @@ impl Consumer {
             let is_ours = match &self.subscription {
                 Subscription::Topics(topics) => topics.contains(topic),
                 Subscription::Manual => self.assigned.keys().any(|p| p.topic == *topic),
-                Subscription::Matching(_) | Subscription::None => false,
+                Subscription::Matching(_) | Subscription::Regex(_) | Subscription::None => false,
             };
             if is_ours && is_final(error.code) {
                 let what = format!("reading topic {topic}");
@@ -101,27 +102,35 @@ impl Consumer {
         self.retry_at = Some(self.retry_at.map_or(at, |known| known.min(at)));
     }
 
+    fn classic(&self) -> Option<&ClassicMember> {
+        match &self.group {
+            Some(Group::Classic(member)) => Some(member),
+            Some(Group::Consumer(_)) | None => None,
+        }
+    }
+
+    /// Requests a rejoin of a classic group. A KIP-848 member reports changes in its heartbeats.
     pub(super) fn rejoin(&self) {
-        if let Some(group) = &self.group {
+        if let Some(group) = self.classic() {
             group.rejoin();
         }
     }
 
-    /// Starts a join if one is needed, after revoking partitions as the protocol requires.
+    /// Starts a classic join if one is needed, after revoking partitions as the protocol requires.
     pub(super) async fn maintain_membership(&mut self) -> Result<(), ClientError> {
         if !self.is_subscribed() {
             return Ok(());
         }
-        let Some(group) = &self.group else { return Ok(()) };
+        let Some(group) = self.classic() else { return Ok(()) };
         group.check_fatal()?;
         self.drop_lost_partitions();
-        let Some(group) = self.group.as_ref().filter(|group| group.needs_join()) else {
+        let Some(group) = self.classic().filter(|group| group.needs_join()) else {
             return Ok(());
         };
         let topics = match &self.subscription {
             Subscription::Topics(topics) => topics.clone(),
             Subscription::Matching(_) => self.matched.clone(),
-            Subscription::Manual | Subscription::None => BTreeSet::new(),
+            Subscription::Regex(_) | Subscription::Manual | Subscription::None => BTreeSet::new(),
         };
         if topics.is_empty() {
             return Ok(());
@@ -148,19 +157,23 @@ impl Consumer {
             self.note(RebalanceEvent::Revoked, revoked);
         }
         let owned = self.assigned.keys().cloned().collect();
-        if let Some(group) = &mut self.group {
+        if let Some(Group::Classic(group)) = &mut self.group {
             group.start_join(topics, owned);
         }
         Ok(())
     }
 
     /// Drops all partitions if the member was evicted since the last check.
-    fn drop_lost_partitions(&mut self) {
+    pub(super) fn drop_lost_partitions(&mut self) {
         if self.group.as_ref().is_some_and(Group::take_lost) {
-            let lost = self.assignment();
-            self.assigned.clear();
-            self.note(RebalanceEvent::Lost, lost);
+            self.lose_all_partitions();
         }
+    }
+
+    pub(super) fn lose_all_partitions(&mut self) {
+        let lost = self.assignment();
+        self.assigned.clear();
+        self.note(RebalanceEvent::Lost, lost);
     }
 
     pub(super) fn note(

@@ -38,15 +38,19 @@ struct CompletedRequest {
 
 /// Runs until the producer is closed and everything is written or has failed.
 pub(super) async fn run(shared: Arc<Shared>) {
+    let client = shared.client.clone();
     let mut sender = Sender {
         shared,
         in_flight: FuturesUnordered::new(),
         requests: BTreeMap::new(),
         refresh_at: None,
     };
-    while !sender.is_finished() {
-        sender.step().await;
-    }
+    let steps = async {
+        while !sender.is_finished() {
+            sender.step().await;
+        }
+    };
+    client.in_order(steps).await;
 }
 
 struct Sender {

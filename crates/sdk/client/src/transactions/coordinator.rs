@@ -10,7 +10,7 @@ use crate::consumer::{GroupMetadata, OffsetAndMetadata};
 use crate::error::ClientError;
 use crate::producer::{PartitionRegistration, ProducerIdentity};
 use keld_transport::timer;
-use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
+use keld_types::{Backoff, ErrorCode, ProducerEpoch, ProducerId, TopicPartition, TransactionalId};
 use keld_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use keld_wire::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -197,7 +197,8 @@ impl Coordinator {
         let timeout = client.config().request_timeout;
         let api = R::API_KEY.name();
         let answer = client.retrying(api, || async {
-            let mut pause = CONCURRENT_TRANSACTIONS_BACKOFF;
+            let mut backoff =
+                Backoff::new(CONCURRENT_TRANSACTIONS_BACKOFF, client.config().retry_backoff_max);
             loop {
                 let call =
                     client.call_coordinator(at.clone(), request.clone(), version_max, timeout);
@@ -208,8 +209,7 @@ impl Coordinator {
                     ClientError::check(|| format!("{api} of {at}"), code, None)?;
                     return Ok(response);
                 }
-                timer::sleep(&*client.env().clock, pause).await;
-                pause = pause.saturating_mul(2).min(client.config().retry_backoff_max);
+                timer::sleep(&*client.env().clock, backoff.next_delay()).await;
             }
         });
         answer.await.map_err(TransactionError::of_coordinator)

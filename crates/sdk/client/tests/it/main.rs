@@ -1,7 +1,10 @@
-//! Deterministic client tests against a fake broker on the simulated network.
+//! Client tests against a fake broker on the simulated network, and against real nodes.
 
+mod builders;
 mod connecting;
 mod consuming;
+mod examples;
 mod fake;
+mod group_protocol;
 mod producing;
 mod transacting;

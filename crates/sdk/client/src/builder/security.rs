@@ -1,0 +1,163 @@
+//! Typed TLS and SASL settings, which translate to Kafka's client properties.
+
+use crate::error::ClientError;
+use keld_config::{ConnectionProtection, Properties, Secret};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// Client properties by name. `Debug` hides the values.
+type Options = BTreeMap<&'static str, Secret>;
+
+/// TLS settings for [`ClientBuilder::tls`](crate::ClientBuilder::tls).
+///
+/// By default the client trusts the system's certificate authorities (CAs), verifies the broker's
+/// host name and presents no certificate.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Tls(Options);
+
+impl Tls {
+    /// Creates the default settings.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// `ssl.truststore.location`: a PEM or PKCS#12 file with the CAs to trust instead of the
+    /// system's.
+    pub fn truststore(self, path: impl AsRef<Path>) -> Self {
+        self.with("ssl.truststore.location", &path.as_ref().to_string_lossy())
+    }
+
+    /// `ssl.truststore.password`: the password of a PKCS#12 truststore. Default: none.
+    pub fn truststore_password(self, password: &str) -> Self {
+        self.with("ssl.truststore.password", password)
+    }
+
+    /// `ssl.truststore.certificates`: the CAs to trust instead of the system's, as PEM text.
+    pub fn ca_pem(self, certificates: &str) -> Self {
+        self.with("ssl.truststore.certificates", certificates)
+    }
+
+    /// `ssl.keystore.location`: a PEM or PKCS#12 file with the client's certificate chain and
+    /// private key, for mTLS. Default: none.
+    pub fn keystore(self, path: impl AsRef<Path>) -> Self {
+        self.with("ssl.keystore.location", &path.as_ref().to_string_lossy())
+    }
+
+    /// `ssl.keystore.password`: the password of a PKCS#12 keystore. Default: none.
+    pub fn keystore_password(self, password: &str) -> Self {
+        self.with("ssl.keystore.password", password)
+    }
+
+    /// `ssl.keystore.certificate.chain` and `ssl.keystore.key`: the client's certificate chain and
+    /// private key as PEM text, for mTLS. Default: none.
+    pub fn identity_pem(self, chain: &str, key: &str) -> Self {
+        self.with("ssl.keystore.certificate.chain", chain).with("ssl.keystore.key", key)
+    }
+
+    /// `ssl.key.password`: the password of an encrypted private key. Default: none.
+    pub fn key_password(self, password: &str) -> Self {
+        self.with("ssl.key.password", password)
+    }
+
+    /// `ssl.endpoint.identification.algorithm`: whether the broker's certificate must match its
+    /// host name. Default: `true`.
+    pub fn verify_host_name(self, verify: bool) -> Self {
+        self.with(HOST_NAME_CHECK, if verify { "https" } else { "" })
+    }
+
+    fn with(mut self, option: &'static str, value: &str) -> Self {
+        self.0.insert(option, Secret::from(value));
+        self
+    }
+}
+
+const HOST_NAME_CHECK: &str = "ssl.endpoint.identification.algorithm";
+
+/// SASL credentials for [`ClientBuilder::sasl`](crate::ClientBuilder::sasl).
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Sasl(Options);
+
+impl Sasl {
+    /// SASL/PLAIN. It sends the password as it is, so use it only with TLS.
+    pub fn plain(user: &str, password: &str) -> Self {
+        Self::with_password("PLAIN", "plain.PlainLoginModule", (user, password))
+    }
+
+    /// SASL/SCRAM-SHA-256.
+    pub fn scram_sha_256(user: &str, password: &str) -> Self {
+        Self::with_password("SCRAM-SHA-256", "scram.ScramLoginModule", (user, password))
+    }
+
+    /// SASL/SCRAM-SHA-512.
+    pub fn scram_sha_512(user: &str, password: &str) -> Self {
+        Self::with_password("SCRAM-SHA-512", "scram.ScramLoginModule", (user, password))
+    }
+
+    /// SASL/OAUTHBEARER with the token in a file, which is read again for each connection.
+    pub fn oauth_token_file(path: impl AsRef<Path>) -> Self {
+        let mut sasl = Self::new("OAUTHBEARER", "oauthbearer.OAuthBearerLoginModule", "");
+        let url = format!("file://{}", path.as_ref().display());
+        sasl.0.insert("sasl.oauthbearer.token.endpoint.url", Secret::from(&*url));
+        sasl
+    }
+
+    fn with_password(mechanism: &str, module: &str, (user, password): (&str, &str)) -> Self {
+        let escape = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
+        let options = format!("username=\"{}\" password=\"{}\"", escape(user), escape(password));
+        Self::new(mechanism, module, &options)
+    }
+
+    fn new(mechanism: &str, module: &str, options: &str) -> Self {
+        let jaas = format!("org.apache.kafka.common.security.{module} required {options};");
+        let options = [("sasl.mechanism", mechanism), ("sasl.jaas.config", &jaas)];
+        Self(options.into_iter().map(|(option, value)| (option, Secret::from(value))).collect())
+    }
+}
+
+/// Combines the settings, and derives `security.protocol` from which of them are present.
+pub(super) fn protection(
+    tls: Option<&Tls>,
+    sasl: Option<&Sasl>,
+) -> Result<ConnectionProtection, ClientError> {
+    let protocol = match (tls, sasl) {
+        (None, None) => return Ok(ConnectionProtection::default()),
+        (Some(_), None) => "SSL",
+        (None, Some(_)) => "SASL_PLAINTEXT",
+        (Some(_), Some(_)) => "SASL_SSL",
+    };
+    let mut properties = Properties::new();
+    properties.set("security.protocol", protocol);
+    properties.set(HOST_NAME_CHECK, "https");
+    for (option, value) in tls.map(|tls| &tls.0).into_iter().chain(sasl.map(|it| &it.0)).flatten() {
+        properties.set(*option, value.reveal());
+    }
+    ConnectionProtection::from_properties(&properties)
+        .map_err(|error| ClientError::Misuse(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keld_config::SecurityProtocol;
+    use keld_security::jaas::Login;
+
+    #[test]
+    fn passwords_survive_quoting_and_are_hidden_from_debug() {
+        let password = "hush \\n \"; x='y' // \n";
+        let sasl = Sasl::scram_sha_512("ann", password);
+        assert!(!format!("{sasl:?}").contains("hush"));
+        let both = protection(Some(&Tls::new()), Some(&sasl)).expect("valid settings");
+        assert_eq!(both.protocol, SecurityProtocol::SaslSsl);
+        let login = Login::parse(both.login.as_ref().expect("credentials").reveal());
+        assert_eq!(login.expect("valid JAAS").credentials(), Some(("ann", password)));
+    }
+
+    #[test]
+    fn host_names_are_verified_by_default() {
+        let checks = |tls| protection(Some(&tls), None).expect("valid").ssl.checks_host_names;
+        assert!(checks(Tls::new()));
+        assert!(!checks(Tls::new().verify_host_name(false)));
+    }
+}

@@ -1,0 +1,89 @@
+//! The runtime on which a client runs: the application's Tokio runtime, or another [`Env`].
+
+pub use keld_env::os::OsRuntime;
+pub use keld_env::{BoxFuture, Clock, Disk, Env, Monotonic, Network, Random, Spawn, Wakeup};
+
+use crate::error::ClientError;
+use keld_env::os::{OsClock, OsDisk, OsNetwork, OsRandom};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+/// Returns an [`Env`] that runs its tasks on the current Tokio runtime. It starts no threads.
+///
+/// The runtime may be multi-thread or current-thread, and needs its I/O and time drivers, which
+/// `#[tokio::main]` enables. Fails if it is called outside a runtime.
+pub fn tokio_env() -> Result<Env, ClientError> {
+    let handle = Handle::try_current().map_err(|_| {
+        ClientError::Misuse(
+            "no Tokio runtime is running: create the client in an async function, or pass an \
+             `Env` to `ClientBuilder::env`"
+                .to_owned(),
+        )
+    })?;
+    Ok(Env {
+        clock: Arc::new(OsClock::new()),
+        random: Arc::new(OsRandom),
+        disk: Arc::new(OsDisk),
+        network: Arc::new(OsNetwork),
+        spawn: Arc::new(TokioSpawn(handle)),
+    })
+}
+
+/// Presents a Tokio runtime as a single worker, because Tokio chooses each task's thread itself.
+#[derive(Debug)]
+struct TokioSpawn(Handle);
+
+impl Spawn for TokioSpawn {
+    fn workers(&self) -> usize {
+        1
+    }
+
+    fn spawn(&self, _name: &'static str, task: BoxFuture<()>) {
+        self.0.spawn(task);
+    }
+
+    fn spawn_on(&self, _worker: usize, name: &'static str, task: BoxFuture<()>) {
+        self.spawn(name, task);
+    }
+
+    fn blocking(&self, _name: &'static str, work: Box<dyn FnOnce() + Send>) -> BoxFuture<()> {
+        let finished = self.0.spawn_blocking(work);
+        Box::pin(async move {
+            // An error means that the work panicked, which also counts as finished.
+            finished.await.ok();
+        })
+    }
+
+    fn urgent(&self, _name: &'static str, work: Box<dyn FnOnce() + Send>) {
+        self.0.spawn_blocking(work);
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "this implements `Spawn`, on a blocking thread")]
+    fn pause(&self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+
+    fn bell(&self) -> Arc<dyn Wakeup> {
+        Arc::new(ThreadWakeup::default())
+    }
+}
+
+#[derive(Debug, Default)]
+struct ThreadWakeup {
+    is_signalled: Mutex<bool>,
+    changed: Condvar,
+}
+
+impl Wakeup for ThreadWakeup {
+    fn wait(&self, at_most: Duration) -> bool {
+        let guard = self.is_signalled.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.changed.wait_timeout_while(guard, at_most, |is_set| !*is_set);
+        std::mem::take(&mut *waited.unwrap_or_else(PoisonError::into_inner).0)
+    }
+
+    fn ring(&self) {
+        *self.is_signalled.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.changed.notify_one();
+    }
+}
