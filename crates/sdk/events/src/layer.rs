@@ -58,7 +58,7 @@ impl EventLayer {
     }
 }
 
-#[allow(clippy::disallowed_methods, reason = "programs of others have no `env`")]
+#[allow(clippy::disallowed_methods, reason = "applications have no `Env`")]
 fn now_ns() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)

@@ -3,19 +3,22 @@
 //! Events go to a pipe (a built-in connector) with `source=http`.
 //!
 //! ```no_run
-//! use tracing_subscriber::prelude::*;
+//! use keld_events::tracing_subscriber::{prelude::*, registry};
+//! use keld_events::{Events, tracing};
 //!
-//! let events = keld_events::Events::to("http://127.0.0.1:8088", "shop").expect("an address");
-//! tracing_subscriber::registry().with(events.layer()).init();
+//! let events = Events::builder("http://127.0.0.1:8088", "shop").build()?;
+//! registry().with(events.layer()).init();
 //! tracing::error!(sku = 5, "no stock");
 //! events.close(std::time::Duration::from_secs(5));
+//! # Ok::<(), keld_events::BuildError>(())
 //! ```
 //!
 //! Logging never waits for the network. A background thread sends the events and retries until the
-//! pipe responds. Up to 16 MiB of events are buffered in memory, of which half is reserved for
-//! warnings and errors. Events that do not fit are dropped, and their count is sent with the next
-//! batch.
+//! pipe responds. It works with or without an async runtime. By default, up to 16 MiB of events are
+//! buffered in memory, of which half is reserved for warnings and errors. Events that do not fit
+//! are dropped, and their count is sent with the next batch.
 
+mod builder;
 mod layer;
 mod queue;
 mod sender;
@@ -23,9 +26,10 @@ mod sender;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use builder::{BuildError, EventsBuilder};
 pub use layer::EventLayer;
 use queue::Queue;
-use sender::PipeEndpoint;
+pub use {tracing, tracing_subscriber};
 
 /// A handle to the event buffer and its sender thread.
 #[derive(Clone, Debug)]
@@ -36,13 +40,11 @@ pub struct Events {
 
 impl Events {
     /// Starts a thread that sends events to the pipe at `url`, labelled with `service`.
+    /// [`builder`](Self::builder) has more settings.
     ///
     /// Fails if `url` is not of the form `http://host[:port][/path]` or the thread cannot start.
     pub fn to(url: &str, service: &str) -> Result<Self, String> {
-        let endpoint = PipeEndpoint::parse(url)?;
-        let queue = Arc::new(Queue::default());
-        sender::start(endpoint, Arc::clone(&queue)).map_err(|error| error.to_string())?;
-        Ok(Self { queue, service: service.into() })
+        Self::builder(url, service).build().map_err(|error| error.to_string())
     }
 
     /// Returns a layer to add to a `tracing` subscriber.

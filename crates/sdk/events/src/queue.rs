@@ -4,14 +4,13 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The buffer's capacity, in bytes.
-const BYTES_MAX: usize = 16 << 20;
-
 /// The size at which a batch is complete, in bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Queue {
+    /// The buffer's capacity, in bytes.
+    bytes_max: usize,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -28,6 +27,10 @@ struct State {
 }
 
 impl Queue {
+    pub(crate) fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, state: Mutex::default(), changed: Condvar::new() }
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -35,7 +38,7 @@ impl Queue {
     /// Queues an event, or counts it as lost. Non-critical events may use only half of the buffer.
     pub(crate) fn put(&self, event: String, is_critical: bool) {
         let mut state = self.lock();
-        let most = if is_critical { BYTES_MAX } else { BYTES_MAX / 2 };
+        let most = if is_critical { self.bytes_max } else { self.bytes_max / 2 };
         if state.bytes + event.len() > most {
             state.lost += 1;
             return;
@@ -93,17 +96,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chatter_leaves_room_for_errors_and_what_is_lost_is_told() {
-        let queue = Queue::default();
-        let event = "x".repeat(BYTES_MAX / 10);
+    fn errors_have_reserved_space_and_losses_are_reported() {
+        let queue = Queue::new(16 << 20);
+        let event = "x".repeat(queue.bytes_max / 10);
         (0..10).for_each(|_| queue.put(event.clone(), false));
         (0..10).for_each(|_| queue.put(event.clone(), true));
         assert_eq!(queue.lost(), 10);
         assert!(!queue.drained(Duration::ZERO));
-        for endpoint in 0..10 {
+        for batch in 0..10 {
             let (lines, count, lost) = queue.take();
             assert_eq!((lines.len(), count), (event.len() + 1, 1));
-            assert_eq!(lost, if endpoint == 0 { 10 } else { 0 });
+            assert_eq!(lost, if batch == 0 { 10 } else { 0 });
             queue.done(lost, 0);
         }
         assert!(queue.drained(Duration::ZERO));

@@ -9,9 +9,6 @@ use serde_json::json;
 
 use crate::queue::Queue;
 
-/// The connect, read and write timeout. A pipe responds within half of it.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// The initial and the maximum retry backoff.
 const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
@@ -20,39 +17,43 @@ const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_
 pub(crate) struct PipeEndpoint {
     authority: String,
     path: String,
+    /// The connect, read and write timeout.
+    timeout: Duration,
 }
 
 impl PipeEndpoint {
-    pub(crate) fn parse(url: &str) -> Result<Self, String> {
+    pub(crate) fn parse(url: &str, timeout: Duration) -> Result<Self, String> {
+        let invalid = |reason: &str| format!("invalid pipe URL `{url}`: {reason}");
         let rest = url.strip_prefix("http://").ok_or_else(|| {
-            format!("{url}: write http://host:port of a pipe, which may run on this machine")
+            invalid("it must start with http://; TLS is not supported, so run the pipe locally")
         })?;
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let is_plain = |letter: char| letter.is_ascii_graphic();
-        if authority.is_empty() || !rest.chars().all(is_plain) {
-            return Err(format!("{url} is no URL"));
+        if authority.is_empty() || !rest.chars().all(|letter| letter.is_ascii_graphic()) {
+            return Err(invalid("expected http://host[:port][/path]"));
         }
-        let port = if authority.rsplit(']').next().is_some_and(|end| end.contains(':')) {
-            ""
-        } else {
-            ":80"
+        // An IPv6 address has colons inside its brackets.
+        let after_host = authority.rsplit(']').next().unwrap_or_default();
+        let authority = match after_host.rsplit_once(':') {
+            Some((_, port)) if port.parse::<u16>().is_err() => return Err(invalid("invalid port")),
+            Some(_) => authority.to_owned(),
+            None => format!("{authority}:80"),
         };
-        Ok(Self { authority: format!("{authority}{port}"), path: format!("/{path}") })
+        Ok(Self { authority, path: format!("/{path}"), timeout })
     }
 
     /// Posts `body` and returns the HTTP status.
     fn post(&self, body: &str) -> io::Result<u16> {
         let mut error = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
         for address in self.authority.to_socket_addrs()? {
-            let mut stream = match TcpStream::connect_timeout(&address, REQUEST_TIMEOUT) {
+            let mut stream = match TcpStream::connect_timeout(&address, self.timeout) {
                 Ok(stream) => stream,
                 Err(refused) => {
                     error = refused;
                     continue;
                 }
             };
-            stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
-            stream.set_write_timeout(Some(REQUEST_TIMEOUT))?;
+            stream.set_read_timeout(Some(self.timeout))?;
+            stream.set_write_timeout(Some(self.timeout))?;
             let head = format!(
                 "POST {} HTTP/1.1\r\nHost: {}\r\nContent-Type: application/x-ndjson\r\n\
                  Content-Length: {}\r\nConnection: close\r\n\r\n",
@@ -71,7 +72,7 @@ impl PipeEndpoint {
 }
 
 /// Starts the sender thread, which runs until the process exits.
-#[allow(clippy::disallowed_methods, reason = "programs of others have no `env`")]
+#[allow(clippy::disallowed_methods, reason = "applications have no `Env`")]
 pub(crate) fn start(endpoint: PipeEndpoint, queue: Arc<Queue>) -> io::Result<()> {
     let run = move || {
         loop {

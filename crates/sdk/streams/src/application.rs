@@ -5,6 +5,7 @@
 //! several times per second. Processes with the same application ID share the tasks and take over
 //! from failed ones.
 
+mod builder;
 mod changelog_reader;
 mod global;
 mod http;
@@ -15,11 +16,13 @@ mod restore;
 mod settings;
 mod worker;
 
+pub use builder::{InvalidSettings, SettingsBuilder};
 pub use queries::QueryError;
 pub use settings::{GroupProtocol, Settings, Updates};
 
 use crate::data::Data;
 use crate::dsl::{Topology, TopologyError};
+use crate::plan::Plan;
 use crate::state::{Counts, StateError};
 use futures_util::FutureExt as _;
 use keld_client::{Client, ClientError, TransactionError};
@@ -30,6 +33,7 @@ use queries::QueryRouter;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use tokio::sync::{oneshot, watch};
 use worker::Worker;
 
 /// Why an application failed to start or stopped.
@@ -83,23 +87,18 @@ impl From<StateError> for ApplicationError {
 
 /// A running stream processing application, with its own threads.
 ///
-/// ```no_run
-/// use keld_streams::{Application, Settings, Topology};
-///
-/// let topology = Topology::new();
-/// topology.stream::<String, i64>("orders").group_by_key().count("by-customer").to("counts");
-/// let application = Application::start(topology, Settings::new("shop", "localhost:9092")?)?;
-/// let ann: Option<u64> = application.get("by-customer", &"ann".to_owned())?;
-/// application.wait()?;
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
+/// The [crate documentation](crate) has a complete program.
 ///
 /// Dropping it is equivalent to a crash: other instances redo the uncommitted work after the
 /// session timeout. Use [`stop`](Self::stop) for a clean shutdown.
+///
+/// Each method that blocks has an `_async` counterpart for use in a Tokio runtime.
 #[derive(Debug)]
 pub struct Application {
     router: QueryRouter,
     ended: Mutex<mpsc::Receiver<Result<(), ApplicationError>>>,
+    /// Becomes `true` when `ended` has its first entry, so that async callers need not block on it.
+    has_ended: watch::Sender<bool>,
     threads: usize,
     runtime: OsRuntime,
 }
@@ -108,7 +107,25 @@ impl Application {
     /// Creates the missing internal and output topics and starts the processing threads.
     pub fn start(topology: Topology, settings: Settings) -> Result<Self, ApplicationError> {
         let description = topology.describe();
-        let plan = Arc::new(topology.into_plan()?);
+        Self::start_plan(topology.into_plan()?, description, settings)
+    }
+
+    /// Like [`start`](Self::start), without blocking the current Tokio runtime.
+    pub fn start_async(
+        topology: Topology,
+        settings: Settings,
+    ) -> impl Future<Output = Result<Self, ApplicationError>> + Send {
+        let description = topology.describe();
+        let plan = topology.into_plan();
+        unblock(move || Self::start_plan(plan?, description, settings))
+    }
+
+    fn start_plan(
+        plan: Plan,
+        description: String,
+        settings: Settings,
+    ) -> Result<Self, ApplicationError> {
+        let plan = Arc::new(plan);
         let threads = settings.threads.max(1);
         // Extra blocking threads, because state writers spend half their time waiting for the disk.
         let runtime = OsRuntime::start(threads, 4)?;
@@ -130,13 +147,21 @@ impl Application {
             // This is the only place that sets the endpoint.
             process.endpoint.set(opened.ok_or(ApplicationError::Panic)??).ok();
         }
-        let (end, ended) = mpsc::channel();
+        let (results, ended) = mpsc::channel();
+        let has_ended = watch::Sender::new(false);
+        let end = {
+            let has_ended = has_ended.clone();
+            move |result| {
+                // The `Application` may have been dropped.
+                results.send(result).ok();
+                has_ended.send_replace(true);
+            }
+        };
         if !process.layout.plan.globals.is_empty() {
             let (end, process) = (end.clone(), Arc::clone(&process));
             let task = async move {
                 if let Err(error) = global::follow(process, client).await {
-                    // The `Application` may have been dropped.
-                    end.send(Err(error)).ok();
+                    end(Err(error));
                 }
             };
             env.spawn.spawn_on(0, "streams globals", Box::pin(task));
@@ -146,11 +171,11 @@ impl Application {
             let task = async move {
                 // Report immediately, because the other threads may run forever.
                 let ended = AssertUnwindSafe(work).catch_unwind().await;
-                end.send(ended.unwrap_or(Err(ApplicationError::Panic))).ok();
+                end(ended.unwrap_or(Err(ApplicationError::Panic)));
             };
             env.spawn.spawn_on(thread, "streams", Box::pin(task));
         }
-        Ok(Self { router, ended: Mutex::new(ended), threads, runtime })
+        Ok(Self { router, ended: Mutex::new(ended), has_ended, threads, runtime })
     }
 
     /// Blocks until the application ends, which happens only on a fatal error or
@@ -164,6 +189,20 @@ impl Application {
             end?;
         }
         Ok(())
+    }
+
+    /// Like [`wait`](Self::wait), without blocking the current Tokio runtime. Cancel safe, so it
+    /// can wait beside a shutdown signal in `tokio::select!`.
+    pub async fn wait_async(&self) -> Result<(), ApplicationError> {
+        // `self` holds a sender, so the channel cannot close.
+        self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await.ok();
+        // While `self` is borrowed, only an error ends a thread, and `wait` returns it immediately.
+        self.wait()
+    }
+
+    /// Like [`stop`](Self::stop), without blocking the current Tokio runtime.
+    pub async fn stop_async(self) -> Result<(), ApplicationError> {
+        unblock(move || self.stop()).await
     }
 
     /// Commits the work done so far and leaves the group, so that other instances can take over.
@@ -189,7 +228,7 @@ impl Application {
     /// If another instance owns the key, the query is forwarded to it. That instance must have
     /// [`Settings::serve_at`] set.
     pub fn get<K: Data, V: Data>(&self, name: &str, key: &K) -> Result<Option<V>, QueryError> {
-        self.ask(self.router.clone().get_as(name.to_owned(), key.clone()))
+        self.query(self.router.clone().get_as(name.to_owned(), key.clone()))
     }
 
     /// Returns `(window start, value)` for each window of `key` in the windowed store `name`.
@@ -199,7 +238,7 @@ impl Application {
         name: &str,
         key: &K,
     ) -> Result<Vec<(i64, V)>, QueryError> {
-        self.ask(self.router.clone().windows_as(name.to_owned(), key.clone()))
+        self.query(self.router.clone().windows_as(name.to_owned(), key.clone()))
     }
 
     /// Returns up to `count_max` entries of store `name` with keys in `from..=to`, ordered by their
@@ -211,14 +250,66 @@ impl Application {
         count_max: usize,
     ) -> Result<Vec<(K, V)>, QueryError> {
         let keys = (from.clone(), to.clone());
-        self.ask(self.router.clone().range_as(name.to_owned(), keys, count_max))
+        self.query(self.router.clone().range_as(name.to_owned(), keys, count_max))
     }
 
-    fn ask<T: Send + 'static>(
+    /// Like [`get`](Self::get), without blocking the current Tokio runtime.
+    pub async fn get_async<K: Data, V: Data>(
         &self,
-        question: impl Future<Output = Result<T, QueryError>> + Send + 'static,
-    ) -> Result<T, QueryError> {
-        let gone = || QueryError::NotNow("a thread of the application panicked".to_owned());
-        self.runtime.block_on(question).unwrap_or_else(|| Err(gone()))
+        name: &str,
+        key: &K,
+    ) -> Result<Option<V>, QueryError> {
+        self.query_async(self.router.clone().get_as(name.to_owned(), key.clone())).await
     }
+
+    /// Like [`windows`](Self::windows), without blocking the current Tokio runtime.
+    pub async fn windows_async<K: Data, V: Data>(
+        &self,
+        name: &str,
+        key: &K,
+    ) -> Result<Vec<(i64, V)>, QueryError> {
+        self.query_async(self.router.clone().windows_as(name.to_owned(), key.clone())).await
+    }
+
+    /// Like [`range`](Self::range), without blocking the current Tokio runtime.
+    pub async fn range_async<K: Data, V: Data>(
+        &self,
+        name: &str,
+        (from, to): (&K, &K),
+        count_max: usize,
+    ) -> Result<Vec<(K, V)>, QueryError> {
+        let keys = (from.clone(), to.clone());
+        self.query_async(self.router.clone().range_as(name.to_owned(), keys, count_max)).await
+    }
+
+    fn query<T: Send + 'static>(
+        &self,
+        query: impl Future<Output = Result<T, QueryError>> + Send + 'static,
+    ) -> Result<T, QueryError> {
+        self.runtime.block_on(query).unwrap_or_else(|| Err(query_panicked()))
+    }
+
+    async fn query_async<T: Send + 'static>(
+        &self,
+        query: impl Future<Output = Result<T, QueryError>> + Send + 'static,
+    ) -> Result<T, QueryError> {
+        let (done, result) = oneshot::channel();
+        let task = async move {
+            // The caller may have been cancelled.
+            done.send(query.await).ok();
+        };
+        self.router.process.env.spawn.spawn_on(0, "streams query", Box::pin(task));
+        result.await.unwrap_or_else(|_| Err(query_panicked()))
+    }
+}
+
+fn query_panicked() -> QueryError {
+    QueryError::NotNow("a thread of the application panicked".to_owned())
+}
+
+/// Runs blocking `work` on the blocking pool of the current Tokio runtime.
+async fn unblock<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ApplicationError> + Send + 'static,
+) -> Result<T, ApplicationError> {
+    tokio::task::spawn_blocking(work).await.unwrap_or(Err(ApplicationError::Panic))
 }

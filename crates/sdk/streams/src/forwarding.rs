@@ -71,7 +71,7 @@ pub(crate) struct Downstream<S: ?Sized> {
 
 impl<S: ?Sized> fmt::Debug for Downstream<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Outlet").finish_non_exhaustive()
+        f.debug_struct("Downstream").finish_non_exhaustive()
     }
 }
 

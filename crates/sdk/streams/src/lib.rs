@@ -4,6 +4,27 @@
 //! A [`Topology`] defines the sources, operators and sinks. [`TestDriver`] runs it in memory. An
 //! [`Application`] runs it against Keld or Apache Kafka, across any number of processes.
 //!
+//! ```no_run
+//! use keld_streams::{Application, Settings, Topology};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let topology = Topology::new();
+//!     topology.stream::<String, String>("orders").group_by_key().count("orders").to("counts");
+//!
+//!     let settings = Settings::builder("shop", "localhost:9092").threads(2).build()?;
+//!     let application = Application::start_async(topology, settings).await?;
+//!     tokio::select! {
+//!         ended = application.wait_async() => ended?,
+//!         signal = tokio::signal::ctrl_c() => signal?,
+//!     }
+//!     Ok(application.stop_async().await?)
+//! }
+//! ```
+//!
+//! An application processes records on its own threads, so it also works without an async runtime:
+//! see [`Application::start`]. The Kafka client is exported as [`client`].
+//!
 //! ```text
 //! Topology --validated--> Plan --one per partition--> Task: operators and their state stores
 //! Stream, Table, ...                                   ^
@@ -22,7 +43,8 @@ mod task;
 mod window;
 
 pub use application::{
-    Application, ApplicationError, GroupProtocol, QueryError, Settings, UnreadableState, Updates,
+    Application, ApplicationError, GroupProtocol, InvalidSettings, QueryError, Settings,
+    SettingsBuilder, UnreadableState, Updates,
 };
 pub use data::{BadData, Data, Field, Json, Registered};
 pub use driver::{TestDriver, TestTopic};
@@ -34,6 +56,11 @@ pub use forwarding::Record;
 pub use plan::Every;
 pub use state::Counts;
 pub use window::{JoinWindows, Sessions, Window, Windowed, Windows};
+
+pub use keld_client::{
+    self as client, Address, Bytes, ClientConfig, ClientError, InvalidAddress, TransactionError,
+};
+pub use {serde, serde_json};
 
 /// The former name of [`QueryError`].
 #[deprecated(note = "renamed to `QueryError`")]

@@ -80,9 +80,13 @@ pub struct Settings {
 impl Settings {
     /// Creates the default settings for an application ID and a comma-separated `host:port` list.
     pub fn new(application: &str, bootstrap: &str) -> Result<Self, InvalidAddress> {
-        let mut client = ClientConfig::new(parse_addresses(bootstrap)?);
+        Ok(Self::with_addresses(application, parse_addresses(bootstrap)?))
+    }
+
+    pub(super) fn with_addresses(application: &str, bootstrap: Vec<Address>) -> Self {
+        let mut client = ClientConfig::new(bootstrap);
         application.clone_into(&mut client.client_id);
-        Ok(Self {
+        Self {
             application: application.to_owned(),
             client,
             protocol: GroupProtocol::default(),
@@ -99,6 +103,6 @@ impl Settings {
             dead_letters: None,
             keep_late: false,
             ahead_max: Duration::from_secs(24 * 60 * 60),
-        })
+        }
     }
 }

@@ -14,6 +14,7 @@ use keld_env::os::OsRuntime;
 use keld_schemas::json::Json;
 use keld_schemas::{Format, Reference, Schema};
 use keld_transport::https::{Answer, Endpoint, Request};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -236,13 +237,9 @@ async fn ask(env: &Env, url: &str, method: &str, body: &[u8]) -> io::Result<Answ
 
 /// Percent-encodes a subject for use in a URL path.
 fn escaped(subject: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-            char::from(byte).to_string()
-        }
-        _ => format!("%{byte:02X}"),
-    };
-    subject.bytes().map(escape).collect()
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(subject, RESERVED).to_string()
 }
 
 #[cfg(test)]

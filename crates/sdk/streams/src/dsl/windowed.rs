@@ -257,12 +257,12 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
 
 impl<K, V, A> fmt::Debug for WindowOperator<K, V, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Store").field("store", &self.store).finish_non_exhaustive()
+        f.debug_struct("WindowOperator").field("store", &self.store).finish_non_exhaustive()
     }
 }
 
 impl<K, A> fmt::Debug for WindowAggregation<K, A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Place").field("store", &self.store).finish_non_exhaustive()
+        f.debug_struct("WindowAggregation").field("store", &self.store).finish_non_exhaustive()
     }
 }

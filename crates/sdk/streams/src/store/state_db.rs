@@ -114,7 +114,7 @@ pub(crate) struct StateDb {
 
 impl fmt::Debug for StateDb {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shelf").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("StateDb").field("path", &self.path).finish_non_exhaustive()
     }
 }
 
@@ -217,7 +217,7 @@ pub(crate) struct Keyspace {
 
 impl fmt::Debug for Keyspace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Drawer").field("kind", &self.kind).finish_non_exhaustive()
+        f.debug_struct("Keyspace").field("kind", &self.kind).finish_non_exhaustive()
     }
 }
 

@@ -12,4 +12,5 @@ mod shop;
 mod state;
 mod support;
 mod threads;
+mod tokio_runtime;
 mod topologies;

@@ -1,0 +1,44 @@
+//! An application is started, queried and stopped from the user's own Tokio runtime.
+
+use crate::support::{RECORD_TIMEOUT, start_node, topics, write};
+use keld_streams::client::Client;
+use keld_streams::{Application, ApplicationError, Settings, Topology};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+#[tokio::test]
+async fn an_application_runs_beside_a_current_thread_runtime() {
+    let node = start_node();
+    let client = Client::builder(node.bootstrap()).connect().await.expect("a connection");
+    topics(&client, &[("visits", 1)]).await;
+    write(&client, "visits", &[("ann", b"good"), ("ann", b"good")]).await;
+    let start = |name: &str| {
+        let topology = Topology::new();
+        let count = |_: &String, visit: &String, count: &mut u64| {
+            assert_ne!(visit, "bad", "on purpose");
+            *count += 1;
+        };
+        let visits = topology.stream::<String, String>("visits").group_by_key();
+        visits.aggregate("counts", || 0, count);
+        let settings = Settings::builder(name, &node.bootstrap()).in_memory().build();
+        Application::start_async(topology, settings.expect("valid settings"))
+    };
+
+    let application = start("counting").await.expect("it starts");
+    let counted = async {
+        let ann = "ann".to_owned();
+        while !matches!(application.get_async("counts", &ann).await, Ok(Some(2_u64))) {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        ended = application.wait_async() => panic!("it ended early: {ended:?}"),
+        counted = timeout(RECORD_TIMEOUT, counted) => counted.expect("both visits are counted"),
+    }
+    application.stop_async().await.expect("a clean shutdown");
+
+    write(&client, "visits", &[("ann", b"bad")]).await;
+    let application = start("failing").await.expect("it starts");
+    let ended = timeout(RECORD_TIMEOUT, application.wait_async()).await.expect("it ends");
+    assert!(matches!(ended, Err(ApplicationError::Panic)), "{ended:?}");
+}
