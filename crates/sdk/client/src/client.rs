@@ -211,7 +211,7 @@ impl Client {
         let metadata = self.metadata_with(name, create).await?;
         metadata.topics.get(name).cloned().ok_or_else(|| ClientError::Topic {
             topic: name.clone(),
-            reason: "is missing from the broker's answer".to_owned(),
+            reason: "is missing from the broker's response".to_owned(),
         })
     }
 
@@ -238,10 +238,7 @@ impl Client {
                         && (!error.code.is_retriable()
                             || error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) =>
                 {
-                    Err(ClientError::Topic {
-                        topic: name.clone(),
-                        reason: format!("is refused: {error}"),
-                    })
+                    Err(ClientError::topic_rejected(name, error))
                 }
                 Some(error) => Err(ClientError::Api {
                     what: format!("metadata of topic {name}"),
@@ -249,7 +246,7 @@ impl Client {
                 }),
                 None => Err(ClientError::Topic {
                     topic: name.clone(),
-                    reason: "is missing from the broker's answer".to_owned(),
+                    reason: "is missing from the broker's response".to_owned(),
                 }),
             }
         })
@@ -425,7 +422,7 @@ impl Client {
             if clock.monotonic() + pause >= deadline {
                 return Err(error);
             }
-            tracing::debug!(what, %error, attempt, "trying again");
+            tracing::debug!(what, %error, attempt, "retrying");
             last_error = Some(error);
             timer::sleep(clock, pause).await;
         }

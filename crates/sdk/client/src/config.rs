@@ -56,7 +56,7 @@ impl ClientConfig {
 
 /// An address that is not `host:port`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("`{0}` is not an address: write host:port, several with commas between")]
+#[error("`{0}` is not an address: expected host:port, or a comma-separated list of them")]
 pub struct InvalidAddress(String);
 
 /// Converts to the protocol's 32-bit milliseconds, saturating.

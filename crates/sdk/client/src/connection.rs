@@ -40,7 +40,7 @@ impl Connection {
             }
             Err(Elapsed) => {
                 return Err(failed(format!(
-                    "no answer within {} ms",
+                    "timed out after {} ms",
                     config.connect_timeout.as_millis()
                 )));
             }
@@ -126,7 +126,7 @@ fn rejected(broker: &Address, refused: Refused) -> ClientError {
             ClientError::Protocol { broker: broker.to_string(), api: "TLS", reason }
         }
         Refused::Login { code, message } => ClientError::Api {
-            what: format!("login at {broker}"),
+            what: format!("authentication with {broker}"),
             error: ApiError { code, message: Some(message) },
         },
     }

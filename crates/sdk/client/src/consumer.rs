@@ -406,7 +406,7 @@ impl Consumer {
         let clock = Arc::clone(&self.client.env().clock);
         let deadline = clock.monotonic() + timeout;
         if matches!(self.subscription, Subscription::None) {
-            let what = "a consumer reads nothing until it subscribes or is assigned partitions";
+            let what = "the consumer has no topics: call `subscribe` or `assign` before `poll`";
             return Err(ClientError::Misuse(what.to_owned()));
         }
         loop {

@@ -75,7 +75,7 @@ pub enum ClientError {
         after: Duration,
     },
     /// The broker and the client have no version of an API in common.
-    #[error("{broker} does not support {api} in a version this client speaks")]
+    #[error("{broker} does not support {api} in any version that this client implements")]
     Unsupported {
         /// The broker's address.
         broker: String,
@@ -156,7 +156,22 @@ fn without_address<'a>(reason: &'a str, address: &Address) -> &'a str {
     reason.strip_prefix(&*format!("cannot connect to {address}: ")).unwrap_or(reason)
 }
 
+/// The reason of a [`ClientError::Topic`] for a topic that the user may not see.
+const TOPIC_NOT_AUTHORIZED: &str =
+    "is not accessible: the user has no `describe` permission on it (TOPIC_AUTHORIZATION_FAILED)";
+
 impl ClientError {
+    /// The error for a topic whose metadata the broker rejected with `error`.
+    pub(crate) fn topic_rejected(topic: &TopicName, error: &ApiError) -> Self {
+        let reason = match error.code {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => format!("does not exist ({error})"),
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => TOPIC_NOT_AUTHORIZED.to_owned(),
+            ErrorCode::INVALID_TOPIC_EXCEPTION => format!("has an invalid name ({error})"),
+            _ => format!("is not available ({error})"),
+        };
+        Self::Topic { topic: topic.clone(), reason }
+    }
+
     /// The error for a record whose produce outcome is unknown and whose retry could duplicate it.
     pub(crate) fn may_be_written(partition: &TopicPartition, last_error: String) -> Self {
         let what = format!("a record for {partition} may or may not have been written");
@@ -224,23 +239,28 @@ impl ClientError {
     /// Returns a hint for resolving the error, if there is one.
     pub fn advice(&self) -> Option<&'static str> {
         match self {
-            Self::Connect { .. } | Self::Bootstrap { .. } => {
-                Some("check that a broker listens there and that the address is one it advertises")
-            }
+            Self::Connect { .. } | Self::Bootstrap { .. } => Some(
+                "check that the broker is running, and that its `advertised.listeners` are reachable from here",
+            ),
             Self::Disconnected { .. } => Some("check the broker's log; it may have been stopped"),
-            Self::Timeout { .. } => Some("check that the broker is alive, or allow more time"),
-            Self::Unsupported { .. } => Some("use a newer broker"),
+            Self::Timeout { .. } => {
+                Some("check that the broker is running and reachable, or increase the timeout")
+            }
+            Self::Unsupported { .. } => Some("upgrade the broker, or enable the feature on it"),
             Self::Api { error, .. } => error.advice(),
             Self::NoOffset { .. } => {
                 Some("commit an offset, seek, or set `auto.offset.reset` to earliest or latest")
+            }
+            Self::Topic { reason, .. } if reason == TOPIC_NOT_AUTHORIZED => {
+                advice(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
             }
             Self::Topic { .. } => Some("create the topic, or check its name"),
             Self::Delivery { .. } => {
                 Some("check that the partition has a leader and enough in-sync replicas")
             }
-            Self::Protocol { api: "TLS", .. } => {
-                Some("look at security.protocol and the ssl.* settings, here and at the broker")
-            }
+            Self::Protocol { api: "TLS", .. } => Some(
+                "check `security.protocol` and the `ssl.*` settings of the client and the broker",
+            ),
             Self::Protocol { .. }
             | Self::Record { .. }
             | Self::Records { .. }
@@ -255,32 +275,48 @@ fn advice(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Some("create the topic, or check its name"),
         ErrorCode::TOPIC_ALREADY_EXISTS => Some("choose another name, or alter the topic"),
         ErrorCode::INVALID_REPLICATION_FACTOR => {
-            Some("ask for no more replicas than there are brokers")
+            Some("use a replication factor no higher than the number of brokers")
         }
         ErrorCode::MESSAGE_TOO_LARGE => {
             Some("raise the topic's `max.message.bytes` or send smaller records")
         }
-        ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND => {
-            Some("bring replicas back, or lower `min.insync.replicas`")
-        }
+        ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND => Some(
+            "restart the brokers whose replicas are out of sync, or lower `min.insync.replicas`",
+        ),
         ErrorCode::NON_EMPTY_GROUP => Some("stop the group's consumers first"),
         ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC => {
             Some("stop the group's consumers of the topic first")
         }
         ErrorCode::GROUP_ID_NOT_FOUND => Some("check the group's name"),
-        ErrorCode::INVALID_RECORD => {
-            Some("a compacted topic needs keys; otherwise the client wrote a bad batch")
-        }
+        ErrorCode::INVALID_RECORD => Some(
+            "check that records for a compacted topic have keys, and that they match the topic's schema if it has one",
+        ),
         ErrorCode::INVALID_TIMESTAMP => {
             Some("check the clock, or the topic's `message.timestamp.*` settings")
         }
         ErrorCode::SASL_AUTHENTICATION_FAILED | ErrorCode::UNSUPPORTED_SASL_MECHANISM => {
-            Some("check sasl.mechanism and sasl.jaas.config")
+            Some("check `sasl.mechanism`, and the user name and password in `sasl.jaas.config`")
         }
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED
-        | ErrorCode::GROUP_AUTHORIZATION_FAILED
-        | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-        | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Some("ask for the missing permission"),
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => Some(
+            "grant the user an ACL on the topic, such as `read` to consume or `write` to produce: \
+             see `keld acl --help`",
+        ),
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => Some(
+            "grant the user an ACL on the group, such as `read` to consume: see `keld acl --help`",
+        ),
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => {
+            Some("grant the user a `write` ACL on the transactional ID: see `keld acl --help`")
+        }
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => Some(
+            "grant the user an ACL on the cluster, such as `describe` or `alter`: see \
+             `keld acl --help`",
+        ),
+        ErrorCode::UNRELEASED_INSTANCE_ID | ErrorCode::FENCED_INSTANCE_ID => {
+            Some("give each running consumer its own `group.instance.id`")
+        }
+        ErrorCode::UNSUPPORTED_ASSIGNOR => {
+            Some("choose an assignor from the broker's `group.consumer.assignors`")
+        }
         ErrorCode::SECURITY_DISABLED => Some("set `authorizer.class.name` on every node"),
         _ => None,
     }

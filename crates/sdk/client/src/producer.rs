@@ -245,7 +245,7 @@ impl Producer {
             return Err(ClientError::Record {
                 topic: record.topic,
                 reason: format!(
-                    "it takes up to {size} bytes, more than `max.request.size` {} or `buffer.memory` {}",
+                    "its size of up to {size} bytes exceeds `max.request.size` {} or `buffer.memory` {}",
                     shared.config.request_bytes_max, shared.config.buffer_bytes
                 ),
             });
@@ -269,7 +269,7 @@ impl Producer {
         };
         timer::until(clock, deadline, put).await.unwrap_or_else(|timer::Elapsed| {
             Err(ClientError::Timeout {
-                what: "waiting for the topic's metadata or for memory".to_owned(),
+                what: "waiting for the topic's metadata or for buffer memory".to_owned(),
                 after: shared.config.block_max,
             })
         })

@@ -135,7 +135,7 @@ impl Schemas {
     /// Decodes a wire-format value to JSON text and returns it with its schema.
     pub async fn decode(&mut self, value: &[u8]) -> Result<(String, Arc<Schema>), SchemaFault> {
         let framed = value.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
-        let reason = "the value does not begin with a 0 and the id of a schema";
+        let reason = "the value does not start with the magic byte 0 and a schema ID";
         let (id, payload) = framed.ok_or_else(|| SchemaFault::Value(reason.to_owned()))?;
         let id = i32::from_be_bytes(*id);
         let refused = |error| SchemaFault::Value(format!("schema {id}: {error}"));
@@ -144,7 +144,7 @@ impl Schemas {
             Schema::Avro(schema) => schema.read(payload).map_err(refused)?.to_text(),
             Schema::Json(_) => String::from_utf8_lossy(payload).into_owned(),
             Schema::Protobuf(schema) => {
-                let reason = "the indexes of the message are broken";
+                let reason = "the Protobuf message indexes are invalid";
                 let (indexes, payload) = message_indexes(payload)
                     .ok_or_else(|| SchemaFault::Value(reason.to_owned()))?;
                 schema.read(&indexes, payload).map_err(refused)?.to_text()

@@ -110,7 +110,7 @@ impl ShareConsumer {
     /// `share.record.lock.duration.ms` elapses.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ShareRecord>, ClientError> {
         if self.topics.is_empty() {
-            let what = "a share consumer reads nothing until it subscribes to topics";
+            let what = "the share consumer has no topics: call `subscribe` before `poll`";
             return Err(ClientError::Misuse(what.to_owned()));
         }
         self.accept_open();
@@ -326,7 +326,7 @@ impl ShareConsumer {
                     Err(ClientError::Api { what, error: ApiError { code, message } })
                 }
                 _passing => {
-                    tracing::debug!(%broker, %code, "share session begins anew");
+                    tracing::debug!(%broker, %code, "recreating the share session");
                     Ok(())
                 }
             };
@@ -427,7 +427,7 @@ impl ShareConsumer {
     fn record_ack_result(&mut self, place: TopicIdPartition, code: ErrorCode) {
         let Some(partition) = self.named(place) else { return };
         if !code.is_none() {
-            tracing::debug!(%partition, %code, "what became of records was not taken");
+            tracing::debug!(%partition, %code, "the broker rejected acknowledgements");
         }
         let known = self.ack_results.entry(partition).or_insert(Ok(()));
         if known.is_ok() {

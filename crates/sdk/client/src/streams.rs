@@ -146,7 +146,7 @@ impl StreamsMember {
         let state = self.shared.state();
         if state.is_lost || state.epoch <= 0 {
             let what = format!("committing offsets of group {}", self.shared.config.group);
-            let message = Some("this process is no member of it".to_owned());
+            let message = Some("this instance is not a member of the group".to_owned());
             let error = ApiError { code: ErrorCode::UNKNOWN_MEMBER_ID, message };
             return Err(ClientError::Api { what, error });
         }

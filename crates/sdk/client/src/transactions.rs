@@ -136,7 +136,7 @@ impl TransactionalProducer {
             Phase::Idle => {}
             Phase::Failed(error) => return Err(error.clone()),
             Phase::Open | Phase::Ending(_) | Phase::Renewing(_) => {
-                return misuse("the transaction before has to be committed or aborted first");
+                return misuse("a transaction is already open: commit or abort it first");
             }
         }
         *self.open() = OpenTransaction::default();
@@ -291,7 +291,7 @@ impl TransactionalProducer {
                 // The coordinator has nothing to abort for this producer. A new epoch resets both
                 // sides.
                 Err(TransactionError::Abortable(error)) => {
-                    tracing::debug!(%error, "the transaction is not known");
+                    tracing::debug!(%error, "the coordinator does not know the transaction");
                     is_unknown = true;
                 }
                 Err(error) => return Err(self.fail_if_fatal(error)),
@@ -308,7 +308,7 @@ impl TransactionalProducer {
     fn check_open(&self) -> Result<(), TransactionError> {
         match &self.phase {
             Phase::Open => self.failure().map_or(Ok(()), Err),
-            Phase::Idle => misuse("no transaction is open: begin one"),
+            Phase::Idle => misuse("no transaction is open: call `begin` first"),
             Phase::Ending(_) | Phase::Renewing(_) => misuse("the transaction is ending"),
             Phase::Failed(error) => Err(error.clone()),
         }

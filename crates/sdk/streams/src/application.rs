@@ -57,20 +57,20 @@ pub enum ApplicationError {
     #[error(transparent)]
     State(#[from] UnreadableState),
     /// The state directory is unusable. Free disk space or change [`Settings::directory`].
-    #[error("no state can be kept in the directory: {0}")]
+    #[error("the state directory is unusable: {0}")]
     Directory(String),
     /// The HTTP server cannot listen on [`Settings::serve_at`].
     #[error("{0}")]
     Listen(String),
     /// A transaction was aborted more than 30 times in a row.
-    #[error("the same transaction was aborted again and again: {0}")]
+    #[error("the same transaction was aborted repeatedly: {0}")]
     Stuck(String),
     /// The operating system could not start the threads.
     #[error("cannot start threads: {0}")]
     Threads(#[from] std::io::Error),
     /// A user function of a stateful operator or a table panicked. Its transaction is not
     /// committed.
-    #[error("a thread of the application panicked; its last words are on standard error")]
+    #[error("a thread of the application panicked; see standard error for the panic message")]
     Panic,
 }
 

@@ -62,13 +62,13 @@ pub trait Data: Clone + Send + Sync + 'static {
     /// The inverse of [`to_json`](Self::to_json).
     fn of_json(json: &Value) -> Result<Self, BadData> {
         let bytes = json.as_str().and_then(from_hex);
-        let bytes = bytes.ok_or_else(|| BadData::new("it is no text of hexadecimal digits"))?;
+        let bytes = bytes.ok_or_else(|| BadData::new("expected a hexadecimal string"))?;
         Self::read(&bytes)
     }
 
     /// Returns the value that null deserializes to. The default is an error.
     fn of_null() -> Result<Self, BadData> {
-        Err(BadData::new("it is null, and its type has no null: read it as an `Option`"))
+        Err(BadData::new("unexpected null: declare the type as an `Option`"))
     }
 }
 
@@ -185,7 +185,8 @@ impl Data for String {
 
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
         let text = std::str::from_utf8(bytes);
-        text.map(str::to_owned).map_err(|error| BadData::new(format_args!("no text: {error}")))
+        text.map(str::to_owned)
+            .map_err(|error| BadData::new(format_args!("invalid string: {error}")))
     }
 
     fn to_json(&self) -> Result<Value, BadData> {
@@ -193,7 +194,7 @@ impl Data for String {
     }
 
     fn of_json(json: &Value) -> Result<Self, BadData> {
-        json.as_str().map(str::to_owned).ok_or_else(|| BadData::new("it is no text"))
+        json.as_str().map(str::to_owned).ok_or_else(|| BadData::new("expected a string"))
     }
 }
 
@@ -243,7 +244,7 @@ macro_rules! numbers {
                 let whole = bytes.try_into().map_err(|_| {
                     let (wanted, found) = (size_of::<Self>(), bytes.len());
                     let name = stringify!($number);
-                    BadData::new(format_args!("{found} bytes, and a number of type {name} has {wanted}"))
+                    BadData::new(format_args!("expected {wanted} bytes for {name}, but found {found}"))
                 })?;
                 Ok(Self::from_be_bytes(whole))
             }
@@ -281,7 +282,7 @@ impl<A: Data, B: Data> Data for (A, B) {
     fn of_json(json: &Value) -> Result<Self, BadData> {
         match json.as_array().map(Vec::as_slice) {
             Some([first, second]) => Ok((A::of_json(first)?, B::of_json(second)?)),
-            _ => Err(BadData::new("it is no list of two")),
+            _ => Err(BadData::new("expected an array of two elements")),
         }
     }
 }
@@ -308,7 +309,7 @@ impl<T: Data> Data for Vec<T> {
     }
 
     fn of_json(json: &Value) -> Result<Self, BadData> {
-        let parts = json.as_array().ok_or_else(|| BadData::new("it is no list"))?;
+        let parts = json.as_array().ok_or_else(|| BadData::new("expected an array"))?;
         parts.iter().map(T::of_json).collect()
     }
 }
@@ -326,7 +327,7 @@ fn read_part(bytes: &[u8]) -> Result<(&[u8], &[u8]), BadData> {
     let parts = bytes.split_first_chunk::<4>().and_then(|(length, rest)| {
         rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
     });
-    parts.ok_or_else(|| BadData::new("it ends within one of its parts"))
+    parts.ok_or_else(|| BadData::new("the data is truncated"))
 }
 
 #[cfg(test)]
@@ -385,9 +386,11 @@ mod tests {
     #[test]
     fn what_does_not_fit_is_told() {
         let told = |error: BadData| error.to_string();
-        assert_eq!(told(i64::read(b"abc").unwrap_err()), "3 bytes, and a number of type i64 has 8");
-        assert!(told(String::read(b"\xff").unwrap_err()).contains("no text"));
-        assert!(told(String::of_field(None).unwrap_err()).contains("read it as an `Option`"));
+        assert_eq!(told(i64::read(b"abc").unwrap_err()), "expected 8 bytes for i64, but found 3");
+        assert!(told(String::read(b"\xff").unwrap_err()).contains("invalid string"));
+        assert!(
+            told(String::of_field(None).unwrap_err()).contains("declare the type as an `Option`")
+        );
         assert_eq!(Option::<String>::of_field(None), Ok(None));
         assert_eq!(<()>::of_field(None), Ok(()));
     }

@@ -85,10 +85,11 @@ impl TestDriver {
     /// If there is no such store, or its types differ from `K` and `V`.
     pub fn state<K: Data, V: Data>(&mut self, name: &str, key: &K) -> Option<V> {
         let place = self.plan.stores.iter().position(|store| store.name == name);
-        let store = StoreId(place.unwrap_or_else(|| panic!("no step keeps a state as `{name}`")));
+        let store =
+            StoreId(place.unwrap_or_else(|| panic!("the topology has no state store `{name}`")));
         let state = self.task.state_mut();
         let key =
-            state.raw(key).unwrap_or_else(|error| panic!("the key cannot be written: {error}"));
+            state.raw(key).unwrap_or_else(|error| panic!("cannot serialize the key: {error}"));
         let found = state.get(store, &key);
         found.unwrap_or_else(|error| unreadable(&error)).map(|(_, value)| value)
     }
@@ -166,7 +167,9 @@ fn unreadable(error: &StateError) -> ! {
 
 /// Unwraps a key or value, panicking if the test's type does not match the topic's.
 fn fitting<T>(field: Result<T, BadData>, topic: &Topic) -> T {
-    field.unwrap_or_else(|error| panic!("the types of a record of {topic} do not fit: {error}"))
+    field.unwrap_or_else(|error| {
+        panic!("a record of {topic} does not match the requested types: {error}")
+    })
 }
 
 /// A topic of a [`TestDriver`].

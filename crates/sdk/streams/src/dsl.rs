@@ -33,7 +33,7 @@ use std::time::Duration;
 
 /// The problems that make a topology invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the topology cannot run: {}", .problems.join("; "))]
+#[error("invalid topology: {}", .problems.join("; "))]
 pub struct TopologyError {
     problems: Vec<String>,
 }
@@ -105,9 +105,10 @@ impl Topology {
             read: Arc::new(move |state| {
                 let Some(source) = &state.source else { return Ok(()) };
                 let key = K::of_field(source.key.as_deref());
-                let key = key.map_err(|bad: BadData| bad.within("its key does not fit"))?;
+                let key = key.map_err(|bad: BadData| bad.within("cannot deserialize the key"))?;
                 let value = V::of_field(source.value.as_deref());
-                let value = value.map_err(|bad: BadData| bad.within("its value does not fit"))?;
+                let value =
+                    value.map_err(|bad: BadData| bad.within("cannot deserialize the value"))?;
                 let timestamp = source.timestamp;
                 next.send(state, Record { key: &key, value: &value, timestamp })
             }),

@@ -212,7 +212,7 @@ impl Plan {
         let is_taken = self.stores.iter().any(|other| other.name == *name);
         if is_taken {
             self.problems.push(format!(
-                "two steps keep their state as `{name}`: give each a name of its own"
+                "two operators use the state store name `{name}`: give each a unique name"
             ));
         }
         if let Log::Changelog = store.log {
@@ -232,7 +232,7 @@ impl Plan {
         let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         if name.is_empty() || !name.bytes().all(is_good) {
             self.problems.push(format!(
-                "`{name}` cannot name a step: write letters, digits, `.`, `_` and `-`"
+                "`{name}` is not a valid operator name: use letters, digits, `.`, `_` and `-`"
             ));
         }
     }
@@ -240,7 +240,7 @@ impl Plan {
     /// Applies TTLs and runs the checks that need the complete topology.
     pub(crate) fn finish(&mut self) {
         if self.readers.is_empty() {
-            self.problems.push("it reads nothing: begin with `stream` or `table`".to_owned());
+            self.problems.push("it has no source: begin with `stream` or `table`".to_owned());
         }
         for (name, lifetime) in &self.lifetimes {
             let store = self.stores.iter_mut().find(|store| store.name == *name);
@@ -249,17 +249,17 @@ impl Plan {
                     *kept = Some(*lifetime);
                     continue;
                 }
-                Some(_) => "its windows end with their grace already",
-                None => "no step keeps a state of this name",
+                Some(_) => "its windows already expire after their grace period",
+                None => "the topology has no state store of this name",
             };
-            self.problems.push(format!("`{name}` cannot be given a lifetime: {problem}"));
+            self.problems.push(format!("cannot set an expiry for `{name}`: {problem}"));
         }
         let read = self.readers.iter().map(|reader| &reader.topic);
         let read: BTreeSet<&Topic> = read.collect();
         for global in &self.globals {
             if read.contains(&Topic::External(global.topic.clone())) {
                 self.problems.push(format!(
-                    "topic {0} is a global table and is read by its partitions, too: choose one",
+                    "topic {0} is read both as a global table and as a stream or table: choose one",
                     global.topic
                 ));
             }

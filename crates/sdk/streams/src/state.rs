@@ -50,7 +50,7 @@ impl From<StateError> for Failure {
 pub(crate) enum StateError {
     /// The stored value does not match the type in the topology.
     #[error(
-        "the state of `{store}` cannot be read: {reason}; if its type has changed, give the step another name"
+        "the state of `{store}` cannot be read: {reason}; if its type has changed, rename the operator"
     )]
     Type { store: String, reason: BadData },
     /// The local files are corrupt. The store can be restored from the cluster.
@@ -272,7 +272,7 @@ impl State {
     pub(crate) fn drop_late(&mut self) {
         self.counts.late += 1;
         if self.config.keeps_late && !std::mem::replace(&mut self.is_late, true) {
-            self.write_dead_letter("it came after its window had closed");
+            self.write_dead_letter("the record arrived after its window closed");
         }
     }
 
@@ -281,10 +281,10 @@ impl State {
         self.counts.dead += 1;
         match &self.source {
             Some(Source { topic, partition, offset, .. }) => {
-                tracing::warn!(%topic, partition, offset, reason, "a record becomes a dead letter");
+                tracing::warn!(%topic, partition, offset, reason, "sending a record to the dead-letter topic");
                 self.write_dead_letter(reason);
             }
-            None => tracing::warn!(reason, "a step failed while time passed"),
+            None => tracing::warn!(reason, "an operator failed in a timer callback"),
         }
     }
 

@@ -351,7 +351,7 @@ impl Store {
     /// Returns the entries with timestamps in `from..=to`, ordered by timestamp and then key.
     /// Requires `StoreOptions::is_timed`.
     pub(crate) fn between(&mut self, from: i64, to: i64) -> Vec<(Raw, Entry)> {
-        debug_assert!(self.shape.is_timed, "it may have left entries to the disk");
+        debug_assert!(self.shape.is_timed, "entries may have spilled to disk");
         let mut found = Vec::new();
         if from > to {
             return found;
@@ -498,7 +498,7 @@ impl Store {
         afterwards: AfterSave,
     ) -> Option<(Keyspace, Changes, [i64; 3])> {
         let keyspace = self.keyspace.clone()?;
-        debug_assert!(self.changed.is_empty(), "only what is committed goes to the disk");
+        debug_assert!(self.changed.is_empty(), "only committed changes are written to disk");
         let Counters { latest, seen, number } = self.counters;
         let counters = [latest, seen, i64::from(number)];
         if !self.run.is_empty() {

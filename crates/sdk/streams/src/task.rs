@@ -57,10 +57,12 @@ impl Task {
     /// Returns the reason to dead-letter a record with this timestamp, if there is one.
     pub(crate) fn timestamp_error(&self, timestamp: i64, wall_ms: i64) -> Option<String> {
         if !(0..=TIMESTAMP_MAX).contains(&timestamp) {
-            return Some(format!("its timestamp is {timestamp}, which is no time since 1970"));
+            return Some(format!("the record timestamp {timestamp} is negative"));
         }
         let is_ahead = timestamp.saturating_sub(wall_ms) > self.ahead_max;
-        is_ahead.then(|| format!("its timestamp {timestamp} is far ahead of the clock"))
+        is_ahead.then(|| {
+            format!("the record timestamp {timestamp} is more than `ahead_max` ahead of the clock")
+        })
     }
 
     /// Processes a record through the source nodes `readers`.

@@ -35,7 +35,7 @@ impl<K: Data> Data for Windowed<K> {
     }
 
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
-        let cut = || BadData::new("it is too short for a key and its window");
+        let cut = || BadData::new("the windowed key is truncated");
         let (rest, start) = bytes.split_last_chunk::<8>().ok_or_else(cut)?;
         let (key, end) = rest.split_last_chunk::<8>().ok_or_else(cut)?;
         let window = Window { start: i64::from_be_bytes(*start), end: i64::from_be_bytes(*end) };

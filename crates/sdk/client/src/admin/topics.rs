@@ -213,7 +213,7 @@ impl Admin {
         let response = self.client.call_any(request).await?;
         let result = response.results.first().ok_or_else(|| ClientError::Topic {
             topic: topic.clone(),
-            reason: "is missing from the broker's answer".to_owned(),
+            reason: "is missing from the broker's response".to_owned(),
         })?;
         Ok(ApiError::check(result.error_code, text(result.error_message.as_ref()).as_deref()))
     }

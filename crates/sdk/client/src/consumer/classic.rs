@@ -350,7 +350,7 @@ async fn join(
             Some(_) | None if error.is_retriable() => {}
             Some(_) | None => return Err(error),
         }
-        tracing::debug!(group = %shared.id, %error, "joining again");
+        tracing::debug!(group = %shared.id, %error, "retrying the join");
         attempt += 1;
         shared.pause(attempt).await;
     }
@@ -504,8 +504,8 @@ async fn heartbeats(shared: Arc<Shared>) {
             (request, membership.last_poll)
         };
         if clock.monotonic().saturating_sub(last_poll) > shared.poll_interval_max {
-            tracing::warn!(group = %shared.id, "not polled for max.poll.interval.ms: leaving");
-            if let Err(error) = leave(&shared, "not polled for max.poll.interval.ms").await {
+            tracing::warn!(group = %shared.id, "leaving the group: the time between polls exceeded max.poll.interval.ms");
+            if let Err(error) = leave(&shared, "max.poll.interval.ms was exceeded").await {
                 tracing::debug!(%error, "leaving failed");
             }
             shared.evict(true);

@@ -244,11 +244,11 @@ impl Consumer {
         match data.error_code {
             ErrorCode::NONE => {}
             ErrorCode::OFFSET_OUT_OF_RANGE => {
-                tracing::warn!(%partition, "the position is out of range and is reset");
+                tracing::warn!(%partition, "fetch offset is out of range; applying auto.offset.reset");
                 return self.reset(&partition);
             }
             code if code.is_retriable() => {
-                tracing::debug!(%partition, %code, "fetch refused");
+                tracing::debug!(%partition, %code, "fetch rejected");
                 self.schedule_metadata_refresh();
                 return Ok(());
             }

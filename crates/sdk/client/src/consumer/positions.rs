@@ -22,7 +22,7 @@ impl Consumer {
         let positions = self.positions(of);
         let Some(group) = self.group.as_ref().filter(|_| !positions.is_empty()) else { return };
         if let Err(error) = group.commit(&positions, self.committer()).await {
-            tracing::warn!(group = %group.id(), %error, "offsets were not committed");
+            tracing::warn!(group = %group.id(), %error, "auto-commit failed");
         }
     }
 

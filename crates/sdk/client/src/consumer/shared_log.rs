@@ -354,7 +354,7 @@ impl SharedLog {
     fn silent(&self, leader: BrokerId) -> ClientError {
         ClientError::Disconnected {
             broker: format!("broker {leader}"),
-            reason: format!("its answer does not speak of {}", self.partition),
+            reason: format!("the response omits partition {}", self.partition),
         }
     }
 }

@@ -73,7 +73,7 @@ impl DeliveryResult {
                     if let Some(message) = record_errors.get(&place) {
                         error.message = Some(message.clone());
                     } else if !record_errors.is_empty() {
-                        let others = "other records of the same batch were refused";
+                        let others = "the broker rejected other records of the same batch";
                         error.message = Some(others.to_owned());
                     }
                 }

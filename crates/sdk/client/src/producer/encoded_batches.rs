@@ -42,7 +42,7 @@ impl Producer {
         if size > shared.config.buffer_bytes {
             let buffer = shared.config.buffer_bytes;
             return Err(refused(format!(
-                "a batch takes {size} bytes, more than `buffer.memory` {buffer}"
+                "the batch of {size} bytes exceeds `buffer.memory` {buffer}"
             )));
         }
         if shared.client.metadata().partition(&partition.topic, partition.partition).is_none() {

@@ -147,7 +147,7 @@ impl Sender {
             Err(error) => error,
         };
         if error.is_retriable() {
-            tracing::debug!(%error, "no producer id yet");
+            tracing::debug!(%error, "requesting a producer ID failed");
             let pause = self.shared.client.config().retry_backoff;
             timer::sleep(&*self.shared.client.env().clock, pause).await;
         } else {
@@ -270,14 +270,14 @@ impl Sender {
                 Ok(Some(_)) => outcomes.remove(&partition).unwrap_or_else(|| {
                     Outcome::Lost(ClientError::Disconnected {
                         broker: format!("broker {broker}"),
-                        reason: format!("its answer does not speak of {partition}"),
+                        reason: format!("the response omits partition {partition}"),
                     })
                 }),
                 Ok(None) => Outcome::Written { base_offset: Offset::NONE, log_append_time: None },
                 Err(error) => Outcome::Lost(error.clone()),
             };
             if let Outcome::Refused { error, .. } = &outcome {
-                tracing::debug!(%partition, %error, attempts = batch.attempts(), "batch refused");
+                tracing::debug!(%partition, %error, attempts = batch.attempts(), "batch rejected");
             }
             let retry_at = now + self.shared.client.config().backoff(batch.attempts());
             let advice = self.shared.accumulator().finish(&partition, batch, outcome, retry_at);
@@ -305,7 +305,7 @@ impl Sender {
         let pause = client.config().retry_backoff;
         let create = self.shared.config.create_topics;
         if let Err(error) = client.refresh(Topics::These(topics.clone()), create).await {
-            tracing::debug!(%error, "no metadata");
+            tracing::debug!(%error, "metadata refresh failed");
         }
         let metadata = client.metadata();
         let is_settled = topics.iter().all(|topic| {

@@ -11,13 +11,13 @@ pub enum TransactionError {
     #[error("this producer was fenced: {0}")]
     Fenced(ClientError),
     /// The producer is unusable. Drop it and, if appropriate, create a new one.
-    #[error("this producer cannot go on: {0}")]
+    #[error("this producer failed permanently: {0}")]
     Fatal(ClientError),
     /// The transaction cannot be committed. Abort it, then begin the next one.
-    #[error("the transaction has to be aborted: {0}")]
+    #[error("the transaction must be aborted: {0}")]
     Abortable(ClientError),
     /// The outcome of the call is unknown. Repeat the same call.
-    #[error("nobody has answered; the same call may be made again: {0}")]
+    #[error("the outcome is unknown, so repeat the call: {0}")]
     Unanswered(ClientError),
     /// The call is not valid in the producer's current state, which is unchanged.
     #[error("{0}")]

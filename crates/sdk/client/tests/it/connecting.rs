@@ -49,7 +49,7 @@ fn a_missing_broker_and_a_missing_topic_are_named() {
         .expect("ends");
     assert!(nobody.to_string().contains("nobody:9092"), "{nobody}");
     assert!(nobody.advice().is_some());
-    assert_eq!(topic.to_string(), "topic missing is refused: UNKNOWN_TOPIC_OR_PARTITION");
+    assert_eq!(topic.to_string(), "topic missing does not exist (UNKNOWN_TOPIC_OR_PARTITION)");
 }
 
 /// A listener that replies to each connection's first bytes with `answer`, or never if `None`.

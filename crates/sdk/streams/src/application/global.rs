@@ -45,7 +45,7 @@ pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), 
                         if process.is_stopping() {
                             return Ok(());
                         }
-                        tracing::warn!(%error, "a global table waits");
+                        tracing::warn!(%error, "reading a global table failed; retrying");
                         let pause = process.settings.client.retry_backoff;
                         timer::sleep(&*process.env.clock, pause).await;
                     }
@@ -73,7 +73,7 @@ fn take(
         && !(process.layout.plan.globals[id.0].types.fit)(key, value)?
     {
         let (partition, offset) = (&record.partition, record.offset);
-        tracing::warn!(%partition, %offset, "a row of a global table cannot be read");
+        tracing::warn!(%partition, %offset, "cannot deserialize a record of a global table");
         return Ok(());
     }
     process.globals.lock(*id).restore(key, value.map(|value| (record.timestamp, &value[..])));

@@ -48,7 +48,7 @@ pub(super) async fn open(router: QueryRouter, at: &Address) -> Result<String, Ap
     let host_port = HostPort { host: at.host.clone(), port: at.port };
     let listeners = vec![HttpListener { at: host_port, ssl: None }];
     let config = HttpConfig { listeners, explicit: true };
-    let site = Site { name: "answers about the state", option: "serve_at", routes };
+    let site = Site { name: "interactive queries", option: "serve_at", routes };
     let listening = serve(&env, &config, site).await;
     let listening = listening.map_err(|error| ApplicationError::Listen(error.to_string()))?;
     let port = listening.first().map_or(at.port, std::net::SocketAddr::port);
@@ -107,7 +107,7 @@ async fn one(
     match router.get(kept, &key).await? {
         Some(value) => Ok(Json((types.value)(&value)?).into_response()),
         None => {
-            let what = format!("`{name}` has nothing for `{text}`\n");
+            let what = format!("state store `{name}` has no key `{text}`\n");
             Ok((StatusCode::NOT_FOUND, what).into_response())
         }
     }
@@ -122,7 +122,10 @@ fn rows(types: Types, found: Vec<QueryRow>) -> Result<Value, BadData> {
 
 fn count_of(asked: &BTreeMap<String, String>) -> Result<usize, BadData> {
     let count = asked.get("count").map(|count| count.parse::<usize>());
-    count.transpose().map_err(|_| BadData::new("`count` is no number")).map(|it| it.unwrap_or(100))
+    count
+        .transpose()
+        .map_err(|_| BadData::new("`count` must be a non-negative integer"))
+        .map(|it| it.unwrap_or(100))
 }
 
 async fn range(
@@ -151,7 +154,7 @@ async fn task(
     let place = place.ok_or_else(|| QueryError::Unknown(store.0.to_string()))?;
     let bytes = |name: &str| {
         let bytes = asked.get(name).and_then(|text| from_hex(text));
-        bytes.ok_or_else(|| BadData::new(format_args!("`{name}` is missing or no bytes")))
+        bytes.ok_or_else(|| BadData::new(format_args!("`{name}` is missing or is not hexadecimal")))
     };
     let wanted = match bytes("key") {
         Ok(key) => KeySelection::Key(key),
@@ -161,7 +164,8 @@ async fn task(
         }
     };
     let found = router.ask_here(TaskId { place, partition }, store, wanted).await;
-    let found = found.ok_or_else(|| QueryError::NotNow("the task is not here".to_owned()))?;
+    let found = found
+        .ok_or_else(|| QueryError::NotNow("the task is not running on this instance".to_owned()))?;
     let row = |found: QueryRow| (to_hex(&found.key), to_hex(&found.value));
     Ok(Json(found.into_iter().map(row).collect()))
 }
@@ -177,8 +181,8 @@ async fn metrics(State(router): State<QueryRouter>) -> Response {
     let mut text = String::new();
     for (name, help, value) in [
         ("read", "Records read from topics", counts.read),
-        ("late", "Records that came after their window had closed", counts.late),
-        ("dead", "Records that became dead letters", counts.dead),
+        ("late", "Records that arrived after their window closed", counts.late),
+        ("dead", "Records sent to the dead-letter topic", counts.dead),
     ] {
         // Writing to a `String` cannot fail.
         let _ = write!(
@@ -187,7 +191,7 @@ async fn metrics(State(router): State<QueryRouter>) -> Response {
              keld_streams_{name}_records_total {value}\n"
         );
     }
-    text.push_str("# HELP keld_streams_step_records Records that a step has sent on.\n");
+    text.push_str("# HELP keld_streams_step_records Records emitted by an operator.\n");
     text.push_str("# TYPE keld_streams_step_records counter\n");
     let steps = process.steps();
     let subtopologies = &process.layout.subtopologies;
@@ -201,9 +205,7 @@ async fn metrics(State(router): State<QueryRouter>) -> Response {
             );
         }
     }
-    text.push_str(
-        "# HELP keld_streams_lag_records Records of a partition that the steps of a part have not read yet.\n",
-    );
+    text.push_str("# HELP keld_streams_lag_records Consumer lag of a partition, by subtopology.\n");
     text.push_str("# TYPE keld_streams_lag_records gauge\n");
     for (partition, lag) in process.lags() {
         let (topic, index) = (&partition.topic, partition.partition);
@@ -215,7 +217,7 @@ async fn metrics(State(router): State<QueryRouter>) -> Response {
             "keld_streams_lag_records{{topic=\"{topic}\",partition=\"{index}\",part=\"{part}\"}} {lag}"
         );
     }
-    text.push_str("# HELP keld_streams_state_bytes What the state takes in memory.\n");
+    text.push_str("# HELP keld_streams_state_bytes Memory used by state stores.\n");
     text.push_str("# TYPE keld_streams_state_bytes gauge\n");
     let _ = writeln!(text, "keld_streams_state_bytes {}", process.state_bytes());
     text.push_str("# EOF\n");

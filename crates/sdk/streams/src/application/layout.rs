@@ -87,8 +87,9 @@ impl Layout {
             .collect();
         if !missing.is_empty() {
             let missing = missing.into_iter().collect::<Vec<_>>().join(", ");
-            let what =
-                format!("there is no topic {missing}: make it before the application starts");
+            let what = format!(
+                "missing input topics: {missing}; create them before starting the application"
+            );
             return Err(ApplicationError::Topics(what));
         }
         let parts = plan.parts();
@@ -244,8 +245,8 @@ impl Layout {
                 && topic.name != self.dead_letters
             {
                 return Err(ApplicationError::Topics(format!(
-                    "topic {} has {found} partitions, and the application needs {needed}: delete it, or \
-                     give the application another id",
+                    "topic {} has {found} partitions, but the application needs {needed}: delete it, or \
+                     use another application ID",
                     topic.name,
                 )));
             }
@@ -260,7 +261,7 @@ impl Layout {
                 // Another instance created it first.
                 Err(error) if error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
                 Err(error) => {
-                    let what = format!("topic {name} of the application cannot be made: {error}");
+                    let what = format!("cannot create topic {name}: {error}");
                     return Err(ApplicationError::Topics(what));
                 }
             }
@@ -294,8 +295,8 @@ fn divide(
                 {
                     return Err(format!(
                         "{first} has {count} partitions and {other} has {found}, but their records are \
-                         brought together by key: give them equally many, or put `.repartition(..)` \
-                         behind one of them"
+                         joined by key: use equal partition counts, or add `.repartition(..)` \
+                         after one of them"
                     ));
                 }
                 counts[place] = outside.iter().map(|(_, count)| *count).max();
@@ -309,5 +310,6 @@ fn divide(
         }
     }
     let settled: Option<Vec<i32>> = counts.into_iter().collect();
-    settled.ok_or_else(|| "the topology reads only what it writes itself".to_owned())
+    settled
+        .ok_or_else(|| "the topology has no input topic other than those that it writes".to_owned())
 }

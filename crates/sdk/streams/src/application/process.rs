@@ -272,7 +272,7 @@ impl Process {
     pub(super) async fn claim(&self, task: TaskId) -> RestorePermit {
         let one = || Arc::new(Semaphore::new(1));
         let claims = Arc::clone(lock(&self.claims).entry(task).or_insert_with(one));
-        Arc::new(claims.acquire_owned().await.expect("nobody closes it"))
+        Arc::new(claims.acquire_owned().await.expect("the semaphore is never closed"))
     }
 
     /// Starts writing a store's unsaved changes to disk, as a snapshot at changelog offset

@@ -30,13 +30,13 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 #[non_exhaustive]
 pub enum QueryError {
     /// The topology has no store with this name.
-    #[error("no step keeps a state as `{0}`")]
+    #[error("the topology has no state store `{0}`")]
     Unknown(String),
     /// The key or the stored value does not match the requested types.
     #[error(transparent)]
     Data(#[from] BadData),
     /// The store is migrating or restoring, or its owner is unreachable. Retry later.
-    #[error("{0}: ask again in a moment")]
+    #[error("{0}: retry shortly")]
     NotNow(String),
     /// Looking up the store's owner in the cluster failed.
     #[error(transparent)]
@@ -144,13 +144,15 @@ impl QueryRouter {
                 owners.get(&task).filter(|owner| self.process.endpoint.get() != Some(owner));
             let nobody = || {
                 let partition = task.partition;
-                QueryError::NotNow(format!("nobody answers for partition {partition} of `{name}`"))
+                QueryError::NotNow(format!(
+                    "no instance serves partition {partition} of state store `{name}`"
+                ))
             };
             let owner = owner.ok_or_else(nobody)?;
             let path = path_of(store, task.partition, &wanted);
             let there = fetch(&self.process.env, owner, &path).await.map_err(|error| {
                 QueryError::NotNow(format!(
-                    "{owner}, which has `{name}`, does not answer ({error})"
+                    "cannot query state store `{name}` on {owner} ({error})"
                 ))
             })?;
             found.extend(there);
@@ -226,12 +228,12 @@ async fn fetch(env: &Env, owner: &str, path: &str) -> io::Result<Vec<QueryRow>> 
     let answer = endpoint.map_err(io::Error::other)?.ask(request).await;
     let answer = answer.map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => {
-            io::Error::other(format!("{error}; fewer keys at once have a shorter answer"))
+            io::Error::other(format!("{error}; request fewer keys at once"))
         }
         _ => error,
     })?;
     if answer.status != 200 {
-        return Err(io::Error::other(format!("it says {}", answer.status)));
+        return Err(io::Error::other(format!("HTTP status {}", answer.status)));
     }
     let found: Vec<(String, String)> = serde_json::from_slice(&answer.body)?;
     let read = |(key, value): (String, String)| {
@@ -259,7 +261,8 @@ impl QueryRouter {
         key: K,
     ) -> Result<Vec<(i64, V)>, QueryError> {
         let found = self.windows(self.find(&name)?, &encode(&key)?).await?;
-        let found = found.ok_or_else(|| BadData::new(format!("`{name}` has no windows")))?;
+        let found =
+            found.ok_or_else(|| BadData::new(format!("state store `{name}` is not windowed")))?;
         let read = |found: QueryRow| {
             let start = window_of(&found.key).map_or(0, |(_, start)| start);
             Ok((start, V::read(&found.value)?))

@@ -103,7 +103,8 @@ impl Restorer {
         let ends =
             changelog_reader::ends(&self.client, all, IsolationLevel::ReadUncommitted).await?;
         if let Some(partition) = partitions.find(|partition| !ends.contains_key(partition)) {
-            let what = format!("{partition} is gone: make it anew, or stop the application");
+            let what =
+                format!("{partition} was deleted: recreate its topic, or stop the application");
             return Err(ApplicationError::Topics(what));
         }
         Ok(ends)
@@ -162,7 +163,7 @@ impl Restorer {
             Ok(snapshot)
         });
         if let Err(error) = &found {
-            tracing::warn!(%error, name, "a state is restored from the cluster");
+            tracing::warn!(%error, name, "restoring a state store from its changelog");
         }
         let snapshot = found.unwrap_or_default();
         if snapshot.is_none() {

@@ -217,12 +217,12 @@ impl Worker {
             let timeout = process.settings.session_timeout + CLOSE_TIMEOUT;
             if refused_since.is_some_and(|since| now.saturating_sub(since) > timeout) {
                 return Err(ApplicationError::Topics(format!(
-                    "another topology runs under this application id: choose another id, or stop those \
-                     programs ({reason})"
+                    "a different topology uses this application ID: choose another ID, or stop its \
+                     instances ({reason})"
                 )));
             }
             process.discard(&damaged)?;
-            tracing::warn!(reason, "a thread of the application begins anew");
+            tracing::warn!(reason, "restarting a processing thread");
             timer::sleep(&*clock, process.settings.client.retry_backoff).await;
         }
     }
@@ -277,7 +277,7 @@ impl Worker {
                 Ok(false) => {}
                 Ok(true) => return Ok(()),
                 Err(WorkerError::Retry(reason)) => {
-                    tracing::info!(reason, "a transaction is aborted and done again");
+                    tracing::info!(reason, "aborting and retrying a transaction");
                     self.aborts += 1;
                     if self.aborts > ABORTS_MAX {
                         return Err(WorkerError::Fatal(ApplicationError::Stuck(reason)));
@@ -348,7 +348,7 @@ impl Worker {
         if missing.is_some() && missing == self.missing {
             let name = missing.as_ref().map_or("", TopicName::as_str);
             return Err(WorkerError::Fatal(ApplicationError::Topics(format!(
-                "topic {name} is gone, which the application reads or writes: make it again, then start \
+                "topic {name} was deleted, but the topology uses it: recreate it, then restart \
                  the application"
             ))));
         }
@@ -461,7 +461,7 @@ impl Worker {
         let task = async move {
             let copied = copy.await;
             if let Err(error) = &copied {
-                tracing::warn!(%error, "a copy of a task's state ended");
+                tracing::warn!(%error, "a standby task stopped");
             }
             drop(done.send(copied));
         };
@@ -530,7 +530,7 @@ impl Worker {
             let task = self.tasks.get_mut(&task).and_then(ActiveTask::task);
             let found = task.and_then(|task| {
                 let found = wanted.find_in(task.state_mut().store_mut(store));
-                found.inspect_err(|error| tracing::warn!(%error, "a question is not answered")).ok()
+                found.inspect_err(|error| tracing::warn!(%error, "a state query failed")).ok()
             });
             // The caller may have timed out.
             answer.send(found).ok();

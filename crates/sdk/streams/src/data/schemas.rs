@@ -126,9 +126,7 @@ impl Registered {
     pub(crate) fn read(&self, bytes: &[u8]) -> Result<String, BadData> {
         let framed = bytes.strip_prefix(&[0]).and_then(|rest| rest.split_first_chunk::<4>());
         let (id, data) = framed.ok_or_else(|| {
-            BadData::new(
-                "it does not begin with a 0 and the id of a schema, as a registry wants it",
-            )
+            BadData::new("the value does not start with the magic byte 0 and a schema ID")
         })?;
         let id = i32::from_be_bytes(*id);
         let schema = self.known(id)?;
@@ -162,11 +160,16 @@ impl Registered {
         let path = format!("/subjects/{}/versions", escaped(subject));
         // A rejected schema is not the record's fault, since no record could be written.
         let refused = |reason| {
-            BadData::transient(format_args!("{registry} refuses the schema of {subject}: {reason}"))
+            BadData::transient(format_args!(
+                "{registry} rejected the schema of {subject}: {reason}"
+            ))
         };
         let answer = self.ask("POST", &path, &body)?.map_err(refused)?;
         let id = answer["id"].as_i64().and_then(|id| i32::try_from(id).ok());
-        Ok((id.ok_or_else(|| refused("it gives no id".to_owned()))?, Arc::new(schema)))
+        Ok((
+            id.ok_or_else(|| refused("the response has no schema ID".to_owned()))?,
+            Arc::new(schema),
+        ))
     }
 
     /// Parses a schema from a registry response, fetching its references.
@@ -210,19 +213,21 @@ impl Registered {
         let url = format!("{}{path}", self.registry);
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let failed = |error: &dyn Display| {
-            BadData::transient(format_args!("{} does not answer: {error}", self.registry))
+            BadData::transient(format_args!(
+                "cannot reach the schema registry at {}: {error}",
+                self.registry
+            ))
         };
         let runtime = RUNTIME.as_ref().map_err(|error| failed(error))?;
         let env = runtime.env();
         let asked = runtime.block_on(async move { ask(&env, &url, method, &body).await });
-        let answer =
-            asked.ok_or_else(|| failed(&"asking panicked"))?.map_err(|error| failed(&error))?;
+        let answer = asked
+            .ok_or_else(|| failed(&"the request panicked"))?
+            .map_err(|error| failed(&error))?;
         let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         match answer.status {
             200..300 => Ok(Ok(said)),
-            400..500 => {
-                Ok(Err(said["message"].as_str().unwrap_or("it does not say why").to_owned()))
-            }
+            400..500 => Ok(Err(said["message"].as_str().unwrap_or("no reason given").to_owned())),
             status => Err(failed(&format_args!("status {status}"))),
         }
     }

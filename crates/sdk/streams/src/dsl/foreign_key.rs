@@ -60,7 +60,7 @@ impl<K: Data> Data for Subscription<K> {
     }
 
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
-        let cut = || BadData::new("it is no question of a join");
+        let cut = || BadData::new("invalid foreign-key join subscription");
         let (instruction, rest) = bytes.split_first().ok_or_else(cut)?;
         let instruction = *Instruction::ALL.get(usize::from(*instruction)).ok_or_else(cut)?;
         let (hash, key) = read_hash(rest).ok_or_else(cut)?;
@@ -90,7 +90,7 @@ impl<V: Data> Data for SubscriptionResponse<V> {
 
     fn read(bytes: &[u8]) -> Result<Self, BadData> {
         let (hash, rest) =
-            read_hash(bytes).ok_or_else(|| BadData::new("it is no answer of a join"))?;
+            read_hash(bytes).ok_or_else(|| BadData::new("invalid foreign-key join response"))?;
         let row = rest.split_first().map(|(_, row)| V::read(row)).transpose()?;
         Ok(Self { hash, row })
     }

@@ -84,7 +84,10 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         key_of: impl Fn(&K, &V) -> K2 + Send + Sync + 'static,
         make: impl Fn(&K, &V, Option<&V2>) -> Option<O> + Send + Sync + 'static,
     ) -> Stream<'t, K, O> {
-        debug_assert!(std::ptr::eq(self.topology, table.topology), "both are of one topology");
+        debug_assert!(
+            std::ptr::eq(self.topology, table.topology),
+            "the stream and the global table must belong to the same topology"
+        );
         let (next, out) = self.next(&format!("join global table {}", table.topic));
         let get = table.get();
         self.attach(move |state, Record { key, value, timestamp }| {

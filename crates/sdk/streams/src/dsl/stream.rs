@@ -245,7 +245,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         let topic = Topic::Repartition(name.to_owned());
         if self.topology.plan().sinks.iter().any(|(known, _)| *known == topic) {
             self.topology.problem(format!(
-                "two steps need a topic for new keys as `{name}`: give each a name of its own"
+                "two operators use the repartition topic name `{name}`: give each a unique name"
             ));
         }
         self.write(topic.clone());

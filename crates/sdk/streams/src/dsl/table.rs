@@ -277,7 +277,7 @@ impl<V: Data> Data for Delta<V> {
                 let (old, new) = <(V, V)>::read(both)?;
                 Ok(Self { old: Some(old), new: Some(new) })
             }
-            _ => Err(BadData::new("it is no change of a table")),
+            _ => Err(BadData::new("invalid table change record")),
         }
     }
 }

@@ -120,8 +120,8 @@ impl<K: Data, A: Data> WindowAggregation<K, A> {
         };
         if size <= 0 || advance <= 0 || advance > size {
             topology.problem(format!(
-                "the windows of `{name}` are {size} ms long and begin each {advance} ms: both must be \
-                 positive, and the latter no longer"
+                "the windows of `{name}` have size {size} ms and advance {advance} ms: both must be \
+                 positive, and the advance must not exceed the size"
             ));
         }
         let is_sliding = matches!(windows, Windows::Sliding { .. });

@@ -132,7 +132,7 @@ impl StateDb {
     pub(crate) fn open(disk: &dyn Disk, path: &Path, cache_bytes: u64) -> Result<Self, OpenError> {
         match Self::try_open(path, cache_bytes) {
             Err(OpenError::Disk(error)) => {
-                tracing::warn!(%error, path = %path.display(), "the state is restored from the cluster");
+                tracing::warn!(%error, path = %path.display(), "discarding local state and restoring it from the changelog");
                 disk.remove_dir_all(path).map_err(|error| OpenError::Disk(unwritable(error)))?;
                 Self::try_open(path, cache_bytes)
             }
@@ -165,7 +165,7 @@ impl StateDb {
             Ok(Ok(database)) => Ok(Self { database, horizons, compaction, path: path.to_owned() }),
             Ok(Err(fjall::Error::Locked)) => Err(OpenError::Taken),
             Ok(Err(error)) => Err(OpenError::Disk(unreadable(error))),
-            Err(_) => Err(OpenError::Disk(unreadable("it is damaged"))),
+            Err(_) => Err(OpenError::Disk(unreadable("it is corrupt"))),
         }
     }
 

@@ -80,7 +80,7 @@ fn a_record_that_is_refused_or_has_no_time_becomes_a_dead_letter() {
     let out = driver.topic::<String, i64>("out").read();
     assert_eq!(out, [("ann".to_owned(), 1, 0), ("ann".to_owned(), 5, 2)]);
     assert_eq!(*seen.lock().expect("no panic"), ["1", "two", "5"]);
-    let timeless = |time: i64| format!("its timestamp is {time}, which is no time since 1970");
+    let timeless = |time: i64| format!("the record timestamp {time} is negative");
     let reasons = ["invalid digit found in string".to_owned(), timeless(-1), timeless(i64::MIN)];
     assert_eq!(driver.dead_letters(), reasons);
     assert_eq!((driver.counts().read, driver.counts().dead), (5, 3));

@@ -87,7 +87,10 @@ fn keep(broker: Broker) {
             env.block("start", move || start("keeping", orders(), &bootstrap))
         };
         let missing = begin().await.expect("no panic").expect_err("no topics");
-        assert!(missing.contains("there is no topic customers, orders: make it"), "{missing}");
+        assert!(
+            missing.contains("missing input topics: customers, orders; create them"),
+            "{missing}"
+        );
 
         topics(&client, &[("customers", 2), ("orders", 2)]).await;
         // Let the topic accept timestamps a year ahead.
@@ -134,7 +137,7 @@ fn keep(broker: Broker) {
         assert_eq!((visits.counts().late, visits.counts().dead), (1, 1));
         let told = env.block("wait", move || stranger.wait()).await.expect("no panic");
         let told = told.expect_err("it is refused").to_string();
-        assert!(told.contains("another topology runs under this application id"), "{told}");
+        assert!(told.contains("a different topology uses this application ID"), "{told}");
         let stop = move || visits.stop().and_then(|()| second.stop());
         env.block("stop", stop).await.expect("no panic").expect("they stop");
 

@@ -87,7 +87,7 @@ fn stock_serializers_write_what_is_read_and_read_what_is_written() {
         driver.topic("orders").send((), "no schema".to_owned(), 0);
         driver.topic("orders").send((), Bytes::from_static(&[0, 0, 9, 9, 9, 1]), 0);
         let letters = driver.dead_letters();
-        assert!(letters[0].contains("does not begin with a 0"), "{letters:?}");
+        assert!(letters[0].contains("does not start with the magic byte 0"), "{letters:?}");
         assert!(letters[1].contains("has no schema 592137"), "{letters:?}");
         let written: Vec<(String, Bytes, i64)> = driver.topic("next").read();
         assert_eq!(written.len(), 2, "{format}: {letters:?}");

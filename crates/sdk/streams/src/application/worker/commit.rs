@@ -162,7 +162,7 @@ impl Worker {
             match ended {
                 Err(TransactionError::Unanswered(error)) if attempts < 10 => {
                     attempts += 1;
-                    tracing::debug!(%error, "the end of a transaction is not known yet");
+                    tracing::debug!(%error, "the outcome of a transaction is unknown; retrying");
                     let pause = self.process.settings.client.retry_backoff;
                     timer::sleep(&*self.process.env.clock, pause).await;
                 }
@@ -211,7 +211,7 @@ impl Worker {
         let admin = Admin::new(self.client.clone());
         let task = async move {
             if let Err(error) = admin.delete_records(&read).await {
-                tracing::debug!(%error, "what was read is not deleted yet");
+                tracing::debug!(%error, "purging consumed repartition records failed");
             }
         };
         self.process.env.spawn.spawn("streams purge", Box::pin(task));

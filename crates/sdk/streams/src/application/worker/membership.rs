@@ -88,7 +88,7 @@ fn refused(error: ClientError) -> WorkerError {
     match error.code() {
         Some(ErrorCode::INVALID_REQUEST | ErrorCode::STREAMS_INVALID_TOPOLOGY) => {
             WorkerError::Fatal(ApplicationError::Topics(format!(
-                "another topology has this application id: choose another id, or stop those programs and \
+                "a different topology uses this application ID: choose another ID, or stop its instances and \
                  delete the group ({error})"
             )))
         }
@@ -184,7 +184,7 @@ impl Worker {
     ) -> Result<(), WorkerError> {
         let is_lost = events.iter().any(|event| matches!(event, RebalanceEvent::Lost(_)));
         if is_lost {
-            return Err(WorkerError::Restart("the group has missed this member".to_owned()));
+            return Err(WorkerError::Restart("this member was removed from the group".to_owned()));
         }
         let partitions = |of: fn(&RebalanceEvent) -> Option<&Vec<TopicPartition>>| {
             events.iter().filter_map(of).flatten().collect::<BTreeSet<_>>()
@@ -201,7 +201,7 @@ impl Worker {
             // Another member may have owned it in between, so the uncommitted work on it is
             // invalid.
             return Err(WorkerError::Restart(
-                "a partition was taken away and given back".to_owned(),
+                "a partition was revoked and assigned again".to_owned(),
             ));
         }
         let assigned: BTreeSet<TopicPartition> = self.consumer.assignment().into_iter().collect();
