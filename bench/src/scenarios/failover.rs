@@ -1,0 +1,141 @@
+//! The gap in a client's acks when a node crashes, stops or hangs.
+
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use super::replication::NODES;
+use super::support::put;
+use super::writer::Writer;
+use crate::arena::Arena;
+use crate::cluster::Cluster;
+use crate::metric::Figures;
+use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
+use crate::server::{now, pause};
+use crate::subject::Subject;
+
+/// The failover scenario.
+pub(crate) const SCENARIO: Scenario = Scenario { id: "failover", title: "Leader failover", cases };
+
+const METRICS: &[&str] = &["gap_s", "isr_s", "lost", "duplicated", "gap_before_s"];
+
+const LIKE: [Comparison; 1] =
+    [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
+
+/// Timeout for the cluster to detect a failure or readmit a node.
+const PATIENCE: Duration = Duration::from_mins(1);
+
+/// How long records flow before the event and after recovery.
+const CALM: Duration = Duration::from_secs(2);
+
+/// How long a leader hangs.
+const HANG: Duration = Duration::from_secs(15);
+
+/// The injected failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Event {
+    LeaderKilled,
+    LeaderAndControllerKilled,
+    LeaderStopped,
+    ControllerKilled,
+    LeaderHangs,
+}
+
+impl Event {
+    /// Returns the replicas, leader first, and the node to fail.
+    fn places(self, controller: i32) -> (Vec<i32>, i32) {
+        let ids = 1..=i32::try_from(NODES).unwrap_or(i32::MAX);
+        let mut others: Vec<i32> = ids.filter(|id| *id != controller).collect();
+        let leader = others[0];
+        match self {
+            Self::LeaderKilled | Self::LeaderStopped | Self::LeaderHangs => {
+                others.push(controller);
+                (others, leader)
+            }
+            Self::LeaderAndControllerKilled => {
+                others.insert(0, controller);
+                (others, controller)
+            }
+            Self::ControllerKilled => (others, controller),
+        }
+    }
+
+    /// Injects the failure and brings the node back. Returns the time from its restart or
+    /// resumption until it is in sync.
+    fn happen(self, cluster: &mut Cluster, id: i32) -> anyhow::Result<Duration> {
+        match self {
+            Self::LeaderHangs => {
+                cluster.node(id)?.signal(Signal::STOP)?;
+                pause(HANG);
+                cluster.node(id)?.signal(Signal::CONT)?;
+                let began = now();
+                cluster.wait_until_in_sync(id, PATIENCE)?;
+                return Ok(began.elapsed());
+            }
+            Self::LeaderStopped => {
+                cluster.node_mut(id)?.stop()?;
+            }
+            Self::LeaderKilled | Self::LeaderAndControllerKilled | Self::ControllerKilled => {
+                cluster.node_mut(id)?.kill()?;
+            }
+        }
+        cluster.wait_until_gone(id, PATIENCE)?;
+        pause(CALM);
+        cluster.start_again(id, PATIENCE)
+    }
+}
+
+fn cases(_: Plan) -> Vec<Case> {
+    let event = |name, comparisons: &[Comparison], event: Event| {
+        case(name, false, comparisons, METRICS, move |arena, subject| run(arena, subject, event))
+            .with_nodes(NODES)
+            .takes(20)
+            .memory(1 << 30)
+    };
+    vec![
+        event("leader killed (SIGKILL)", &DEFAULTS, Event::LeaderKilled)
+            .limit("gap_s", 2.0)
+            .limit("isr_s", 2.0)
+            .limit("lost", 0.0),
+        event("leader and active controller killed", &LIKE, Event::LeaderAndControllerKilled)
+            .limit("gap_s", 2.0)
+            .limit("isr_s", 2.0)
+            .limit("lost", 0.0),
+        event("leader stopped (SIGTERM)", &DEFAULTS, Event::LeaderStopped)
+            .limit("gap_s", 0.1)
+            .limit("isr_s", 2.0)
+            .limit("lost", 0.0),
+        event("active controller killed, not a replica", &LIKE, Event::ControllerKilled)
+            .limit("gap_s", 0.1)
+            .limit("lost", 0.0),
+        event("leader hangs for 15 s (SIGSTOP)", &LIKE, Event::LeaderHangs).limit("lost", 0.0),
+    ]
+}
+
+fn run(arena: &mut Arena, subject: Subject, event: Event) -> anyhow::Result<Figures> {
+    let controller = arena.cluster(subject)?.controller()?;
+    let (replicas, node) = event.places(controller);
+    let topic = arena.placed_topic(subject, vec![replicas])?;
+    let tools = arena.tools().clone();
+    let cluster = arena.cluster(subject)?;
+    let mut writer = Writer::start(&tools, cluster, &topic)?;
+    pause(CALM);
+    writer.mark()?;
+    let in_sync = event.happen(cluster, node)?;
+    pause(CALM);
+    let mut figures = writer.finish()?;
+    put(&mut figures, "isr_s", in_sync);
+    Ok(figures)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Event;
+
+    #[test]
+    fn it_happens_to_the_leader_or_to_the_controller_that_holds_nothing() {
+        assert_eq!(Event::LeaderKilled.places(1), (vec![2, 3, 1], 2));
+        assert_eq!(Event::LeaderAndControllerKilled.places(3), (vec![3, 1, 2], 3));
+        assert_eq!(Event::ControllerKilled.places(2), (vec![1, 3], 2));
+    }
+}
