@@ -163,7 +163,9 @@ impl Accumulator {
         let partition = if let Some(partition) = record.partition {
             if topic.partition(partition).is_none() {
                 let count = topic.partitions.len();
-                return Err(missing(format!("has {count} partitions, no partition {partition}")));
+                return Err(missing(format!(
+                    "has no partition {partition}: its partition count is {count}"
+                )));
             }
             partition
         } else if let Some(key) = &record.key {

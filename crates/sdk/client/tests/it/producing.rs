@@ -377,7 +377,7 @@ fn what_cannot_work_is_refused_at_once() {
             let mut elsewhere = record(0);
             elsewhere.partition = Some(PartitionIndex::new(9));
             let error = producer.send(elsewhere).await.expect_err("no such partition");
-            assert_eq!(error.to_string(), "topic t has 1 partitions, no partition 9");
+            assert_eq!(error.to_string(), "topic t has no partition 9: its partition count is 1");
         })
         .expect("ends");
 }

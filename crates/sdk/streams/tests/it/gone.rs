@@ -36,7 +36,7 @@ fn an_application_names_the_topic_that_was_deleted() {
         for (topic, application) in applications {
             let ended = env.block("wait", move || application.wait()).await.expect("no panic");
             let Err(ApplicationError::Topics(reason)) = ended else { panic!("{topic}: {ended:?}") };
-            assert!(reason.starts_with(&format!("topic {topic} is gone")), "{reason}");
+            assert!(reason.starts_with(&format!("topic {topic} was deleted")), "{reason}");
         }
     });
     assert!(done.is_some(), "it panicked");
