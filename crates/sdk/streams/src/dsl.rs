@@ -22,7 +22,7 @@ pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};
 
 use crate::data::{BadData, Data, Field};
-use crate::forwarding::{Downstream, Record, Step};
+use crate::forwarding::{Downstream, OperatorFn, Record};
 use crate::plan::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
 use crate::state::{SinkId, StoreId};
 use crate::store::StoreOptions;
@@ -97,7 +97,7 @@ impl Topology {
 
     fn read<K: Field, V: Field>(&self, topic: Topic) -> Stream<'_, K, V> {
         let node = self.plan().node(topic.to_string(), Vec::new());
-        let outlet: Arc<Downstream<Step<K, V>>> = Downstream::of(node.0);
+        let outlet: Arc<Downstream<OperatorFn<K, V>>> = Downstream::of(node.0);
         let next = Arc::clone(&outlet);
         self.plan().readers.push(Reader {
             topic,

@@ -43,7 +43,7 @@ impl<V> Clone for Change<'_, V> {
 
 impl<V> Copy for Change<'_, V> {}
 
-pub(crate) type Done = Result<(), Failure>;
+pub(crate) type OperatorResult = Result<(), Failure>;
 
 /// Calls a user function and turns a panic into a record failure. Use only in stateless operators,
 /// because a stateful one could be left half updated.
@@ -56,10 +56,12 @@ pub(crate) fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
 }
 
 /// A stream operator.
-pub(crate) type Step<K, V> = dyn Fn(&mut State, Record<'_, K, V>) -> Done + Send + Sync;
+pub(crate) type OperatorFn<K, V> =
+    dyn Fn(&mut State, Record<'_, K, V>) -> OperatorResult + Send + Sync;
 
 /// A table operator.
-pub(crate) type Update<K, V> = dyn Fn(&mut State, &K, Change<'_, V>) -> Done + Send + Sync;
+pub(crate) type Update<K, V> =
+    dyn Fn(&mut State, &K, Change<'_, V>) -> OperatorResult + Send + Sync;
 
 /// The downstream operators of one operator, in the order added. Frozen at the first record.
 pub(crate) struct Downstream<S: ?Sized> {
@@ -93,7 +95,11 @@ impl<S: ?Sized> Downstream<S> {
     }
 
     /// Calls each downstream operator. A record failure in one does not affect the others.
-    fn each(&self, state: &mut State, call: impl Fn(&mut State, &S) -> Done) -> Done {
+    fn each(
+        &self,
+        state: &mut State,
+        call: impl Fn(&mut State, &S) -> OperatorResult,
+    ) -> OperatorResult {
         state.count_step(self.place);
         for step in self.steps() {
             match call(state, step) {
@@ -105,14 +111,14 @@ impl<S: ?Sized> Downstream<S> {
     }
 }
 
-impl<K, V> Downstream<Step<K, V>> {
-    pub(crate) fn send(&self, state: &mut State, record: Record<'_, K, V>) -> Done {
+impl<K, V> Downstream<OperatorFn<K, V>> {
+    pub(crate) fn send(&self, state: &mut State, record: Record<'_, K, V>) -> OperatorResult {
         self.each(state, |state, step| step(state, record))
     }
 }
 
 impl<K, V> Downstream<Update<K, V>> {
-    pub(crate) fn send(&self, state: &mut State, key: &K, change: Change<'_, V>) -> Done {
+    pub(crate) fn send(&self, state: &mut State, key: &K, change: Change<'_, V>) -> OperatorResult {
         self.each(state, |state, step| step(state, key, change))
     }
 }

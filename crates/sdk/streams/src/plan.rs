@@ -4,7 +4,7 @@
 //! has one task per input partition. A repartition topic separates two subtopologies.
 
 use crate::data::{BadData, Data, encode};
-use crate::forwarding::Done;
+use crate::forwarding::OperatorResult;
 use crate::state::{GlobalId, SinkId, State, StoreId};
 use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
 use serde_json::{Value, json};
@@ -54,7 +54,7 @@ pub(crate) struct Node {
 }
 
 /// Deserializes the task's current record and forwards it.
-pub(crate) type Read = dyn Fn(&mut State) -> Done + Send + Sync;
+pub(crate) type Read = dyn Fn(&mut State) -> OperatorResult + Send + Sync;
 
 /// A source node, which reads a topic.
 pub(crate) struct Reader {
@@ -120,7 +120,7 @@ fn no_window() -> BadData {
 }
 
 /// Emits a store change to the downstream operators.
-pub(crate) type EmitChange = dyn Fn(&mut State, Changed) -> Done + Send + Sync;
+pub(crate) type EmitChange = dyn Fn(&mut State, Changed) -> OperatorResult + Send + Sync;
 
 /// The definition of a state store and the operator that owns it.
 #[derive(Clone)]
@@ -164,7 +164,7 @@ pub(crate) struct Punctuation {
 }
 
 /// A punctuation callback. It receives the current time in Unix milliseconds.
-pub(crate) type Punctuate = dyn Fn(&mut State, i64) -> Done + Send + Sync;
+pub(crate) type Punctuate = dyn Fn(&mut State, i64) -> OperatorResult + Send + Sync;
 
 /// The complete topology graph, shared by all tasks.
 #[derive(Default)]

@@ -32,7 +32,7 @@ use std::fmt::Write as _;
 /// The maximum number of entries in a range response.
 const COUNT_MAX: usize = 1_000;
 
-type Asked = Query<BTreeMap<String, String>>;
+type QueryParameters = Query<BTreeMap<String, String>>;
 
 /// Starts the server and returns its address.
 pub(super) async fn open(router: QueryRouter, at: &Address) -> Result<String, ApplicationError> {
@@ -120,8 +120,8 @@ fn rows(types: Types, found: Vec<QueryRow>) -> Result<Value, BadData> {
     found.into_iter().map(row).collect()
 }
 
-fn count_of(asked: &BTreeMap<String, String>) -> Result<usize, BadData> {
-    let count = asked.get("count").map(|count| count.parse::<usize>());
+fn count_of(parameters: &BTreeMap<String, String>) -> Result<usize, BadData> {
+    let count = parameters.get("count").map(|count| count.parse::<usize>());
     count
         .transpose()
         .map_err(|_| BadData::new("`count` must be a non-negative integer"))
@@ -131,13 +131,13 @@ fn count_of(asked: &BTreeMap<String, String>) -> Result<usize, BadData> {
 async fn range(
     State(router): State<QueryRouter>,
     Path(name): Path<String>,
-    Query(asked): Asked,
+    Query(parameters): QueryParameters,
 ) -> Result<Json<Value>, QueryError> {
     let kept = router.find(&name)?;
     let types = types(&router, kept);
-    let end = |name: &str| asked.get(name).map(|text| key_of(types, text)).transpose();
+    let end = |name: &str| parameters.get(name).map(|text| key_of(types, text)).transpose();
     let (from, to) = (end("from")?.unwrap_or_default(), end("to")?);
-    let found = router.range(kept, (from, to), count_of(&asked)?.min(COUNT_MAX)).await?;
+    let found = router.range(kept, (from, to), count_of(&parameters)?.min(COUNT_MAX)).await?;
     Ok(Json(rows(types, found)?))
 }
 
@@ -145,7 +145,7 @@ async fn range(
 async fn task(
     State(router): State<QueryRouter>,
     Path((store, partition)): Path<(usize, i32)>,
-    Query(asked): Asked,
+    Query(parameters): QueryParameters,
 ) -> Result<Json<Vec<(String, String)>>, QueryError> {
     let layout = &router.process.layout;
     let store = StoreId(store);
@@ -153,14 +153,14 @@ async fn task(
     let place = is_known.then(|| layout.subtopology_of(store)).flatten();
     let place = place.ok_or_else(|| QueryError::Unknown(store.0.to_string()))?;
     let bytes = |name: &str| {
-        let bytes = asked.get(name).and_then(|text| from_hex(text));
+        let bytes = parameters.get(name).and_then(|text| from_hex(text));
         bytes.ok_or_else(|| BadData::new(format_args!("`{name}` is missing or is not hexadecimal")))
     };
     let wanted = match bytes("key") {
         Ok(key) => KeySelection::Key(key),
         Err(_) => {
             let (from, to) = (bytes("from")?, bytes("to")?);
-            KeySelection::Range { from, to, count_max: count_of(&asked)? }
+            KeySelection::Range { from, to, count_max: count_of(&parameters)? }
         }
     };
     let found = router.ask_here(TaskId { place, partition }, store, wanted).await;

@@ -13,7 +13,7 @@
 use super::stream::Stream;
 use super::table::Table;
 use crate::data::{BadData, Data, encode};
-use crate::forwarding::{Change, Done, Downstream, Record, Step};
+use crate::forwarding::{Change, Downstream, OperatorFn, OperatorResult, Record};
 use crate::plan::Log;
 use crate::state::State;
 use crate::store::{Kind, StoreOptions};
@@ -159,19 +159,21 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     ) -> Table<'t, K, O> {
         let topology = self.topology;
         let node = topology.step(&format!("ask {name}"), &[self.node]);
-        let asking: Arc<Downstream<Step<K2, Subscription<K>>>> = Downstream::of(node.0);
+        let asking: Arc<Downstream<OperatorFn<K2, Subscription<K>>>> = Downstream::of(node.0);
         let subscriptions = Stream::new(topology, node, Arc::clone(&asking));
         let answers =
             right_side(name, &subscriptions.repartition(&format!("{name}-question")), other);
         let answers = answers.repartition(&format!("{name}-answer"));
 
         let node = topology.step(&format!("join {name}"), &[answers.node, self.node]);
-        let joined: Arc<Downstream<Step<K, Option<O>>>> = Downstream::of(node.0);
+        let joined: Arc<Downstream<OperatorFn<K, Option<O>>>> = Downstream::of(node.0);
         let rows = Stream::new(topology, node, Arc::clone(&joined));
         let table = Table::of_stream(&rows, name, Log::Changelog);
         let view = self.view();
         let join = Arc::new(
-            move |state: &mut State, record: Record<'_, K, SubscriptionResponse<V2>>| -> Done {
+            move |state: &mut State,
+                  record: Record<'_, K, SubscriptionResponse<V2>>|
+                  -> OperatorResult {
                 let Record { key, value: SubscriptionResponse { hash, row }, timestamp } = record;
                 let now = view(state, key)?.map(|(_, now)| now);
                 if hash_of(now.as_ref())? != *hash {
@@ -235,7 +237,7 @@ fn right_side<'t, K: Data, K2: Data, V2: Data>(
     let shape = StoreOptions::new(Kind::Keys { kept: None }).sorted();
     let store =
         topology.store::<(K2, K), Subscription<()>>(&format!("{name}-questions"), shape, node);
-    let outlet: Arc<Downstream<Step<K, SubscriptionResponse<V2>>>> = Downstream::of(node.0);
+    let outlet: Arc<Downstream<OperatorFn<K, SubscriptionResponse<V2>>>> = Downstream::of(node.0);
     let (out, view) = (Arc::clone(&outlet), other.view());
     subscriptions.attach(move |state, Record { key, value: subscription, timestamp }| {
         let Subscription { instruction, hash, key: asks } = subscription;

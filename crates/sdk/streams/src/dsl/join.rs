@@ -3,7 +3,7 @@
 use super::stream::Stream;
 use super::table::{Row, Table};
 use crate::data::Data;
-use crate::forwarding::{Change, Done, Downstream, Record, Step};
+use crate::forwarding::{Change, Downstream, OperatorFn, OperatorResult, Record};
 use crate::state::{State, StateError, StoreId};
 use crate::store::{Kind, Raw, StoreOptions, window_key};
 use crate::window::{JoinWindows, millis};
@@ -99,7 +99,7 @@ impl<'t, K: Data, V: Data> Stream<'t, K, V> {
     ) -> Stream<'t, K, O> {
         let stream = self.by_key(name);
         let node = self.topology.step(&format!("join {name}"), &[stream.node, table.node]);
-        let outlet: Arc<Downstream<Step<K, O>>> = Downstream::of(node.0);
+        let outlet: Arc<Downstream<OperatorFn<K, O>>> = Downstream::of(node.0);
         let (out, view) = (Arc::clone(&outlet), table.view());
         stream.attach(move |state, Record { key, value, timestamp }| {
             let row = view(state, key)?;
@@ -135,7 +135,7 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
         let name = format!("{name}-{side}-shared-join-store");
         topology.store::<Bytes, Vec<Bytes>>(&name, shape, node)
     });
-    let outlet: Arc<Downstream<Step<K, O>>> = Downstream::of(node.0);
+    let outlet: Arc<Downstream<OperatorFn<K, O>>> = Downstream::of(node.0);
     let join = Arc::new(Join {
         stores: [own, others],
         waiting,
@@ -165,7 +165,7 @@ fn pair<'t, K: Data, A: Data, B: Data, O: 'static>(
 const LEFT: usize = 0;
 const RIGHT: usize = 1;
 
-type Make<K, A, B, O> = dyn Fn(&K, Option<&A>, Option<&B>) -> Option<O> + Send + Sync;
+type ValueJoiner<K, A, B, O> = dyn Fn(&K, Option<&A>, Option<&B>) -> Option<O> + Send + Sync;
 
 /// A windowed stream-stream join. Per-side arrays are indexed by `LEFT` and `RIGHT`.
 struct Join<K, A, B, O> {
@@ -177,8 +177,8 @@ struct Join<K, A, B, O> {
     /// For each side, how much later a matching record may be, in milliseconds.
     reach: [i64; 2],
     grace: i64,
-    make: Box<Make<K, A, B, O>>,
-    out: Arc<Downstream<Step<K, O>>>,
+    make: Box<ValueJoiner<K, A, B, O>>,
+    out: Arc<Downstream<OperatorFn<K, O>>>,
 }
 
 impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
@@ -190,7 +190,7 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
         side: usize,
         is_kept_alone: bool,
         made: impl Fn(&State, Option<&[u8]>) -> Result<Option<O>, StateError>,
-    ) -> Done {
+    ) -> OperatorResult {
         let Record { key, value, timestamp } = record;
         let other = 1 - side;
         let at = state.raw(key)?;
@@ -233,7 +233,7 @@ impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
     }
 
     /// Emits the unmatched records whose join window has closed.
-    fn emit_unmatched(&self, state: &mut State, now: i64) -> Done {
+    fn emit_unmatched(&self, state: &mut State, now: i64) -> OperatorResult {
         let Some(waiting) = self.waiting else { return Ok(()) };
         let is_open = |time: i64, reach: i64| time + reach + self.grace >= now;
         let shortest = self.reach[LEFT].min(self.reach[RIGHT]);

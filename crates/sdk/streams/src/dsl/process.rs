@@ -2,7 +2,7 @@
 
 use super::stream::Stream;
 use crate::data::{BadData, Data};
-use crate::forwarding::{Done, Downstream, Record, Step};
+use crate::forwarding::{Downstream, OperatorFn, OperatorResult, Record};
 use crate::plan::{Every, Punctuation};
 use crate::state::{Failure, State, StateError, StoreId};
 use crate::store::{Entry, KEYS_END, Kind, Raw, StoreOptions};
@@ -115,13 +115,13 @@ impl From<StateError> for ProcessError {
 }
 
 /// All entries of a [`Processor`]'s state store.
-type Kept<P> = Vec<(<P as Processor>::StateKey, <P as Processor>::StateValue)>;
+type StateEntries<P> = Vec<(<P as Processor>::StateKey, <P as Processor>::StateValue)>;
 
 /// A [`Processor`]'s access to its state store, its downstream operators and the clocks.
 pub struct Context<'c, P: Processor> {
     state: &'c mut State,
     store: StoreId,
-    out: &'c Downstream<Step<P::OutKey, P::OutValue>>,
+    out: &'c Downstream<OperatorFn<P::OutKey, P::OutValue>>,
     time: i64,
 }
 
@@ -153,7 +153,7 @@ impl<P: Processor> Context<'_, P> {
     }
 
     /// Returns all entries, ordered by the serialized key.
-    pub fn all(&self) -> Result<Kept<P>, ProcessError> {
+    pub fn all(&self) -> Result<StateEntries<P>, ProcessError> {
         let all = self.state.range(self.store, &[], KEYS_END)?.into_iter();
         let read = |(key, entry): (Raw, Entry)| {
             Ok((self.state.read(self.store, &key)?, self.state.read(self.store, &entry.value)?))
@@ -193,7 +193,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         let (processor, outlet) = (Arc::new(processor), Arc::clone(&out));
         if let Some(every) = processor.every() {
             let processor = Arc::clone(&processor);
-            let run = move |state: &mut State, time: i64| -> Done {
+            let run = move |state: &mut State, time: i64| -> OperatorResult {
                 let mut context = Context { state, store, out: &outlet, time };
                 processor.punctuate(time, &mut context).map_err(|ProcessError(failure)| failure)
             };

@@ -2,7 +2,7 @@
 
 use super::Topology;
 use crate::data::{Data, Field};
-use crate::forwarding::{Done, Downstream, Record, Step, catch_panic};
+use crate::forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};
 use crate::plan::{NodeId, Topic};
 use crate::state::{Failure, State};
 use std::fmt::Display;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 pub struct Stream<'t, K, V> {
     pub(super) topology: &'t Topology,
     pub(super) node: NodeId,
-    outlet: Arc<Downstream<Step<K, V>>>,
+    outlet: Arc<Downstream<OperatorFn<K, V>>>,
     /// Whether the key may have changed, so that key-based operators must repartition.
     is_rekeyed: bool,
 }
 
 /// A downstream stream and the handle that feeds it.
-type Next<'t, K, V> = (Stream<'t, K, V>, Arc<Downstream<Step<K, V>>>);
+type StreamWithDownstream<'t, K, V> = (Stream<'t, K, V>, Arc<Downstream<OperatorFn<K, V>>>);
 
 impl<K, V> Clone for Stream<'_, K, V> {
     fn clone(&self) -> Self {
@@ -32,7 +32,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     pub(super) fn new(
         topology: &'t Topology,
         node: NodeId,
-        outlet: Arc<Downstream<Step<K, V>>>,
+        outlet: Arc<Downstream<OperatorFn<K, V>>>,
     ) -> Self {
         Self { topology, node, outlet, is_rekeyed: false }
     }
@@ -40,13 +40,16 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     /// Adds a downstream operator that is called with each record.
     pub(super) fn attach(
         &self,
-        step: impl Fn(&mut State, Record<'_, K, V>) -> Done + Send + Sync + 'static,
+        step: impl Fn(&mut State, Record<'_, K, V>) -> OperatorResult + Send + Sync + 'static,
     ) {
         self.outlet.add(Arc::new(step));
     }
 
     /// Adds a node and returns its stream with the handle that feeds it.
-    pub(super) fn next<K2: 'static, V2: 'static>(&self, name: &str) -> Next<'t, K2, V2> {
+    pub(super) fn next<K2: 'static, V2: 'static>(
+        &self,
+        name: &str,
+    ) -> StreamWithDownstream<'t, K2, V2> {
         let node = self.topology.step(name, &[self.node]);
         let outlet = Downstream::of(node.0);
         let next = Stream {
@@ -58,7 +61,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         (next, outlet)
     }
 
-    fn rekeyed<K2: 'static, V2: 'static>(&self, name: &str) -> Next<'t, K2, V2> {
+    fn rekeyed<K2: 'static, V2: 'static>(&self, name: &str) -> StreamWithDownstream<'t, K2, V2> {
         let (mut next, outlet) = self.next(name);
         next.is_rekeyed = true;
         (next, outlet)
@@ -199,7 +202,7 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
     /// Merges two streams, with no ordering guarantee between them.
     pub fn merge(&self, other: &Stream<'t, K, V>) -> Stream<'t, K, V> {
         let node = self.topology.step("merge", &[self.node, other.node]);
-        let outlet: Arc<Downstream<Step<K, V>>> = Downstream::of(node.0);
+        let outlet: Arc<Downstream<OperatorFn<K, V>>> = Downstream::of(node.0);
         for stream in [self, other] {
             let out = Arc::clone(&outlet);
             stream.attach(move |state, record| out.send(state, record));

@@ -37,7 +37,7 @@ impl<'t, K: Data, V: Data> Table<'t, Windowed<K>, V> {
 
 /// A buffered update: the timestamp of the last change, and the last emitted and pending values.
 /// The store entry's own timestamp is the start of the wait.
-type Held<V> = (i64, Delta<V>);
+type BufferedChange<V> = (i64, Delta<V>);
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {
     /// Buffers each key's updates for `wait` milliseconds of stream time. `since` derives the start
@@ -50,11 +50,15 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
         is_final: bool,
     ) -> Table<'t, K, V> {
         let node = self.topology.step(&format!("suppress {name}"), &[self.node]);
-        let store = self.topology.store::<K, Held<V>>(name, StoreOptions::new(Kind::Buffer), node);
+        let store = self.topology.store::<K, BufferedChange<V>>(
+            name,
+            StoreOptions::new(Kind::Buffer),
+            node,
+        );
         let behind = self.view();
         let view = move |state: &mut State, key: &K| -> Row<V> {
             let at = state.raw(key)?;
-            match state.get::<Held<V>>(store, &at)? {
+            match state.get::<BufferedChange<V>>(store, &at)? {
                 Some((_, (time, held))) => Ok(held.old.map(|old| (time, old))),
                 None => behind(state, key),
             }
@@ -65,15 +69,15 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
             let came = change.timestamp;
             let (_, now) = state.store_mut(store).see(came);
             let at = state.raw(key)?;
-            let (since, old) = match state.get::<Held<V>>(store, &at)? {
+            let (since, old) = match state.get::<BufferedChange<V>>(store, &at)? {
                 Some((since, (_, held))) => (since, held.old),
                 None => (since(key, came), change.old.cloned()),
             };
-            let held: Held<V> = (came, Delta { old, new: change.new.cloned() });
+            let held: BufferedChange<V> = (came, Delta { old, new: change.new.cloned() });
             state.put(store, &at, since, &held)?;
             for (key, entry) in state.store_mut(store).between(i64::MIN, now - wait) {
                 state.store_mut(store).remove(&key);
-                let (timestamp, held): Held<V> = state.read(store, &entry.value)?;
+                let (timestamp, held): BufferedChange<V> = state.read(store, &entry.value)?;
                 // No tombstone is needed for a window that was never emitted.
                 if !is_final || held.new.is_some() {
                     let change =

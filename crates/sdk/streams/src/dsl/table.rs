@@ -6,7 +6,7 @@
 use super::Topology;
 use super::stream::Stream;
 use crate::data::{BadData, Data, Field, encode};
-use crate::forwarding::{Change, Done, Downstream, Record, Update};
+use crate::forwarding::{Change, Downstream, OperatorResult, Record, Update};
 use crate::plan::{Log, NodeId, StorePlan, Types};
 use crate::state::{Failure, State, StateError, StoreId};
 use crate::store::{Changed, Entry, Kind, StoreOptions};
@@ -56,7 +56,7 @@ impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
     /// Adds a downstream operator that is called with each change.
     pub(super) fn attach(
         &self,
-        step: impl Fn(&mut State, &K, Change<'_, V>) -> Done + Send + Sync + 'static,
+        step: impl Fn(&mut State, &K, Change<'_, V>) -> OperatorResult + Send + Sync + 'static,
     ) {
         self.outlet.add(Arc::new(step));
     }

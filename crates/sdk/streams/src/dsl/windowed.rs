@@ -7,7 +7,7 @@ use super::Topology;
 use super::stream::Stream;
 use super::table::{Row, Table, emit_changes};
 use crate::data::Data;
-use crate::forwarding::{Change, Done, Downstream, Record, Update};
+use crate::forwarding::{Change, Downstream, OperatorResult, Record, Update};
 use crate::plan::{NodeId, StorePlan, Types};
 use crate::state::{State, StateError, StoreId};
 use crate::store::{Kind, StoreOptions, window_key, window_of};
@@ -185,7 +185,12 @@ struct WindowOperator<K, V, A> {
 }
 
 impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
-    fn add_fixed(&self, state: &mut State, record: Record<'_, K, V>, windows: Fixed) -> Done {
+    fn add_fixed(
+        &self,
+        state: &mut State,
+        record: Record<'_, K, V>,
+        windows: Fixed,
+    ) -> OperatorResult {
         let key = state.raw(record.key)?;
         let (before, now) = state.store_mut(self.store).see(record.timestamp);
         let closed = now - windows.grace;
@@ -210,7 +215,7 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         key: &[u8],
         window: Window,
         old: Option<(i64, A)>,
-    ) -> Done {
+    ) -> OperatorResult {
         let (time, mut new) = old.unzip();
         let timestamp = time.map_or(record.timestamp, |time| record.timestamp.max(time));
         let old = if self.emits_immediately(state) { new.clone() } else { None };
@@ -232,7 +237,7 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         window: Window,
         (old, new): (Option<&A>, &A),
         timestamp: i64,
-    ) -> Done {
+    ) -> OperatorResult {
         if !self.emits_immediately(state) {
             return Ok(());
         }
@@ -241,7 +246,7 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
     }
 
     /// With `on_close`, emits the final results of the windows that start in `first..=last`.
-    fn emit_closed(&self, state: &mut State, first: i64, last: i64) -> Done {
+    fn emit_closed(&self, state: &mut State, first: i64, last: i64) -> OperatorResult {
         if !self.is_final || last < 0 {
             return Ok(());
         }

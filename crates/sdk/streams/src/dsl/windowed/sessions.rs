@@ -5,7 +5,7 @@ use super::super::stream::Stream;
 use super::super::table::{Row, Table};
 use super::Results;
 use crate::data::Data;
-use crate::forwarding::{Change, Done, Record};
+use crate::forwarding::{Change, OperatorResult, Record};
 use crate::plan::{NodeId, StorePlan, Types};
 use crate::state::{State, StateError, StoreId};
 use crate::store::{Kind, Raw, StoreOptions, session_key, session_of};
@@ -201,7 +201,7 @@ fn emit_closed<K: Data, A: Data>(
     out: &Results<K, A>,
     first: i64,
     last: i64,
-) -> Done {
+) -> OperatorResult {
     let closed = state.store_mut(store).between(first, last).into_iter();
     let mut closed: Vec<(i64, i64, Raw, Raw)> = closed
         .filter_map(|(at, entry)| {

@@ -7,7 +7,7 @@
 
 use super::WindowOperator;
 use crate::data::Data;
-use crate::forwarding::{Done, Record};
+use crate::forwarding::{OperatorResult, Record};
 use crate::state::{State, StateError};
 use crate::store::{Entry, window_key};
 use crate::window::Window;
@@ -37,7 +37,7 @@ struct CurrentRecord<'r, K, V> {
 }
 
 impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
-    pub(super) fn slide(&self, state: &mut State, record: Record<'_, K, V>) -> Done {
+    pub(super) fn slide(&self, state: &mut State, record: Record<'_, K, V>) -> OperatorResult {
         let key = state.raw(record.key)?;
         let time = record.timestamp;
         let (before, now) = state.store_mut(self.store).see(time);
@@ -71,7 +71,7 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         found.into_iter().rev().map(read).collect()
     }
 
-    fn slide_on(&self, state: &mut State, taken: &CurrentRecord<'_, K, V>) -> Done {
+    fn slide_on(&self, state: &mut State, taken: &CurrentRecord<'_, K, V>) -> OperatorResult {
         let time = taken.record.timestamp;
         let mut near = Neighbours { starts: Vec::new(), previous: None, left: None, right: None };
         let (mut has_left, mut has_right) = (false, false);
@@ -108,7 +108,7 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
 
     /// Handles a record whose window would start before the Unix epoch. All such records share the
     /// window that starts at 0.
-    fn slide_early(&self, state: &mut State, taken: &CurrentRecord<'_, K, V>) -> Done {
+    fn slide_early(&self, state: &mut State, taken: &CurrentRecord<'_, K, V>) -> OperatorResult {
         let time = taken.record.timestamp;
         let mut near = Neighbours { starts: Vec::new(), previous: None, left: None, right: None };
         let mut has_right = false;
@@ -146,7 +146,7 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         taken: &CurrentRecord<'_, K, V>,
         start: i64,
         sum: Option<Sum<A>>,
-    ) -> Done {
+    ) -> OperatorResult {
         let window = Window { start, end: start + self.size };
         if window.end < taken.closed {
             state.drop_late();
@@ -161,7 +161,7 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         state: &mut State,
         taken: &CurrentRecord<'_, K, V>,
         near: &Neighbours<A>,
-    ) -> Done {
+    ) -> OperatorResult {
         let Some(start) = near.previous.map(|previous| previous + 1) else { return Ok(()) };
         if near.starts.contains(&start) || start + self.size < taken.record.timestamp {
             return Ok(());
@@ -175,7 +175,7 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         state: &mut State,
         taken: &CurrentRecord<'_, K, V>,
         right: Option<Sum<A>>,
-    ) -> Done {
+    ) -> OperatorResult {
         let Record { key, timestamp, .. } = taken.record;
         let Some((latest, sum)) = right.filter(|(latest, _)| *latest > timestamp) else {
             return Ok(());
