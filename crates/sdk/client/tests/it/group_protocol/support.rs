@@ -57,9 +57,16 @@ impl TestGroup {
         let topics = [NewTopic::new(name.clone()).with_partitions(count)];
         let created = self.admin.create_topics(&topics, false).await.expect("a response");
         let id = created[name].as_ref().expect("created").id;
-        until("the broker knows the topic", async || {
-            let metadata = self.admin.client().refresh_topics([name.clone()], false).await;
-            metadata.expect("a response").topics.get(name).is_some_and(|topic| topic.id == id)
+        let client = self.admin.client();
+        until("every broker knows the topic", async || {
+            // Metadata requests go to the brokers in turn.
+            for _ in 0..client.metadata().brokers.len() {
+                let metadata = client.refresh_topics([name.clone()], false).await;
+                if metadata.expect("a response").topics.get(name).is_none_or(|it| it.id != id) {
+                    return false;
+                }
+            }
+            true
         })
         .await;
     }
