@@ -22,7 +22,7 @@ pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};
 
 use crate::data::{BadData, Data, Field};
-use crate::forwarding::{Downstream, Record, Step};
+use crate::forwarding::{Downstream, OperatorFn, Record};
 use crate::plan::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
 use crate::state::{SinkId, StoreId};
 use crate::store::StoreOptions;
@@ -33,7 +33,7 @@ use std::time::Duration;
 
 /// The problems that make a topology invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the topology cannot run: {}", .problems.join("; "))]
+#[error("invalid topology: {}", .problems.join("; "))]
 pub struct TopologyError {
     problems: Vec<String>,
 }
@@ -97,7 +97,7 @@ impl Topology {
 
     fn read<K: Field, V: Field>(&self, topic: Topic) -> Stream<'_, K, V> {
         let node = self.plan().node(topic.to_string(), Vec::new());
-        let outlet: Arc<Downstream<Step<K, V>>> = Downstream::of(node.0);
+        let outlet: Arc<Downstream<OperatorFn<K, V>>> = Downstream::of(node.0);
         let next = Arc::clone(&outlet);
         self.plan().readers.push(Reader {
             topic,
@@ -105,9 +105,10 @@ impl Topology {
             read: Arc::new(move |state| {
                 let Some(source) = &state.source else { return Ok(()) };
                 let key = K::of_field(source.key.as_deref());
-                let key = key.map_err(|bad: BadData| bad.within("its key does not fit"))?;
+                let key = key.map_err(|bad: BadData| bad.within("cannot deserialize the key"))?;
                 let value = V::of_field(source.value.as_deref());
-                let value = value.map_err(|bad: BadData| bad.within("its value does not fit"))?;
+                let value =
+                    value.map_err(|bad: BadData| bad.within("cannot deserialize the value"))?;
                 let timestamp = source.timestamp;
                 next.send(state, Record { key: &key, value: &value, timestamp })
             }),
