@@ -148,14 +148,10 @@ pub struct Enum {
 impl AvroSchema {
     /// Parses a schema after its `references`, each of which may refer to earlier ones.
     ///
-    /// Set `checks_defaults` for new schemas only, because older registries accepted invalid
-    /// defaults.
-    pub fn parse(
-        text: &str,
-        references: &[&str],
-        checks_defaults: bool,
-    ) -> Result<Self, SchemaError> {
-        parse::parse(text, references, checks_defaults)
+    /// Set `is_strict` for new schemas only, because older registries accepted invalid
+    /// defaults and names.
+    pub fn parse(text: &str, references: &[&str], is_strict: bool) -> Result<Self, SchemaError> {
+        parse::parse(text, references, is_strict)
     }
 
     /// Returns the schema text as the Java library prints it.
@@ -168,9 +164,24 @@ impl AvroSchema {
         write::canonical(&Self { referenced: BTreeSet::new(), ..self.clone() })
     }
 
-    /// Returns a normalized text that is independent of attribute order.
+    /// Returns the canonical text with properties and aliases sorted.
     pub fn normalized(&self) -> String {
-        normalize::normalized(self)
+        write::canonical(&normalize::sorted(self))
+    }
+
+    /// Returns the normal form that earlier releases stored, with full names and `name` first.
+    pub fn legacy_normalized(&self) -> String {
+        normalize::legacy(self)
+    }
+
+    /// Returns the normalized text with the definitions of referenced types inlined.
+    pub(crate) fn resolved_normalized(&self) -> String {
+        write::canonical(&Self { referenced: BTreeSet::new(), ..normalize::sorted(self) })
+    }
+
+    /// Whether the schema is `bytes`, whose values serializers write without a length.
+    fn is_raw_bytes(&self) -> bool {
+        matches!(self.get(self.root).kind, Kind::Bytes)
     }
 
     /// Visits the records and fields that this schema itself defines.

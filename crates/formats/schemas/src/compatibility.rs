@@ -161,15 +161,14 @@ impl Rule {
         match self {
             Self::FormatChanged => (
                 "SCHEMA_TYPE_CHANGED",
-                "register it under another subject, or set the level to NONE",
+                "use another subject, or set the compatibility level to NONE",
             ),
             Self::TooComplex => {
-                ("TOO_COMPLEX", "split the schema, or set the level to NONE for it")
+                ("TOO_COMPLEX", "split the schema, or set the compatibility level to NONE")
             }
-            Self::TypeMismatch => (
-                "TYPE_MISMATCH",
-                "keep the type, or add a field of the new type beside the old one",
-            ),
+            Self::TypeMismatch => {
+                ("TYPE_MISMATCH", "keep the type, or add a new field with the new type")
+            }
             Self::NameMismatch => ("NAME_MISMATCH", "keep the name"),
             Self::FixedSizeMismatch => ("FIXED_SIZE_MISMATCH", "keep the size, or use bytes"),
             Self::MissingEnumSymbols => {
@@ -179,7 +178,7 @@ impl Rule {
             Self::FieldWithoutDefault => {
                 ("READER_FIELD_MISSING_DEFAULT_VALUE", "give the field a default")
             }
-            Self::TypeChanged => ("TYPE_CHANGED", "keep the type, or add a property beside"),
+            Self::TypeChanged => ("TYPE_CHANGED", "keep the type, or add a new property"),
             Self::TypeNarrowed => ("TYPE_NARROWED", "keep every type that was allowed"),
             Self::ValuesNarrowed => ("VALUES_NARROWED", "keep every value that was allowed"),
             Self::LimitTightened => ("LIMIT_TIGHTENED", "keep the limit, or loosen it"),
@@ -189,21 +188,22 @@ impl Rule {
             ),
             Self::PropertyRemoved => (
                 "PROPERTY_REMOVED_FROM_CLOSED_MODEL",
-                "keep the property as optional, or allow other properties",
+                "keep the property as optional, or allow additional properties",
             ),
-            Self::OtherPropertiesNarrowed => {
-                ("ADDITIONAL_PROPERTIES_NARROWED", "keep what was allowed for other properties")
-            }
+            Self::OtherPropertiesNarrowed => (
+                "ADDITIONAL_PROPERTIES_NARROWED",
+                "keep additionalProperties and patternProperties at least as permissive",
+            ),
             Self::RequiredAdded => {
                 ("REQUIRED_PROPERTY_ADDED", "make the property optional, or give it a default")
             }
             Self::AlternativesNarrowed => {
-                ("ALTERNATIVES_NARROWED", "keep every alternative and add new ones beside")
+                ("ALTERNATIVES_NARROWED", "keep every existing alternative")
             }
-            Self::NotExtended => ("NOT_EXTENDED", "exclude no more than before"),
+            Self::NotExtended => ("NOT_EXTENDED", "do not exclude more values"),
             Self::ConditionChanged => ("CONDITION_CHANGED", "keep the condition as it is"),
-            Self::Forbidden => ("FORBIDDEN", "allow what was allowed"),
-            Self::MessageRemoved => ("MESSAGE_REMOVED", "keep the message, if only as it is"),
+            Self::Forbidden => ("FORBIDDEN", "keep accepting the values that were valid"),
+            Self::MessageRemoved => ("MESSAGE_REMOVED", "keep the message type"),
             Self::FieldTypeChanged => {
                 ("FIELD_TYPE_CHANGED", "keep the type, or add a field with a new number")
             }

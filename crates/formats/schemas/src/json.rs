@@ -47,14 +47,23 @@ pub struct JsonError {
 impl Json {
     /// Parses JSON text, ignoring a leading byte-order mark.
     pub fn parse(text: &str) -> Result<Self, JsonError> {
+        Self::read(text, false)
+    }
+
+    /// Parses JSON text that may have `//` and `/* */` comments, as Avro schema files do.
+    pub(crate) fn parse_with_comments(text: &str) -> Result<Self, JsonError> {
+        Self::read(text, true)
+    }
+
+    fn read(text: &str, allows_comments: bool) -> Result<Self, JsonError> {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let mut reader = Reader { text, at: 0 };
+        let mut reader = Reader { text, at: 0, allows_comments };
         reader.skip_space();
         let value = reader.value(0)?;
         reader.skip_space();
         match reader.peek() {
             None => Ok(value),
-            Some(_) => Err(reader.error("something follows the value")),
+            Some(_) => Err(reader.error("unexpected text after the value")),
         }
     }
 
@@ -63,6 +72,11 @@ impl Json {
         let mut out = String::new();
         self.write(&mut out);
         out
+    }
+
+    /// Returns the start of the JSON text, for error messages.
+    pub(crate) fn abbreviated(&self) -> String {
+        abbreviate(self.to_text())
     }
 
     /// Appends the output of [`to_text`](Self::to_text) to `out`.
@@ -198,6 +212,16 @@ impl From<i64> for Json {
     }
 }
 
+/// Shortens the text of a value for an error message.
+pub(crate) fn abbreviate(mut text: String) -> String {
+    const LENGTH_MAX: usize = 60;
+    if let Some((end, _)) = text.char_indices().nth(LENGTH_MAX) {
+        text.truncate(end);
+        text.push('…');
+    }
+    text
+}
+
 /// Writes a JSON string as Jackson does: only mandatory escapes, with upper-case hex digits.
 pub fn write_string(text: &str, out: &mut String) {
     out.push('"');
@@ -245,6 +269,7 @@ fn double_text(value: f64) -> String {
 struct Reader<'a> {
     text: &'a str,
     at: usize,
+    allows_comments: bool,
 }
 
 impl Reader<'_> {
@@ -263,9 +288,24 @@ impl Reader<'_> {
     }
 
     fn skip_space(&mut self) {
-        while matches!(self.peek(), Some(b' ' | b'\t' | b'\r' | b'\n')) {
-            self.at += 1;
+        loop {
+            match self.peek() {
+                Some(b' ' | b'\t' | b'\r' | b'\n') => self.at += 1,
+                Some(b'/') if self.allows_comments && self.skip_comment() => {}
+                _ => return,
+            }
         }
+    }
+
+    /// Returns `false` if no complete comment starts here.
+    fn skip_comment(&mut self) -> bool {
+        let rest = self.text.get(self.at..).unwrap_or_default();
+        let length = match rest.strip_prefix("/*") {
+            Some(body) => body.find("*/").map(|end| end + 4),
+            None => rest.starts_with("//").then(|| rest.find(['\n', '\r']).unwrap_or(rest.len())),
+        };
+        self.at += length.unwrap_or_default();
+        length.is_some()
     }
 
     fn expect(&mut self, byte: u8, reason: &str) -> Result<(), JsonError> {
@@ -278,7 +318,7 @@ impl Reader<'_> {
 
     fn word(&mut self, word: &str, value: Json) -> Result<Json, JsonError> {
         if !self.text.get(self.at..).is_some_and(|rest| rest.starts_with(word)) {
-            return Err(self.error("a value is expected"));
+            return Err(self.error("expected a value"));
         }
         self.at += word.len();
         Ok(value)
@@ -286,7 +326,7 @@ impl Reader<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Json, JsonError> {
         if depth > DEPTH_MAX {
-            return Err(self.error(&format!("more than {DEPTH_MAX} levels are in each other")));
+            return Err(self.error(&format!("nested more than {DEPTH_MAX} levels deep")));
         }
         match self.peek() {
             Some(b'{') => self.object(depth),
@@ -296,8 +336,8 @@ impl Reader<'_> {
             Some(b'f') => self.word("false", Json::Bool(false)),
             Some(b'n') => self.word("null", Json::Null),
             Some(b'-' | b'0'..=b'9') => self.number(),
-            Some(_) => Err(self.error("a value is expected")),
-            None => Err(self.error("the text ends where a value is expected")),
+            Some(_) => Err(self.error("expected a value")),
+            None => Err(self.error("expected a value, found the end of the text")),
         }
     }
 
@@ -312,11 +352,11 @@ impl Reader<'_> {
         loop {
             self.skip_space();
             if self.peek() != Some(b'"') {
-                return Err(self.error("a name in quotes is expected"));
+                return Err(self.error("expected a quoted field name"));
             }
             let name = self.string()?;
             self.skip_space();
-            self.expect(b':', "a colon is expected after the name")?;
+            self.expect(b':', "expected `:` after the field name")?;
             self.skip_space();
             let value = self.value(depth + 1)?;
             members.insert(name, value);
@@ -324,7 +364,7 @@ impl Reader<'_> {
             match self.peek() {
                 Some(b',') => self.at += 1,
                 _ => {
-                    self.expect(b'}', "a comma or } is expected")?;
+                    self.expect(b'}', "expected `,` or `}`")?;
                     return Ok(Json::Object(members));
                 }
             }
@@ -346,7 +386,7 @@ impl Reader<'_> {
             match self.peek() {
                 Some(b',') => self.at += 1,
                 _ => {
-                    self.expect(b']', "a comma or ] is expected")?;
+                    self.expect(b']', "expected `,` or `]`")?;
                     return Ok(Json::Array(values));
                 }
             }
@@ -359,7 +399,7 @@ impl Reader<'_> {
         loop {
             let rest = self.text.get(self.at..).unwrap_or_default();
             let Some(character) = rest.chars().next() else {
-                return Err(self.error("the text ends within a string"));
+                return Err(self.error("unterminated string"));
             };
             self.at += character.len_utf8();
             match character {
@@ -375,7 +415,7 @@ impl Reader<'_> {
     }
 
     fn escape(&mut self) -> Result<char, JsonError> {
-        let escaped = self.peek().ok_or_else(|| self.error("the text ends within a string"))?;
+        let escaped = self.peek().ok_or_else(|| self.error("unterminated string"))?;
         let character = match escaped {
             b'"' => '"',
             b'\\' => '\\',
@@ -389,7 +429,7 @@ impl Reader<'_> {
                 self.at += 1;
                 return self.unicode();
             }
-            _ => return Err(self.error("no such escape")),
+            _ => return Err(self.error("invalid escape sequence")),
         };
         self.at += 1;
         Ok(character)
@@ -400,18 +440,18 @@ impl Reader<'_> {
         let code = if (0xd800..0xdc00).contains(&first) {
             let is_pair = self.text.get(self.at..).is_some_and(|rest| rest.starts_with("\\u"));
             if !is_pair {
-                return Err(self.error("half a surrogate pair is no character"));
+                return Err(self.error("unpaired surrogate"));
             }
             self.at += 2;
             let second = self.hex()?;
             if !(0xdc00..0xe000).contains(&second) {
-                return Err(self.error("half a surrogate pair is no character"));
+                return Err(self.error("unpaired surrogate"));
             }
             0x1_0000 + ((first - 0xd800) << 10) + (second - 0xdc00)
         } else {
             first
         };
-        char::from_u32(code).ok_or_else(|| self.error("half a surrogate pair is no character"))
+        char::from_u32(code).ok_or_else(|| self.error("unpaired surrogate"))
     }
 
     fn hex(&mut self) -> Result<u32, JsonError> {
@@ -439,14 +479,14 @@ impl Reader<'_> {
         let first = self.peek();
         let count = self.digits();
         if count == 0 || count > 1 && first == Some(b'0') {
-            return Err(self.error("this is not a number"));
+            return Err(self.error("invalid number"));
         }
         let mut is_integer = true;
         if self.peek() == Some(b'.') {
             is_integer = false;
             self.at += 1;
             if self.digits() == 0 {
-                return Err(self.error("a digit is expected after the point"));
+                return Err(self.error("expected a digit after the decimal point"));
             }
         }
         if matches!(self.peek(), Some(b'e' | b'E')) {
@@ -456,7 +496,7 @@ impl Reader<'_> {
                 self.at += 1;
             }
             if self.digits() == 0 {
-                return Err(self.error("a digit is expected in the exponent"));
+                return Err(self.error("expected a digit in the exponent"));
             }
         }
         let text = self.text.get(start..self.at).unwrap_or_default();
@@ -492,14 +532,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_is_refused_with_its_place() {
+    fn syntax_errors_have_their_line_and_column() {
         let cases = [
-            ("", "line 1, column 1: the text ends where a value is expected"),
-            ("{\n \"é\":x}", "line 2, column 6: a value is expected"),
-            ("[1,]", "line 1, column 4: a value is expected"),
-            ("1 2", "line 1, column 3: something follows the value"),
-            ("01", "line 1, column 3: this is not a number"),
-            (r#""\ud800""#, "line 1, column 8: half a surrogate pair is no character"),
+            ("", "line 1, column 1: expected a value, found the end of the text"),
+            ("{\n \"é\":x}", "line 2, column 6: expected a value"),
+            ("[1,]", "line 1, column 4: expected a value"),
+            ("1 2", "line 1, column 3: unexpected text after the value"),
+            ("01", "line 1, column 3: invalid number"),
+            (r#""\ud800""#, "line 1, column 8: unpaired surrogate"),
             ("\"a\nb\"", "line 1, column 3: a control character in a string must be escaped"),
             ("1e999", "line 1, column 6: the number is too large"),
         ];
@@ -508,6 +548,6 @@ mod tests {
         }
         let deep = "[".repeat(1_000_000);
         let error = Json::parse(&deep).unwrap_err();
-        assert_eq!(error.reason, "more than 200 levels are in each other");
+        assert_eq!(error.reason, "nested more than 200 levels deep");
     }
 }

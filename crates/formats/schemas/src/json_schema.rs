@@ -1,8 +1,10 @@
 //! JSON Schema, drafts 4, 6, 7, 2019-09 and 2020-12.
 
+mod bundle;
 mod check;
 mod compatibility;
 mod documents;
+mod identity;
 mod tags;
 mod validate;
 
@@ -11,6 +13,8 @@ pub use compatibility::incompatibilities;
 use crate::SchemaError;
 use crate::json::Json;
 use documents::{Documents, Node};
+use std::sync::{Arc, OnceLock};
+use validate::CompiledSchema;
 
 /// A JSON Schema draft, which determines the keywords and their meaning.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -31,6 +35,8 @@ pub enum Draft {
 #[derive(Clone, Debug)]
 pub struct JsonSchema {
     documents: Documents,
+    /// Compiled at first use. Tags do not affect it.
+    compiled: OnceLock<Result<Arc<CompiledSchema>, SchemaError>>,
 }
 
 impl JsonSchema {
@@ -44,7 +50,7 @@ impl JsonSchema {
         }
         let documents = Documents::new(root, others);
         check::check(&documents)?;
-        Ok(Self { documents })
+        Ok(Self { documents, compiled: OnceLock::new() })
     }
 
     /// Returns the schema text without whitespace.
@@ -64,7 +70,25 @@ impl JsonSchema {
 
     /// Validates `value`. Returns the first violation with its path, or `None` if it is valid.
     pub fn problem(&self, value: &Json) -> Option<String> {
-        validate::problem(self.node(), value)
+        match self.compile() {
+            Ok(compiled) => compiled.violation(value),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
+    /// Whether the outermost object declares the property `name`.
+    pub(crate) fn has_property(&self, name: &str) -> bool {
+        self.documents.root().get("properties").is_some_and(|all| all.get(name).is_some())
+    }
+
+    /// Checks that values can be validated, which needs every pattern to compile.
+    pub(crate) fn check_compiles(&self) -> Result<(), SchemaError> {
+        self.compile().map(drop)
+    }
+
+    fn compile(&self) -> Result<&CompiledSchema, SchemaError> {
+        let compile = || CompiledSchema::new(&bundle::bundle(self.node())?).map(Arc::new);
+        self.compiled.get_or_init(compile).as_deref().map_err(Clone::clone)
     }
 
     fn node(&self) -> Node<'_> {

@@ -136,7 +136,7 @@ impl Schema {
     ) -> Result<Self, SchemaError> {
         let size: usize = references.iter().map(|reference| reference.text.len()).sum();
         if text.len() + size > TEXT_BYTES_MAX {
-            let reason = format!("the schema and its references are over {TEXT_BYTES_MAX} bytes");
+            let reason = format!("the schema and its references exceed {TEXT_BYTES_MAX} bytes");
             return Err(SchemaError::new("", reason));
         }
         let pairs = || references.iter().map(|reference| (reference.name, reference.text));
@@ -147,7 +147,11 @@ impl Schema {
             }
             Format::Json => {
                 let references: Vec<_> = pairs().collect();
-                JsonSchema::parse(text, &references).map(|schema| Self::Json(Box::new(schema)))
+                let schema = JsonSchema::parse(text, &references)?;
+                if is_new {
+                    schema.check_compiles()?;
+                }
+                Ok(Self::Json(Box::new(schema)))
             }
             Format::Protobuf => {
                 let references: Vec<_> = pairs().collect();
@@ -184,6 +188,27 @@ impl Schema {
         }
     }
 
+    /// Returns a text that is equal for all spellings of a schema: the normalized text, with Avro
+    /// references inlined and Protobuf tags in one notation. It is for comparison, not for storage.
+    pub fn equivalence_key(&self) -> String {
+        match self {
+            Self::Avro(schema) => schema.resolved_normalized(),
+            Self::Json(schema) => schema.normalized(),
+            Self::Protobuf(schema) => schema.equivalence_key(),
+        }
+    }
+
+    /// Whether the outermost record or object, or a top-level message, has a field called `name`.
+    pub fn has_top_level_field(&self, name: &str) -> bool {
+        match self {
+            Self::Avro(schema) => {
+                matches!(&schema.get(schema.root()).kind, avro::Kind::Record(_, record) if record.fields.iter().any(|field| field.name == name))
+            }
+            Self::Json(schema) => schema.has_property(name),
+            Self::Protobuf(schema) => schema.has_top_level_field(name),
+        }
+    }
+
     /// Returns the record name, as used by subject name strategies.
     pub fn name(&self) -> Option<String> {
         match self {
@@ -204,8 +229,11 @@ impl Schema {
                 protobuf::incompatibilities(reader, writer)
             }
             (reader, writer) => {
-                let reason =
-                    format!("{} was written and {} is expected", writer.format(), reader.format());
+                let reason = format!(
+                    "the reader is {} but the writer is {}",
+                    reader.format(),
+                    writer.format()
+                );
                 vec![Incompatibility::new(Rule::FormatChanged, "", reason)]
             }
         }

@@ -10,7 +10,7 @@
 use crate::json::Json;
 use crate::{Schema, SchemaError};
 
-const NO_INDEXES: &str = "the places of the message in its file are broken";
+const NO_INDEXES: &str = "the Protobuf message indexes are malformed";
 
 impl Schema {
     /// Validates a payload against this schema. `header_indexes` holds the bytes after the schema ID, if
@@ -40,7 +40,7 @@ impl Schema {
             Self::Avro(schema) => schema.read(data),
             Self::Json(_) => {
                 let text = std::str::from_utf8(data);
-                let text = text.map_err(|_| SchemaError::new("", "the text is not UTF-8"))?;
+                let text = text.map_err(|_| SchemaError::new("", "invalid UTF-8"))?;
                 Json::parse(text).map_err(|error| SchemaError::at("", error))
             }
             Self::Protobuf(schema) => {

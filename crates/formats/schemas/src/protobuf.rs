@@ -1,13 +1,16 @@
 //! Protobuf schemas: proto2 and proto3 `.proto` files, or serialized file descriptors.
 
+mod builtin;
 mod compatibility;
-mod data;
+mod compile;
+mod decode;
 mod descriptor;
+mod encode;
+mod json_mapping;
 mod names;
 mod parse;
 mod tags;
 mod validate;
-mod well_known;
 pub mod wire;
 mod write;
 
@@ -15,13 +18,26 @@ pub use compatibility::incompatibilities;
 
 use crate::SchemaError;
 use names::Names;
+use prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor};
+use std::sync::{Arc, OnceLock};
 
 /// A parsed `.proto` file with its imports.
 #[derive(Clone, Debug)]
 pub struct ProtobufSchema {
     file: File,
-    /// The importable files by path: the references, then the well-known files in use.
-    imported: Vec<(String, File)>,
+    /// The references, then the built-in files in use.
+    imports: Vec<Import>,
+    names: Arc<Names>,
+    /// Compiled at first use. Registration and record validation do not need it.
+    compiled: OnceLock<Result<FileDescriptor, SchemaError>>,
+}
+
+/// An importable file.
+#[derive(Clone, Debug)]
+struct Import {
+    path: String,
+    file: Arc<File>,
 }
 
 /// A `.proto` file. Comments are not kept.
@@ -161,30 +177,33 @@ const SCALARS: [&str; 15] = [
 impl ProtobufSchema {
     /// Parses a `.proto` file or a base64 file descriptor. `references` maps import paths to files.
     pub fn parse(text: &str, references: &[(&str, &str)]) -> Result<Self, SchemaError> {
-        let file = read(text)?;
-        let mut imported: Vec<(String, File)> = Vec::new();
+        let mut imports = Vec::new();
         for (path, text) in references {
-            let reference = read(text);
-            let reference = reference.map_err(|error| SchemaError::at(path, error))?;
-            imported.push(((*path).to_owned(), reference));
+            let file = read(text, &imports).map_err(|error| SchemaError::at(path, error))?;
+            imports.push(Import { path: (*path).to_owned(), file: Arc::new(file) });
         }
-        let mut wanted: Vec<String> =
-            imports(&file).chain(imported.iter().flat_map(|(_, f)| imports(f))).collect();
+        let schema = Self::link(read(text, &imports)?, imports)?;
+        schema.names.check(&schema.file)?;
+        Ok(schema)
+    }
+
+    /// Adds the built-in files that `file` and `imports` need, and indexes all definitions.
+    fn link(file: File, mut imports: Vec<Import>) -> Result<Self, SchemaError> {
+        let files = imports.iter().map(|import| &*import.file).chain([&file]);
+        let mut wanted: Vec<String> = files.flat_map(import_paths).collect();
         while let Some(path) = wanted.pop() {
-            if imported.iter().any(|(known, _)| *known == path) {
+            if imports.iter().any(|import| import.path == path) {
                 continue;
             }
-            let Some(text) = well_known::text(&path) else {
-                let reason = "the import is neither well-known nor among the references";
+            let Some(file) = builtin::file(&path) else {
+                let reason = "the import is not built in; add it to the schema's references";
                 return Err(SchemaError::new(&path, reason));
             };
-            let known = parse::parse(text)?;
-            wanted.extend(imports(&known));
-            imported.push((path, known));
+            wanted.extend(import_paths(&file));
+            imports.push(Import { path, file });
         }
-        let schema = Self { file, imported };
-        schema.names().check(&schema.file)?;
-        Ok(schema)
+        let names = Arc::new(Names::new(&file, imports.iter().map(|import| &*import.file)));
+        Ok(Self { file, imports, names, compiled: OnceLock::new() })
     }
 
     /// Returns the file in canonical layout, without comments.
@@ -194,13 +213,58 @@ impl ProtobufSchema {
 
     /// Returns the canonical text with fully qualified names, sorted wherever order has no meaning.
     pub fn normalized(&self) -> String {
-        write::text(&self.names().normalized(&self.file))
+        write::text(&self.names.normalized(&self.file))
     }
 
-    /// Returns the file as a base64 `FileDescriptorProto`, as `protoc` would produce it.
+    /// Returns the normalized text as a descriptor would give it: with tags in one notation, and
+    /// enums after messages.
+    pub(crate) fn equivalence_key(&self) -> String {
+        let mut schema = self.clone();
+        schema.visit_taggables(&mut |_, _, element| element.set_tags(element.tags()));
+        move_enums_last(&mut schema.file.types);
+        schema.normalized()
+    }
+
+    /// Returns the canonical text without extension ranges, `extend` blocks and custom options
+    /// other than Confluent's.
+    pub fn without_extensions(&self) -> String {
+        let mut file = self.file.clone();
+        file.extends.clear();
+        remove_custom_options(&mut file.options);
+        remove_extensions(&mut file.types);
+        for service in &mut file.services {
+            remove_custom_options(&mut service.options);
+            service
+                .methods
+                .iter_mut()
+                .for_each(|method| remove_custom_options(&mut method.options));
+        }
+        write::text(&file)
+    }
+
+    /// Returns the file as a base64 `FileDescriptorProto`, with its tags and custom options.
+    pub fn descriptor(&self) -> Result<String, SchemaError> {
+        let file = self.compiled()?;
+        let invalid = || SchemaError::new("", "cannot encode the file's descriptor");
+        let kind =
+            DescriptorPool::global().get_message_by_name("google.protobuf.FileDescriptorProto");
+        let proto = DynamicMessage::decode(kind.ok_or_else(invalid)?, &*file.encode_to_vec());
+        let mut proto = proto.map_err(|_| invalid())?;
+        proto.clear_field_by_name("source_code_info");
+        Ok(keld_types::base64::encode(&proto.encode_to_vec()))
+    }
+
+    /// Returns the result of [`descriptor`](Self::descriptor), or an empty string if that fails.
+    #[deprecated(note = "use `descriptor`, which reports errors")]
     pub fn serialized(&self) -> String {
-        let bytes = descriptor::encode(&self.file, &self.names());
-        keld_types::base64::encode(&bytes)
+        self.descriptor().unwrap_or_default()
+    }
+
+    /// Whether a top-level message has a field called `name`.
+    pub(crate) fn has_top_level_field(&self, name: &str) -> bool {
+        self.file.types.iter().any(|definition| {
+            matches!(definition, Definition::Message(message) if message.all_fields().any(|field| field.name == name))
+        })
     }
 
     /// The full name of the first message.
@@ -215,29 +279,99 @@ impl ProtobufSchema {
         })
     }
 
-    fn names(&self) -> Names<'_> {
-        Names::new(&self.file, self.imported.iter().map(|(_, file)| file))
+    fn compiled(&self) -> Result<&FileDescriptor, SchemaError> {
+        let compile = || compile::compile(&self.file, &self.imports, &self.names);
+        self.compiled.get_or_init(compile).as_ref().map_err(Clone::clone)
+    }
+
+    fn message_descriptor(&self, full_name: &str) -> Result<MessageDescriptor, SchemaError> {
+        let descriptor = self.compiled()?.parent_pool().get_message_by_name(full_name);
+        descriptor.ok_or_else(|| SchemaError::new(full_name, "unknown message type"))
     }
 }
 
-fn imports(file: &File) -> impl Iterator<Item = String> {
+fn import_paths(file: &File) -> impl Iterator<Item = String> {
     file.imports.iter().chain(&file.public_imports).cloned()
 }
 
-/// Parses `.proto` text, or a base64 descriptor from a client that has no source text.
-fn read(text: &str) -> Result<File, SchemaError> {
+/// Parses `.proto` text, or a base64 descriptor whose custom options `imports` may define.
+fn read(text: &str, imports: &[Import]) -> Result<File, SchemaError> {
     let trimmed = text.trim_start_matches('\u{feff}').trim();
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte);
-    if !trimmed.is_empty() && trimmed.bytes().all(is_base64) {
-        let bytes = keld_types::base64::decode_lenient(trimmed);
-        let reason = "this is neither a .proto file nor a descriptor in base64";
-        let bytes = bytes.ok_or_else(|| SchemaError::new("", reason))?;
-        let file = descriptor::decode(&bytes);
-        let file = file.map_err(|error| SchemaError::at("descriptor", error))?;
-        // A descriptor can hold arbitrary names, so check that it prints as a valid file.
-        return parse::parse(&write::text(&file));
+    if trimmed.is_empty() || !trimmed.bytes().all(is_base64) {
+        return parse::parse(trimmed);
     }
-    parse::parse(trimmed)
+    let bytes = keld_types::base64::decode_lenient(trimmed);
+    let reason = "expected a .proto file or a base64 file descriptor";
+    let bytes = bytes.ok_or_else(|| SchemaError::new("", reason))?;
+    // A descriptor can hold arbitrary names, so check that it prints as a valid file.
+    let checked = |file: &File| parse::parse(&write::text(file));
+    let decoded = descriptor::decode(&bytes, &DescriptorPool::global())?;
+    let file = checked(&decoded.file)?;
+    if !decoded.has_unknown_options {
+        return Ok(file);
+    }
+    // The file and its imports define the custom options, so compile them and decode again.
+    let schema = ProtobufSchema::link(file, imports.to_vec())?;
+    checked(&descriptor::decode(&bytes, schema.compiled()?.parent_pool())?.file)
+}
+
+fn move_enums_last(types: &mut [Definition]) {
+    types.sort_by_key(|definition| matches!(definition, Definition::Enum(_)));
+    for definition in types {
+        if let Definition::Message(message) = definition {
+            move_enums_last(&mut message.types);
+        }
+    }
+}
+
+fn remove_custom_options(options: &mut Vec<ProtoOption>) {
+    options
+        .retain(|option| !option.name.starts_with('(') || option.name.starts_with("(confluent."));
+}
+
+fn remove_extensions(types: &mut [Definition]) {
+    for definition in types {
+        match definition {
+            Definition::Message(message) => {
+                message.extends.clear();
+                message.extensions.clear();
+                remove_custom_options(&mut message.options);
+                message
+                    .oneofs
+                    .iter_mut()
+                    .for_each(|oneof| remove_custom_options(&mut oneof.options));
+                let in_oneofs = message.oneofs.iter_mut().flat_map(|oneof| &mut oneof.fields);
+                for field in message.fields.iter_mut().chain(in_oneofs) {
+                    remove_custom_options(&mut field.options);
+                }
+                remove_extensions(&mut message.types);
+            }
+            Definition::Enum(definition) => {
+                remove_custom_options(&mut definition.options);
+                definition
+                    .constants
+                    .iter_mut()
+                    .for_each(|one| remove_custom_options(&mut one.options));
+            }
+        }
+    }
+}
+
+/// Returns the default JSON name of a field: `some_name` becomes `someName`.
+fn camel_case(name: &str) -> String {
+    let mut parts = name.split('_');
+    let mut json = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let mut characters = part.chars();
+        json.extend(characters.next().map(|first| first.to_ascii_uppercase()));
+        json.extend(characters);
+    }
+    json
+}
+
+fn is_map_key(type_name: &str) -> bool {
+    SCALARS.contains(&type_name) && !matches!(type_name, "double" | "float" | "bytes")
 }
 
 impl Label {
@@ -251,6 +385,27 @@ impl Label {
 }
 
 impl Message {
+    /// The key and value types, if this is a valid entry message of a map that is spelled out.
+    fn map_entry(&self) -> Option<(&str, &str)> {
+        let is_set = |option: &ProtoOption| {
+            option.name == "map_entry"
+                && matches!(&option.value, Value::Word(word) if word == "true")
+        };
+        let part = |number| {
+            let field = self.fields.iter().find(|field| field.number == number)?;
+            match &field.of {
+                FieldType::Plain(name) if field.label != Some(Label::Repeated) => {
+                    Some(name.as_str())
+                }
+                _ => None,
+            }
+        };
+        if !self.options.iter().any(is_set) || self.all_fields().count() != 2 {
+            return None;
+        }
+        Some((part(1).filter(|key| is_map_key(key))?, part(2)?))
+    }
+
     /// All fields, including those in oneofs.
     fn all_fields(&self) -> impl Iterator<Item = &Field> {
         self.fields.iter().chain(self.oneofs.iter().flat_map(|oneof| &oneof.fields))

@@ -91,7 +91,7 @@ impl Schema {
             }
         });
         if bytes > PATHS_BYTES_MAX {
-            let reason = format!("the paths of its tags are over {PATHS_BYTES_MAX} bytes");
+            let reason = format!("the schema's tag paths exceed {PATHS_BYTES_MAX} bytes");
             return Err(SchemaError::new("", reason));
         }
         Ok(found)

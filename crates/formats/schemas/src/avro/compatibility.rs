@@ -29,7 +29,7 @@ impl Comparison<'_> {
             return known.clone();
         }
         if self.depth > DEPTH_MAX {
-            let reason = format!("more than {DEPTH_MAX} types follow each other");
+            let reason = format!("types are nested more than {DEPTH_MAX} levels deep");
             return vec![Incompatibility::new(Rule::TooComplex, path, reason)];
         }
         self.known.insert((reader, writer), Vec::new());
@@ -75,14 +75,17 @@ impl Comparison<'_> {
             (Kind::Fixed(_, new_size), Kind::Fixed(_, old_size)) => {
                 let mut found = names(new, old, path);
                 if new_size != old_size {
-                    let reason = format!("{new_size} bytes are expected and {old_size} written");
+                    let reason = format!(
+                        "the size is {new_size} in the reader but {old_size} in the writer"
+                    );
                     found.push(Incompatibility::new(Rule::FixedSizeMismatch, path, reason));
                 }
                 found
             }
             (new, old) if is_read_as(old, new) => Vec::new(),
             (new, old) => {
-                let reason = format!("{} is expected and {} written", new.word(), old.word());
+                let reason =
+                    format!("the reader expects {} but the writer has {}", new.word(), old.word());
                 vec![Incompatibility::new(Rule::TypeMismatch, path, reason)]
             }
         }
@@ -91,7 +94,7 @@ impl Comparison<'_> {
     fn missing_branch(&self, writer: TypeId, path: &str) -> Incompatibility {
         let kind = &self.writer.get(writer).kind;
         let name = kind.named().map_or_else(|| kind.word().to_owned(), |named| named.name.full());
-        let reason = format!("no branch of the union reads {name}");
+        let reason = format!("the reader's union has no branch for {name}");
         Incompatibility::new(Rule::MissingUnionBranch, path, reason)
     }
 
@@ -120,7 +123,7 @@ impl Comparison<'_> {
                     // Apache Avro compares the enum with the whole record here, so this does too.
                     found.extend(self.compare(field.of, writer_id, &path));
                 } else {
-                    let reason = "the field is not written and has no default";
+                    let reason = "the writer lacks this field and the reader has no default";
                     found.push(Incompatibility::new(Rule::FieldWithoutDefault, &path, reason));
                 }
             }
@@ -135,7 +138,11 @@ fn names(reader: &Kind, writer: &Kind, path: &str) -> Vec<Incompatibility> {
         (Some(new), Some(old))
             if new.name.name != old.name.name && !new.aliases.contains(&old.name) =>
         {
-            let reason = format!("{} is expected and {} written", new.name.full(), old.name.full());
+            let reason = format!(
+                "the reader expects {} but the writer has {}",
+                new.name.full(),
+                old.name.full()
+            );
             vec![Incompatibility::new(Rule::NameMismatch, path, reason)]
         }
         _ => Vec::new(),
@@ -151,7 +158,7 @@ fn symbols(reader: &Enum, writer: &Enum, path: &str) -> Vec<Incompatibility> {
     if unknown.is_empty() {
         return Vec::new();
     }
-    let reason = format!("the symbols {} are written and not known", unknown.join(", "));
+    let reason = format!("the reader's enum lacks {}", unknown.join(", "));
     vec![Incompatibility::new(Rule::MissingEnumSymbols, path, reason)]
 }
 

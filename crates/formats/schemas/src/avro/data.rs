@@ -3,6 +3,8 @@
 //! Union values are not wrapped in the JSON. When encoding, the first branch that accepts a value
 //! is used, unless the value names its branch as in Avro's JSON encoding: `{"long": 7}`. Bytes are
 //! strings of characters up to U+00FF.
+//!
+//! A value of the schema `bytes` has no length prefix, as in Confluent's serializers.
 
 use super::{AvroSchema, Field, Kind, TypeId};
 use crate::SchemaError;
@@ -14,6 +16,9 @@ const EMPTY_ITEMS_MAX: usize = 10_000;
 impl AvroSchema {
     /// Decodes Avro binary data to JSON.
     pub fn read(&self, bytes: &[u8]) -> Result<Json, SchemaError> {
+        if self.is_raw_bytes() {
+            return Ok(characters(bytes));
+        }
         let mut reader = Reader::new(self, bytes);
         let value = reader.value(self.root(), "", 0)?;
         reader.end()?;
@@ -22,6 +27,9 @@ impl AvroSchema {
 
     /// Decodes to Avro's JSON encoding, which names union branches: `{"long": 7}`.
     pub fn read_named(&self, bytes: &[u8]) -> Result<Json, SchemaError> {
+        if self.is_raw_bytes() {
+            return Ok(characters(bytes));
+        }
         let mut reader = Reader { names_branches: true, ..Reader::new(self, bytes) };
         let value = reader.value(self.root(), "", 0)?;
         reader.end()?;
@@ -32,6 +40,11 @@ impl AvroSchema {
     pub fn write(&self, value: &Json) -> Result<Vec<u8>, SchemaError> {
         let mut bytes = Vec::new();
         write(self, self.root(), value, "", &mut bytes)?;
+        if self.is_raw_bytes() {
+            let mut reader = Reader::new(self, &bytes);
+            reader.length("")?;
+            return Ok(reader.rest.to_vec());
+        }
         Ok(bytes)
     }
 }
@@ -58,7 +71,10 @@ impl<'a> Reader<'a> {
     pub(super) fn end(&self) -> Result<(), SchemaError> {
         match self.rest.len() {
             0 => Ok(()),
-            left => Err(SchemaError::new("", format!("{left} bytes follow the value"))),
+            left => Err(SchemaError::new(
+                "",
+                format!("unexpected data after the value (length {left})"),
+            )),
         }
     }
 
@@ -66,7 +82,7 @@ impl<'a> Reader<'a> {
         let (taken, rest) = self
             .rest
             .split_at_checked(length)
-            .ok_or_else(|| SchemaError::new(path, "the bytes end within the value"))?;
+            .ok_or_else(|| SchemaError::new(path, "the data is truncated"))?;
         self.rest = rest;
         Ok(taken)
     }
@@ -91,12 +107,12 @@ impl<'a> Reader<'a> {
 
     pub(super) fn length(&mut self, path: &str) -> Result<usize, SchemaError> {
         let length = self.long(path)?;
-        usize::try_from(length).map_err(|_| SchemaError::new(path, "a length is below 0"))
+        usize::try_from(length).map_err(|_| SchemaError::new(path, "negative length"))
     }
 
     fn value(&mut self, of: TypeId, path: &str, depth: usize) -> Result<Json, SchemaError> {
         if depth > DEPTH_MAX {
-            let reason = format!("more than {DEPTH_MAX} values are in each other");
+            let reason = format!("values are nested more than {DEPTH_MAX} levels deep");
             return Err(SchemaError::new(path, reason));
         }
         let schema = self.schema;
@@ -120,17 +136,20 @@ impl<'a> Reader<'a> {
             Kind::String => {
                 let length = self.length(path)?;
                 let text = std::str::from_utf8(self.take(length, path)?);
-                Json::from(text.map_err(|_| SchemaError::new(path, "the text is not UTF-8"))?)
+                Json::from(text.map_err(|_| SchemaError::new(path, "invalid UTF-8"))?)
             }
             Kind::Enum(_, found) => {
                 let place = self.length(path)?;
                 let symbol = found.symbols.get(place);
-                let reason = || SchemaError::new(path, format!("there is no symbol {place}"));
+                let reason =
+                    || SchemaError::new(path, format!("the enum has no symbol with index {place}"));
                 Json::String(symbol.ok_or_else(reason)?.clone())
             }
             Kind::Union(branches) => {
                 let place = self.length(path)?;
-                let reason = || SchemaError::new(path, format!("the union has no branch {place}"));
+                let reason = || {
+                    SchemaError::new(path, format!("the union has no branch with index {place}"))
+                };
                 let branch = *branches.get(place).ok_or_else(reason)?;
                 let value = self.value(branch, path, depth + 1)?;
                 let kind = &schema.get(branch).kind;
@@ -185,7 +204,7 @@ impl<'a> Reader<'a> {
         }
         let left = usize::try_from(count).ok().and_then(|count| self.items_left.checked_sub(count));
         self.items_left = left.ok_or_else(|| {
-            SchemaError::new(path, format!("{count} items cannot be in so few bytes"))
+            SchemaError::new(path, format!("{count} items do not fit in the data"))
         })?;
         Ok(usize::try_from(count).ok())
     }
@@ -220,8 +239,9 @@ fn write(
     out: &mut Vec<u8>,
 ) -> Result<(), SchemaError> {
     let kind = &schema.get(of).kind;
-    let refused =
-        || SchemaError::new(path, format!("{} is expected, not {}", kind.word(), value.to_text()));
+    let refused = || {
+        SchemaError::new(path, format!("expected {}, found {}", kind.word(), value.abbreviated()))
+    };
     match kind {
         Kind::Null if *value == Json::Null => {}
         Kind::Boolean => out.push(u8::from(value.as_bool().ok_or_else(refused)?)),
@@ -265,8 +285,8 @@ fn write(
         Kind::Record(_, record) => {
             let members = value.as_object().ok_or_else(refused)?;
             let is_field = |name: &String| record.fields.iter().any(|field| field.name == *name);
-            if let Some(stranger) = members.keys().find(|name| !is_field(name)) {
-                return Err(SchemaError::new(path, format!("there is no field {stranger}")));
+            if let Some(unknown) = members.keys().find(|name| !is_field(name)) {
+                return Err(SchemaError::new(path, format!("unknown field {unknown}")));
             }
             for field in &record.fields {
                 let path = format!("{path}.{}", field.name);

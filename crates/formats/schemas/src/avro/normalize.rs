@@ -1,5 +1,5 @@
-//! Avro schema normalization: full names and a fixed attribute order. Unlike Avro's Parsing
-//! Canonical Form, it keeps docs, defaults, aliases and properties.
+//! Avro schema normalization. Unlike Avro's Parsing Canonical Form, it keeps docs, defaults, aliases
+//! and properties.
 
 use super::{AvroSchema, Kind, Name, Named, Order, TypeId};
 use crate::json::{Json, Object};
@@ -8,7 +8,35 @@ use std::collections::BTreeSet;
 /// The attributes of logical types, which come before other properties.
 const LOGICAL: [&str; 3] = ["logicalType", "precision", "scale"];
 
-pub(super) fn normalized(schema: &AvroSchema) -> String {
+/// Returns a copy with its properties and aliases sorted.
+pub(super) fn sorted(schema: &AvroSchema) -> AvroSchema {
+    let mut schema = schema.clone();
+    for one in &mut schema.types {
+        let logical = LOGICAL.iter().filter(|_| one.properties.contains_key("logicalType"));
+        let mut properties: Object = logical
+            .filter_map(|name| Some(((*name).to_owned(), one.properties.get(*name)?.clone())))
+            .collect();
+        add_sorted(&mut properties, &one.properties);
+        one.properties = properties;
+        if let Kind::Record(named, _) | Kind::Enum(named, _) | Kind::Fixed(named, _) = &mut one.kind
+        {
+            named.aliases.sort_by_cached_key(Name::full);
+            named.aliases.dedup();
+        }
+        if let Kind::Record(_, record) = &mut one.kind {
+            for field in &mut record.fields {
+                field.aliases.sort();
+                field.aliases.dedup();
+                let properties = std::mem::take(&mut field.properties);
+                add_sorted(&mut field.properties, &properties);
+            }
+        }
+    }
+    schema
+}
+
+/// The normal form of earlier releases, which stored schema IDs depend on.
+pub(super) fn legacy(schema: &AvroSchema) -> String {
     let mut known = schema.referenced.clone();
     normal(schema, schema.root, &mut known).to_text()
 }

@@ -16,26 +16,28 @@ const FIXED_MAX: i64 = 1 << 30;
 pub(super) fn parse(
     text: &str,
     references: &[&str],
-    checks_defaults: bool,
+    is_strict: bool,
 ) -> Result<AvroSchema, SchemaError> {
     let mut parser = Parser::default();
+    let scope = Scope { is_strict, ..Scope::default() };
     for reference in references {
-        let json = Json::parse(reference).map_err(|error| SchemaError::at("", error))?;
+        let json =
+            Json::parse_with_comments(reference).map_err(|error| SchemaError::at("", error))?;
         parser.parse_type(&json, Scope::default())?;
     }
     let referenced: BTreeSet<TypeId> = parser.names.values().copied().collect();
-    let json = Json::parse(text).map_err(|error| SchemaError::at("", error))?;
-    let root = parser.parse_type(&json, Scope::default())?;
+    let json = Json::parse_with_comments(text).map_err(|error| SchemaError::at("", error))?;
+    let root = parser.parse_type(&json, scope)?;
     let root = parser.resolve(root)?;
     let schema = AvroSchema { types: parser.types, root, referenced };
     check_nesting(&schema)?;
-    if checks_defaults {
+    if is_strict {
         for (field, path) in &parser.defaults {
             let Some(default) = &field.1 else { continue };
             let of = parser.resolved.get(&field.0).copied().unwrap_or(field.0);
             if !is_default(&schema, of, default, 0) {
                 let expected = schema.get(of).kind.word();
-                let reason = format!("the default {} is no {expected}", default.to_text());
+                let reason = format!("the default {} is not a valid {expected}", default.to_text());
                 return Err(SchemaError::new(path, reason));
             }
         }
@@ -49,6 +51,8 @@ struct Scope<'a> {
     namespace: Option<&'a str>,
     /// The dotted path, for error messages.
     path: &'a str,
+    /// Whether names are validated. Older Avro libraries accepted any.
+    is_strict: bool,
 }
 
 #[derive(Default)]
@@ -74,8 +78,10 @@ impl Parser {
             Json::Object(object) => self.parse_object(object, scope),
             Json::Array(branches) => self.parse_union(branches, scope),
             other => {
-                let reason =
-                    format!("a schema is a name, an object or an array, not {}", other.to_text());
+                let reason = format!(
+                    "expected a type name, an object or an array, found {}",
+                    other.to_text()
+                );
                 Err(SchemaError::new(scope.path, reason))
             }
         }
@@ -98,7 +104,7 @@ impl Parser {
         let mut ids = Vec::with_capacity(branches.len());
         for branch in branches {
             if matches!(branch, Json::Array(_)) {
-                return Err(SchemaError::new(scope.path, "a union may not hold another union"));
+                return Err(SchemaError::new(scope.path, "a union cannot contain another union"));
             }
             ids.push(self.parse_type(branch, scope)?);
         }
@@ -146,7 +152,7 @@ impl Parser {
         let named = named(word, object, scope)?;
         let full = named.name.full();
         let path = if scope.path.is_empty() { full.clone() } else { scope.path.to_owned() };
-        let scope = Scope { namespace: named.name.namespace.as_deref(), path: &path };
+        let scope = Scope { namespace: named.name.namespace.as_deref(), path: &path, ..scope };
         if self.names.contains_key(&full) {
             return Err(SchemaError::new(&path, format!("{full} is defined twice")));
         }
@@ -195,7 +201,7 @@ impl Parser {
             check_name(name, scope)?;
             let path = format!("{}.{name}", scope.path);
             if !names.insert(name) {
-                return Err(SchemaError::new(&path, "two fields have this name"));
+                return Err(SchemaError::new(&path, "duplicate field name"));
             }
             let of = field.get("type");
             let of = of.ok_or_else(|| SchemaError::new(&path, "a field needs a `type`"))?;
@@ -244,7 +250,7 @@ impl Parser {
         for (id, name, path) in &self.forward_references {
             let found = self.names.get(&name.full()).or_else(|| self.names.get(&name.name));
             let Some(found) = found else {
-                let reason = format!("{} is defined neither here nor by a reference", name.full());
+                let reason = format!("unknown type {}; define it or add a reference", name.full());
                 return Err(SchemaError::new(path, reason));
             };
             self.resolved.insert(*id, *found);
@@ -275,10 +281,10 @@ impl Parser {
             let kind = &self.types[branch.0].kind;
             let name = kind.named().map_or_else(|| kind.word().to_owned(), |n| n.name.full());
             if matches!(kind, Kind::Union(_)) {
-                return Err(SchemaError::new("", "a union may not hold another union"));
+                return Err(SchemaError::new("", "a union cannot contain another union"));
             }
             if !names.insert(name.clone()) {
-                return Err(SchemaError::new("", format!("a union has {name} twice")));
+                return Err(SchemaError::new("", format!("duplicate type {name} in a union")));
             }
         }
         Ok(())
@@ -315,15 +321,12 @@ fn parse_enum(object: &Object, scope: Scope<'_>) -> Result<Enum, SchemaError> {
     for symbol in &symbols {
         check_name(symbol, scope)?;
         if !seen.insert(symbol) {
-            return Err(SchemaError::new(
-                scope.path,
-                format!("the symbol {symbol} is there twice"),
-            ));
+            return Err(SchemaError::new(scope.path, format!("duplicate symbol {symbol}")));
         }
     }
     let default = object.get("default").and_then(Json::as_str).map(str::to_owned);
     if let Some(default) = default.as_ref().filter(|default| !seen.contains(default)) {
-        let reason = format!("the default {default} is none of the symbols");
+        let reason = format!("the default {default} is not one of the symbols");
         return Err(SchemaError::new(scope.path, reason));
     }
     Ok(Enum { symbols, default })
@@ -337,7 +340,7 @@ fn texts(object: &Object, name: &str, path: &str) -> Result<Vec<String>, SchemaE
     let texts = value.as_array().and_then(|values| {
         values.iter().map(|value| value.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>()
     });
-    texts.ok_or_else(|| SchemaError::new(path, format!("`{name}` must be an array of texts")))
+    texts.ok_or_else(|| SchemaError::new(path, format!("`{name}` must be an array of strings")))
 }
 
 fn properties(object: &Object, known: &[&str]) -> Object {
@@ -353,10 +356,11 @@ fn order(word: &str) -> Option<Order> {
 fn check_name(name: &str, scope: Scope<'_>) -> Result<(), SchemaError> {
     let mut characters = name.chars();
     let begins = characters.next().is_some_and(|first| first.is_alphabetic() || first == '_');
-    if begins && characters.all(|next| next.is_alphanumeric() || next == '_') {
+    if !scope.is_strict || begins && characters.all(|next| next.is_alphanumeric() || next == '_') {
         return Ok(());
     }
-    let reason = format!("`{name}` is no name: write letters, digits and _, no digit first");
+    let reason =
+        format!("invalid name `{name}`: use letters, digits and _, and do not start with a digit");
     Err(SchemaError::new(scope.path, reason))
 }
 
@@ -366,7 +370,7 @@ fn check_nesting(schema: &AvroSchema) -> Result<(), SchemaError> {
     let mut waiting = vec![(schema.root, 0)];
     while let Some((id, depth)) = waiting.pop() {
         if depth > NESTING_MAX {
-            let reason = format!("more than {NESTING_MAX} types are defined in each other");
+            let reason = format!("types are nested more than {NESTING_MAX} levels deep");
             return Err(SchemaError::new("", reason));
         }
         let kind = &schema.get(id).kind;

@@ -12,6 +12,9 @@ const VALUES_MAX: usize = 1_000_000;
 impl AvroSchema {
     /// Checks that `bytes` is a valid encoding of a value of this schema.
     pub fn check_data(&self, bytes: &[u8]) -> Result<(), SchemaError> {
+        if self.is_raw_bytes() {
+            return Ok(());
+        }
         let mut checker =
             Checker { reader: Reader::new(self, bytes), values_left: bytes.len() + VALUES_MAX };
         checker.value(self.root(), 0)?;
@@ -27,7 +30,7 @@ struct Checker<'a> {
 impl Checker<'_> {
     fn value(&mut self, of: TypeId, depth: usize) -> Result<(), SchemaError> {
         let left = self.values_left.checked_sub(1).filter(|_| depth <= DEPTH_MAX);
-        let reason = || SchemaError::new("", "too many values are in the value");
+        let reason = || SchemaError::new("", "the data has too many or too deeply nested values");
         self.values_left = left.ok_or_else(reason)?;
         let schema = self.reader.schema;
         let reader = &mut self.reader;
@@ -37,13 +40,13 @@ impl Checker<'_> {
             Kind::Boolean => {
                 let byte = reader.take(1, "")?;
                 if !matches!(byte, [0 | 1]) {
-                    return wrong(format!("{byte:?} is no boolean"));
+                    return wrong(format!("{byte:?} is not a valid boolean"));
                 }
             }
             Kind::Int => {
                 let value = reader.long("")?;
                 if i32::try_from(value).is_err() {
-                    return wrong(format!("{value} is no int"));
+                    return wrong(format!("{value} is out of range for int"));
                 }
             }
             Kind::Long => {
@@ -66,14 +69,14 @@ impl Checker<'_> {
             Kind::Enum(_, found) => {
                 let place = reader.length("")?;
                 if place >= found.symbols.len() {
-                    return wrong(format!("there is no symbol {place}"));
+                    return wrong(format!("the enum has no symbol with index {place}"));
                 }
             }
             Kind::Union(branches) => {
                 let place = reader.length("")?;
                 match branches.get(place) {
                     Some(branch) => self.value(*branch, depth + 1)?,
-                    None => return wrong(format!("the union has no branch {place}")),
+                    None => return wrong(format!("the union has no branch with index {place}")),
                 }
             }
             Kind::Record(_, record) => {
@@ -107,6 +110,6 @@ impl Checker<'_> {
     fn string(&mut self) -> Result<(), SchemaError> {
         let length = self.reader.length("")?;
         let text = std::str::from_utf8(self.reader.take(length, "")?);
-        text.map(drop).map_err(|_| SchemaError::new("", "the text is not UTF-8"))
+        text.map(drop).map_err(|_| SchemaError::new("", "invalid UTF-8"))
     }
 }

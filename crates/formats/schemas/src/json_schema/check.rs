@@ -8,7 +8,7 @@ use crate::json::Json;
 
 /// The shape of a keyword's value.
 #[derive(Clone, Copy)]
-enum Shape {
+pub(super) enum Shape {
     Schema,
     Schemas,
     /// A schema or an array of schemas: `items`.
@@ -82,6 +82,14 @@ const KEYWORDS: [(&str, Shape, Draft); 48] = [
 
 const TYPES: [&str; 7] = ["null", "boolean", "object", "array", "number", "string", "integer"];
 
+/// The shape of a keyword's value, if `draft` has the keyword.
+pub(super) fn shape_of(keyword: &str, draft: Draft) -> Option<Shape> {
+    KEYWORDS
+        .iter()
+        .find(|(name, _, since)| *name == keyword && draft >= *since)
+        .map(|(_, shape, _)| *shape)
+}
+
 pub(super) fn check(documents: &Documents) -> Result<(), SchemaError> {
     check_schema(documents.node(), "#")
 }
@@ -91,7 +99,7 @@ fn check_schema(node: Node<'_>, path: &str) -> Result<(), SchemaError> {
         Json::Object(members) => members,
         Json::Bool(_) => return Ok(()),
         other => {
-            let reason = format!("a schema is an object or a truth value, not {}", other.to_text());
+            let reason = format!("expected an object or a boolean, found {}", other.to_text());
             return Err(SchemaError::new(path, reason));
         }
     };
@@ -99,8 +107,7 @@ fn check_schema(node: Node<'_>, path: &str) -> Result<(), SchemaError> {
         && !is_metaschema(reference)
         && node.resolve(reference).is_none()
     {
-        let reason =
-            format!("{reference} leads nowhere: it is neither here nor among the references");
+        let reason = format!("cannot resolve {reference}; define it or add a reference");
         return Err(SchemaError::new(path, reason));
     }
     if node.is_only_reference() {
@@ -114,9 +121,8 @@ fn check_schema(node: Node<'_>, path: &str) -> Result<(), SchemaError> {
     }
     let draft = node.draft();
     for (name, value) in members {
-        let known = KEYWORDS.iter().find(|(known, _, since)| known == name && draft >= *since);
-        if let Some((_, shape, _)) = known {
-            check_keyword(node, value, *shape, &format!("{path}/{name}"))?;
+        if let Some(shape) = shape_of(name, draft) {
+            check_keyword(node, value, shape, &format!("{path}/{name}"))?;
         }
     }
     Ok(())
@@ -169,9 +175,12 @@ fn check_keyword<'a>(
                 Json::Array(types) => !types.is_empty() && types.iter().all(is_type),
                 one => is_type(one),
             };
-            (is_right, "null, boolean, object, array, number, string, integer, or several of them")
+            (
+                is_right,
+                "null, boolean, object, array, number, string, integer, or an array of these",
+            )
         }
-        Shape::Count => (is_count(), "a whole number from 0"),
+        Shape::Count => (is_count(), "a non-negative integer"),
         Shape::Number => (value.as_f64().is_some(), "a number"),
         Shape::Positive => (value.as_f64().is_some_and(|value| value > 0.0), "a number above 0"),
         Shape::Exclusive if node.draft() == Draft::Four => {
@@ -179,10 +188,10 @@ fn check_keyword<'a>(
         }
         Shape::Exclusive => (value.as_f64().is_some(), "a number"),
         Shape::Bool => (value.as_bool().is_some(), "true or false"),
-        Shape::Text => (value.as_str().is_some(), "a text"),
+        Shape::Text => (value.as_str().is_some(), "a string"),
         Shape::Values => (value.as_array().is_some(), "an array of values"),
     };
-    if is_right { Ok(()) } else { Err(SchemaError::new(path, format!("this must be {expected}"))) }
+    if is_right { Ok(()) } else { Err(SchemaError::new(path, format!("expected {expected}"))) }
 }
 
 fn check_inner<'a>(node: Node<'a>, value: &'a Json, path: &str) -> Result<(), SchemaError> {

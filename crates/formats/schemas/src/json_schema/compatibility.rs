@@ -8,18 +8,27 @@
 //! The check is conservative: it may reject a compatible change, but accepts no incompatible one,
 //! except that `oneOf` is treated as `anyOf`.
 
-use super::check::is_metaschema;
+mod conjunction;
+mod limits;
+mod objects;
+mod validators;
+
 use super::documents::Node;
-use super::validate::{accepts, allowed, is_multiple, items, matches, names};
+use super::identity::IdenticalSchemas;
 use super::{Draft, JsonSchema};
 use crate::compatibility::{Incompatibility, Policy, Rule};
 use crate::json::Json;
+use conjunction::{Conjunction, Types};
+use limits::{counts, numbers};
 use std::collections::{BTreeMap, BTreeSet};
+use validators::Validators;
 
 /// The maximum number of schema pairs to compare, since alternatives multiply.
 const STEPS_MAX: usize = 20_000;
 /// The maximum recursion depth of a comparison.
 const DEPTH_MAX: usize = 100;
+/// The maximum number of findings for one pair. Shared definitions repeat theirs at every use.
+const FINDINGS_MAX: usize = 100;
 
 /// Lists why `reader` may reject documents that `writer` accepts. Empty if it accepts them all.
 pub fn incompatibilities(
@@ -27,15 +36,11 @@ pub fn incompatibilities(
     writer: &JsonSchema,
     policy: Policy,
 ) -> Vec<Incompatibility> {
-    let mut comparison = Comparison {
-        known: BTreeMap::new(),
-        steps: 0,
-        depth: 0,
-        is_lenient: policy == Policy::Lenient,
-    };
+    let mut comparison =
+        Comparison { is_lenient: policy == Policy::Lenient, ..Comparison::default() };
     let found = comparison.compare(&[writer.node()], &[reader.node()], "#");
     if comparison.steps > STEPS_MAX {
-        let reason = format!("comparing takes more than {STEPS_MAX} steps");
+        let reason = format!("the comparison takes more than {STEPS_MAX} steps");
         return vec![Incompatibility::new(Rule::TooComplex, "#", reason)];
     }
     found
@@ -43,179 +48,28 @@ pub fn incompatibilities(
 
 type Key = (Vec<usize>, Vec<usize>);
 
+#[derive(Default)]
 struct Comparison {
-    /// Results by schema pair. A pair still being compared counts as compatible, which ends
-    /// recursion.
+    /// Results by pair. A pair still being compared is assumed to be compatible, which ends recursion.
     known: BTreeMap<Key, Vec<Incompatibility>>,
+    /// The pairs found compatible, in order. They are forgotten if an assumption turns out wrong.
+    compatible: Vec<Key>,
+    /// The pairs whose result has been used.
+    reused: BTreeSet<Key>,
+    identical: IdenticalSchemas,
+    validators: Validators,
     steps: usize,
     depth: usize,
     is_lenient: bool,
 }
 
-/// A schema flattened into the parts of its conjunction.
-#[derive(Clone, Default)]
-struct Conjunction<'a> {
-    /// The schemas whose own keywords apply.
-    own: Vec<Node<'a>>,
-    is_false: bool,
-    /// `anyOf` and `oneOf`, each with its alternatives.
-    sums: Vec<Vec<Node<'a>>>,
-    nots: Vec<Node<'a>>,
-    conditions: Vec<Node<'a>>,
-    /// Restricts the comparison to these types, when types are checked one at a time.
-    only: Option<Types>,
-    seen: BTreeSet<usize>,
-}
-
-impl<'a> Conjunction<'a> {
-    fn of(nodes: &[Node<'a>]) -> Self {
-        let mut parts = Self::default();
-        nodes.iter().for_each(|node| parts.add(*node));
-        parts
-    }
-
-    fn add(&mut self, node: Node<'a>) {
-        let members = match node.json {
-            Json::Bool(is_true) => {
-                self.is_false |= !is_true;
-                return;
-            }
-            Json::Object(members) => members,
-            _ => return,
-        };
-        if members.is_empty() || !self.seen.insert(node.address()) {
-            return;
-        }
-        if let Some(reference) = node.reference().filter(|to| !is_metaschema(to)) {
-            match node.resolve(reference) {
-                Some(target) => self.add(target),
-                // References were checked at registration. Treat an unresolved one as `false`.
-                None => self.is_false = true,
-            }
-        }
-        if node.is_only_reference() {
-            return;
-        }
-        node.schemas("allOf").into_iter().for_each(|schema| self.add(schema));
-        for keyword in ["anyOf", "oneOf"] {
-            let alternatives = node.schemas(keyword);
-            match &*alternatives {
-                [] => {}
-                [one] => self.add(*one),
-                _ => self.sums.push(alternatives),
-            }
-        }
-        if let Some(excluded) = node.schema("not") {
-            let is_everything = excluded.json.as_object().is_some_and(|members| members.is_empty());
-            self.is_false |= is_everything || *excluded.json == Json::Bool(true);
-            self.nots.push(excluded);
-        }
-        if node.draft() >= Draft::Seven && node.schema("if").is_some() {
-            self.conditions.push(node);
-        }
-        self.own.push(node);
-    }
-
-    /// Returns a copy with the `anyOf` or `oneOf` at index `sum` replaced by one alternative.
-    fn with(&self, sum: usize, alternative: Node<'a>) -> Self {
-        let mut parts = self.clone();
-        parts.sums.remove(sum);
-        parts.add(alternative);
-        parts
-    }
-
-    fn types(&self) -> Types {
-        let first = self.only.unwrap_or(Types::ALL);
-        self.own.iter().fold(first, |types, node| Types(types.0 & Types::of(*node).0))
-    }
-
-    /// The allowed values, if they form a small finite set.
-    fn values(&self) -> Option<Vec<Json>> {
-        let listed = self.own.iter().find_map(|node| allowed(*node)).map(<[Json]>::to_vec);
-        let types = self.types();
-        let values = listed.or_else(|| match types {
-            Types(Types::NULL) => Some(vec![Json::Null]),
-            Types(Types::BOOLEAN) => Some(vec![Json::Bool(false), Json::Bool(true)]),
-            _ => None,
-        })?;
-        let is_left = |value: &Json| self.own.iter().all(|node| accepts(*node, value));
-        Some(values.into_iter().filter(is_left).collect())
-    }
-}
-
-/// A bit set of JSON types. Numbers are split into integers and fractions.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Types(u8);
-
-impl Types {
-    const NULL: u8 = 1;
-    const BOOLEAN: u8 = 2;
-    const OBJECT: u8 = 4;
-    const ARRAY: u8 = 8;
-    const STRING: u8 = 16;
-    const WHOLE: u8 = 32;
-    const FRACTION: u8 = 64;
-    const NUMBER: u8 = Self::WHOLE | Self::FRACTION;
-    const ALL: Self = Self(127);
-    const WORDS: [(&'static str, u8); 7] = [
-        ("null", Self::NULL),
-        ("boolean", Self::BOOLEAN),
-        ("object", Self::OBJECT),
-        ("array", Self::ARRAY),
-        ("string", Self::STRING),
-        ("number", Self::NUMBER),
-        ("integer", Self::WHOLE),
-    ];
-
-    fn of(node: Node<'_>) -> Self {
-        let bit = |word: Option<&str>| {
-            let known = Self::WORDS.iter().find(|(known, _)| Some(*known) == word);
-            known.map_or(0, |(_, bits)| *bits)
-        };
-        let named = match node.keyword("type") {
-            None => Self::ALL.0,
-            Some(Json::Array(types)) => types.iter().fold(0, |all, one| all | bit(one.as_str())),
-            Some(one) => bit(one.as_str()),
-        };
-        Self(named)
-    }
-
-    fn each(self) -> impl Iterator<Item = Self> {
-        (0..7).map(|place| Self(1 << place)).filter(move |one| self.has(one.0))
-    }
-
-    fn has(self, bits: u8) -> bool {
-        self.0 & bits != 0
-    }
-
-    fn names(self) -> String {
-        if self == Self::ALL {
-            return "any value".to_owned();
-        }
-        let mut names = Vec::new();
-        let mut left = self.0;
-        for (word, bits) in Self::WORDS {
-            if left & bits == bits {
-                names.push(word);
-                left &= !bits;
-            }
-        }
-        names.join(", ")
-    }
-}
-
 impl Comparison {
     /// Lists why a value accepted by all of `old` may be rejected by one of `new`.
     fn compare(&mut self, old: &[Node<'_>], new: &[Node<'_>], path: &str) -> Vec<Incompatibility> {
-        let addresses = |nodes: &[Node<'_>]| nodes.iter().map(Node::address).collect::<Vec<_>>();
-        let key = (addresses(old), addresses(new));
-        if let Some(known) = self.known.get(&key) {
-            return known.clone();
+        if new.iter().all(|new| old.iter().any(|old| self.identical.contains(*old, *new))) {
+            return Vec::new();
         }
-        self.known.insert(key.clone(), Vec::new());
-        let found = self.compare_parts(&Conjunction::of(old), &Conjunction::of(new), path);
-        self.known.insert(key, found.clone());
-        found
+        self.compare_parts(&Conjunction::of(old), &Conjunction::of(new), path)
     }
 
     fn follows(&mut self, old: &[Node<'_>], new: &[Node<'_>]) -> bool {
@@ -228,6 +82,11 @@ impl Comparison {
         new: &Conjunction<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
+        let key = (old.key(), new.key());
+        if let Some(known) = self.known.get(&key) {
+            self.reused.insert(key);
+            return known.clone();
+        }
         self.steps += 1;
         if self.depth > DEPTH_MAX {
             self.steps = STEPS_MAX + 1;
@@ -235,9 +94,22 @@ impl Comparison {
         if self.steps > STEPS_MAX || old.is_false {
             return Vec::new();
         }
+        let earlier = self.compatible.len();
+        self.known.insert(key.clone(), Vec::new());
         self.depth += 1;
-        let found = self.compare_each(old, new, path);
+        let mut found = self.compare_each(old, new, path);
         self.depth -= 1;
+        found.truncate(FINDINGS_MAX);
+        if found.is_empty() {
+            self.compatible.push(key);
+            return found;
+        }
+        if self.reused.contains(&key) {
+            for unproven in self.compatible.drain(earlier..) {
+                self.known.remove(&unproven);
+            }
+        }
+        self.known.insert(key, found.clone());
         found
     }
 
@@ -248,7 +120,7 @@ impl Comparison {
         path: &str,
     ) -> Vec<Incompatibility> {
         if new.is_false {
-            let reason = "nothing is allowed here any more";
+            let reason = "the reader accepts no value here";
             return vec![Incompatibility::new(Rule::Forbidden, path, reason)];
         }
         let mut found = Vec::new();
@@ -291,13 +163,21 @@ impl Comparison {
         alternatives: &[Node<'_>],
         path: &str,
     ) -> Vec<Incompatibility> {
+        if alternatives
+            .iter()
+            .any(|new| old.parts.iter().any(|old| self.identical.contains(*old, *new)))
+        {
+            return Vec::new();
+        }
         for alternative in alternatives {
             if self.compare_parts(old, &Conjunction::of(&[*alternative]), path).is_empty() {
                 return Vec::new();
             }
         }
-        if let Some(values) = old.values()
-            && values.iter().all(|value| alternatives.iter().any(|one| accepts(*one, value)))
+        if let Some(values) = old.values(&mut self.validators)
+            && values
+                .iter()
+                .all(|value| alternatives.iter().any(|one| self.validators.accepts(*one, value)))
         {
             return Vec::new();
         }
@@ -313,7 +193,7 @@ impl Comparison {
         if is_covered {
             return Vec::new();
         }
-        let reason = "no alternative accepts all that was accepted";
+        let reason = "no alternative of the reader accepts all of the writer's values";
         vec![Incompatibility::new(Rule::AlternativesNarrowed, path, reason)]
     }
 
@@ -325,12 +205,13 @@ impl Comparison {
     ) -> Vec<Incompatibility> {
         let is_kept = old.nots.iter().any(|earlier| self.follows(&[node], &[*earlier]));
         let is_apart = old.types().0 & Conjunction::of(&[node]).types().0 == 0;
-        let are_listed =
-            old.values().is_some_and(|values| values.iter().all(|value| !accepts(node, value)));
+        let are_listed = old
+            .values(&mut self.validators)
+            .is_some_and(|values| values.iter().all(|value| !self.validators.accepts(node, value)));
         if is_kept || is_apart || are_listed {
             return Vec::new();
         }
-        let reason = "`not` excludes more than before";
+        let reason = "the reader's `not` excludes values that the writer allows";
         vec![Incompatibility::new(Rule::NotExtended, path, reason)]
     }
 
@@ -342,7 +223,13 @@ impl Comparison {
     ) -> Vec<Incompatibility> {
         let parts = ["if", "then", "else"];
         let is_same = |earlier: &Node<'_>| {
-            parts.iter().all(|name| earlier.keyword(name) == node.keyword(name))
+            parts.iter().all(|name| match (earlier.schema(name), node.schema(name)) {
+                (Some(old), Some(new)) if *name == "if" => {
+                    self.follows(&[old], &[new]) && self.follows(&[new], &[old])
+                }
+                (Some(old), Some(new)) => self.follows(&[old], &[new]),
+                (_, new) => new.is_none(),
+            })
         };
         if old.conditions.iter().any(is_same) {
             return Vec::new();
@@ -356,7 +243,7 @@ impl Comparison {
         if follow {
             return Vec::new();
         }
-        let reason = "the condition is new or another, and what it asks for was not asked for";
+        let reason = "the reader's condition rejects values that the writer allows";
         vec![Incompatibility::new(Rule::ConditionChanged, path, reason)]
     }
 
@@ -367,12 +254,12 @@ impl Comparison {
         new: Node<'_>,
         path: &str,
     ) -> Vec<Incompatibility> {
-        if let Some(values) = old.values() {
+        if let Some(values) = old.values(&mut self.validators) {
             // Validating each listed value also covers its `properties`.
-            let refused = values.iter().find(|value| !is_taken(new, value));
+            let refused = values.iter().find(|value| !self.validators.accepts(new, value));
             return refused
                 .map(|value| {
-                    let reason = format!("{} is no longer allowed", value.to_text());
+                    let reason = format!("the reader rejects {}", value.abbreviated());
                     Incompatibility::new(Rule::ValuesNarrowed, path, reason)
                 })
                 .into_iter()
@@ -380,13 +267,20 @@ impl Comparison {
         }
         let (types, new_types) = (old.types(), Types::of(new));
         if types.0 & !new_types.0 != 0 {
-            let reason = format!("{} was allowed, now {}", types.names(), new_types.names());
+            let reason = format!(
+                "the writer allows {} but the reader only {}",
+                types.names(),
+                new_types.names()
+            );
             let rule =
                 if types.0 & new_types.0 == 0 { Rule::TypeChanged } else { Rule::TypeNarrowed };
             return vec![Incompatibility::new(rule, path, reason)];
         }
-        if let Some(values) = allowed(new) {
-            let reason = format!("only {} values are allowed now", values.len());
+        if let Some(values) = new.listed_values() {
+            let reason = format!(
+                "the reader allows only the values {}",
+                Json::Array(values.to_vec()).abbreviated()
+            );
             return vec![Incompatibility::new(Rule::ValuesNarrowed, path, reason)];
         }
         self.compare_limits(old, new, path, types)
@@ -408,7 +302,7 @@ impl Comparison {
             if let Some(pattern) = new.keyword("pattern")
                 && !old.own.iter().any(|node| node.keyword("pattern") == Some(pattern))
             {
-                let reason = format!("texts must match {} now", pattern.to_text());
+                let reason = format!("the reader requires strings to match {}", pattern.to_text());
                 found.push(Incompatibility::new(Rule::LimitTightened, path, reason));
             }
         }
@@ -436,7 +330,7 @@ impl Comparison {
         if new.keyword("uniqueItems") == unique
             && !old.own.iter().any(|node| node.keyword("uniqueItems") == unique)
         {
-            let reason = "items must be unique now";
+            let reason = "the reader requires unique items";
             found.push(Incompatibility::new(Rule::LimitTightened, path, reason));
         }
         let written: Vec<_> = old.own.iter().map(|node| items_of(*node)).collect();
@@ -481,296 +375,16 @@ impl Comparison {
                         && earlier.is_some_and(|earlier| self.follows(&[earlier], &[contained]))
                 });
             if !is_kept {
-                let reason = "`contains` asks for items that did not have to be there";
+                let reason = "the reader's `contains` requires items that the writer does not";
                 found.push(Incompatibility::new(Rule::LimitTightened, path, reason));
             }
         }
         found
     }
-
-    fn compare_properties(
-        &mut self,
-        old: &Conjunction<'_>,
-        new: Node<'_>,
-        path: &str,
-    ) -> Vec<Incompatibility> {
-        let mut found = Vec::new();
-        let mut names: BTreeMap<&str, bool> = BTreeMap::new();
-        names.extend(new.named("properties").into_keys().map(|name| (name, false)));
-        for node in &old.own {
-            names.extend(node.named("properties").into_keys().map(|name| (name, true)));
-        }
-        for (name, was_there) in names {
-            let path = format!("{path}/properties/{name}");
-            let written: Vec<Node<'_>> =
-                old.own.iter().flat_map(|node| schemas_of(*node, name)).collect();
-            let expected = schemas_of(new, name);
-            let differences = self.compare(&written, &expected, &path);
-            if differences.is_empty() {
-                continue;
-            }
-            let is_there = new.named("properties").contains_key(name);
-            if !was_there && written.is_empty() {
-                if !self.is_lenient {
-                    let reason = "other properties were allowed, so this one may hold anything";
-                    found.push(Incompatibility::new(Rule::PropertyAdded, &path, reason));
-                }
-            } else if was_there && !is_there {
-                let reason = "the property is gone and others are not allowed, or not such";
-                found.push(Incompatibility::new(Rule::PropertyRemoved, &path, reason));
-            } else {
-                found.extend(differences);
-            }
-        }
-        found.extend(self.compare_others(old, new, path));
-        found
-    }
-
-    /// Compares the schemas for additional and pattern properties.
-    fn compare_others(
-        &mut self,
-        old: &Conjunction<'_>,
-        new: Node<'_>,
-        path: &str,
-    ) -> Vec<Incompatibility> {
-        let mut found = Vec::new();
-        let old_rest: Vec<Node<'_>> = old.own.iter().filter_map(|node| rest_of(*node)).collect();
-        let mut is_narrowed = match rest_of(new) {
-            Some(rest) => !self.follows(&old_rest, &[rest]),
-            None => false,
-        };
-        let new_patterns = new.named("patternProperties");
-        for (pattern, schema) in &new_patterns {
-            let mut written: Vec<Node<'_>> = old
-                .own
-                .iter()
-                .filter_map(|node| node.named("patternProperties").get(pattern).copied())
-                .collect();
-            if written.is_empty() {
-                written.clone_from(&old_rest);
-            }
-            is_narrowed |= !self.follows(&written, &[*schema]);
-        }
-        for node in &old.own {
-            for (pattern, schema) in node.named("patternProperties") {
-                if !new_patterns.contains_key(pattern)
-                    && let Some(rest) = rest_of(new)
-                {
-                    is_narrowed |= !self.follows(&[schema], &[rest]);
-                }
-            }
-        }
-        if is_narrowed && !self.is_lenient {
-            let reason = "properties that no schema names were allowed more than now";
-            found.push(Incompatibility::new(Rule::OtherPropertiesNarrowed, path, reason));
-        }
-        found
-    }
-
-    fn compare_required(
-        &mut self,
-        old: &Conjunction<'_>,
-        new: Node<'_>,
-        path: &str,
-    ) -> Vec<Incompatibility> {
-        let required: BTreeSet<&str> =
-            old.own.iter().flat_map(|node| names(node.keyword("required"))).collect();
-        let properties = new.named("properties");
-        let has_default = |name: &str| {
-            properties.get(name).is_some_and(|schema| schema.keyword("default").is_some())
-        };
-        let mut found = Vec::new();
-        for name in names(new.keyword("required")) {
-            if !required.contains(name) && !has_default(name) {
-                let path = format!("{path}/required/{name}");
-                let reason = "the property did not have to be there and has no default";
-                found.push(Incompatibility::new(Rule::RequiredAdded, &path, reason));
-            }
-        }
-        for keyword in ["dependencies", "dependentRequired", "dependentSchemas"] {
-            let all = new.keyword(keyword).and_then(Json::as_object);
-            for (name, needed) in all.into_iter().flatten() {
-                if self.is_dependency_kept(old, new, (name, needed), &required) {
-                    continue;
-                }
-                let path = format!("{path}/{keyword}/{name}");
-                let reason = format!("what must be there beside {name} is more than before");
-                found.push(Incompatibility::new(Rule::RequiredAdded, &path, reason));
-            }
-        }
-        found
-    }
-
-    fn is_dependency_kept<'a>(
-        &mut self,
-        old: &Conjunction<'a>,
-        new: Node<'a>,
-        (name, needed): (&str, &'a Json),
-        required: &BTreeSet<&str>,
-    ) -> bool {
-        let earlier: Vec<Node<'a>> = old
-            .own
-            .iter()
-            .flat_map(|node| {
-                ["dependencies", "dependentRequired", "dependentSchemas"]
-                    .into_iter()
-                    .filter_map(|keyword| Some(node.inner(node.keyword(keyword)?.get(name)?)))
-            })
-            .collect();
-        if let Json::Array(_) = needed {
-            let known: BTreeSet<&str> =
-                earlier.iter().flat_map(|earlier| names(Some(earlier.json))).collect();
-            return names(Some(needed))
-                .all(|needed| known.contains(needed) || required.contains(needed));
-        }
-        let schema = new.inner(needed);
-        earlier.iter().any(|earlier| {
-            !matches!(earlier.json, Json::Array(_)) && self.follows(&[*earlier], &[schema])
-        })
-    }
-
-    fn compare_names(
-        &mut self,
-        old: &Conjunction<'_>,
-        new: Node<'_>,
-        path: &str,
-    ) -> Vec<Incompatibility> {
-        let Some(schema) = new.schema("propertyNames").filter(|_| new.draft() >= Draft::Six) else {
-            return Vec::new();
-        };
-        let earlier: Vec<Node<'_>> =
-            old.own.iter().filter_map(|node| node.schema("propertyNames")).collect();
-        let is_kept = !earlier.is_empty() && self.follows(&earlier, &[schema]);
-        // If the writer has a closed set of property names, validate each name.
-        let are_known = old.own.iter().any(|node| {
-            rest_of(*node).is_some_and(|rest| *rest.json == Json::Bool(false))
-                && node.named("patternProperties").is_empty()
-                && node
-                    .named("properties")
-                    .into_keys()
-                    .all(|name| accepts(schema, &Json::from(name)))
-        });
-        if is_kept || are_known {
-            return Vec::new();
-        }
-        let reason = "`propertyNames` allows fewer names";
-        vec![Incompatibility::new(Rule::OtherPropertiesNarrowed, path, reason)]
-    }
-}
-
-/// Whether the reader's schema accepts one of the writer's listed values.
-fn is_taken(new: Node<'_>, value: &Json) -> bool {
-    accepts(new, value)
 }
 
 /// The schemas of an array's leading items, and of the remaining ones.
 fn items_of<'a>(node: Node<'a>) -> (Vec<Node<'a>>, Option<Node<'a>>) {
-    let (first, rest) = items(node);
+    let (first, rest) = node.items();
     (first, rest.or_else(|| node.schema("unevaluatedItems")))
-}
-
-/// The schema for undeclared properties.
-fn rest_of<'a>(node: Node<'a>) -> Option<Node<'a>> {
-    node.schema("additionalProperties").or_else(|| node.schema("unevaluatedProperties"))
-}
-
-/// The subschemas of `node` that apply to property `name`.
-fn schemas_of<'a>(node: Node<'a>, name: &str) -> Vec<Node<'a>> {
-    let own = node.named("properties").get(name).copied();
-    let patterns = node.named("patternProperties");
-    let by_pattern = patterns.iter().filter(|(pattern, _)| matches(pattern, name));
-    let mut schemas: Vec<Node<'a>> = own.into_iter().chain(by_pattern.map(|(_, s)| *s)).collect();
-    if !schemas.is_empty() {
-        return schemas;
-    }
-    if let Some(rest) = node.schema("additionalProperties") {
-        schemas.push(rest);
-    } else if let Some(rest) = node.schema("unevaluatedProperties")
-        && !is_named_beside(node, name, 0)
-    {
-        schemas.push(rest);
-    }
-    schemas
-}
-
-/// Whether a `$ref` target or combined subschema declares property `name`.
-fn is_named_beside(node: Node<'_>, name: &str, depth: usize) -> bool {
-    const DEPTH_MAX: usize = 20;
-    if depth > DEPTH_MAX {
-        return false;
-    }
-    let target = node.reference().and_then(|reference| node.resolve(reference));
-    let mut beside: Vec<Node<'_>> = target.into_iter().collect();
-    for keyword in ["allOf", "anyOf", "oneOf"] {
-        beside.extend(node.schemas(keyword));
-    }
-    beside.into_iter().any(|schema| {
-        schema.named("properties").contains_key(name) || is_named_beside(schema, name, depth + 1)
-    })
-}
-
-/// Compares a pair of minimum and maximum count keywords, such as `minItems` and `maxItems`.
-fn counts(
-    old: &Conjunction<'_>,
-    new: Node<'_>,
-    path: &str,
-    (least, most): (&str, &str),
-) -> Vec<Incompatibility> {
-    let bound = |node: Node<'_>, name: &str| node.keyword(name).and_then(Json::as_f64);
-    let mut found = Vec::new();
-    let mut note = |name: &str, now: f64| {
-        let reason = format!("{name} is {now} now");
-        found.push(Incompatibility::new(Rule::LimitTightened, path, reason));
-    };
-    if let Some(now) = bound(new, least).filter(|now| *now > 0.0)
-        && !old.own.iter().any(|node| bound(*node, least).is_some_and(|before| before >= now))
-    {
-        note(least, now);
-    }
-    if let Some(now) = bound(new, most)
-        && !old.own.iter().any(|node| bound(*node, most).is_some_and(|before| before <= now))
-    {
-        note(most, now);
-    }
-    found
-}
-
-/// Compares numeric bounds and `multipleOf`.
-fn numbers(old: &Conjunction<'_>, new: Node<'_>, path: &str, types: Types) -> Vec<Incompatibility> {
-    let mut found = Vec::new();
-    for (plain, exclusive, sign) in
-        [("maximum", "exclusiveMaximum", 1.0), ("minimum", "exclusiveMinimum", -1.0)]
-    {
-        // Negate minimums so that both are upper bounds. A bound is its value and whether it is
-        // exclusive.
-        let bounds = |node: Node<'_>| {
-            let number = |name: &str| node.keyword(name).and_then(Json::as_f64);
-            let is_strict = node.keyword(exclusive) == Some(&Json::Bool(true));
-            [(number(plain), is_strict), (number(exclusive), true)]
-                .into_iter()
-                .filter_map(move |(bound, is_strict)| Some((bound? * sign, is_strict)))
-        };
-        for (now, is_strict) in bounds(new) {
-            let is_kept =
-                old.own.iter().flat_map(|node| bounds(*node)).any(|(before, was_strict)| {
-                    before < now || before == now && (was_strict || !is_strict)
-                });
-            if !is_kept {
-                let reason = format!("{plain} is {} now", now * sign);
-                found.push(Incompatibility::new(Rule::LimitTightened, path, reason));
-            }
-        }
-    }
-    if let Some(of) = new.keyword("multipleOf").and_then(Json::as_f64) {
-        let is_whole = !types.has(Types::FRACTION) && is_multiple(1.0, of);
-        let is_kept = old.own.iter().any(|node| {
-            let before = node.keyword("multipleOf").and_then(Json::as_f64);
-            before.is_some_and(|before| is_multiple(before, of))
-        });
-        if !is_whole && !is_kept {
-            let reason = format!("numbers must be multiples of {of} now");
-            found.push(Incompatibility::new(Rule::LimitTightened, path, reason));
-        }
-    }
-    found
 }

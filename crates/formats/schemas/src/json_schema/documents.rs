@@ -2,17 +2,49 @@
 
 use super::Draft;
 use crate::json::Json;
-use std::collections::BTreeMap;
+use percent_encoding::percent_decode_str;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
+
+/// The keywords that refer to another schema.
+pub(super) const REFERENCE_KEYWORDS: [&str; 3] = ["$ref", "$dynamicRef", "$recursiveRef"];
 
 /// Keywords whose values are data, and so are not searched for subschemas.
 const DATA: [&str; 4] = ["enum", "const", "default", "examples"];
 
+/// Keywords whose values map arbitrary names to subschemas.
+const MAPS: [&str; 6] =
+    ["properties", "patternProperties", "definitions", "$defs", "dependencies", "dependentSchemas"];
+
+/// The base URI of a schema without an absolute ID.
+const DEFAULT_BASE: &str = "json-schema:///";
+
+/// Longer base URIs are not used, because every nested ID would copy them.
+const BASE_BYTES_MAX: usize = 2048;
+
 /// A root schema and its referenced documents.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Documents {
     /// The root schema, then the referenced ones with their reference names.
     all: Vec<(String, Json)>,
+    /// Holds addresses, so a copy or a changed document needs a new one.
+    index: OnceLock<Index>,
 }
+
+/// The IDs and anchors of all documents. A resource is a document or a subschema with its own ID.
+#[derive(Debug, Default)]
+struct Index {
+    by_uri: BTreeMap<String, Location>,
+    /// The base URI of each resource, by its address.
+    bases: BTreeMap<usize, String>,
+    /// Anchors by the address of their resource. `$recursiveAnchor` has the empty name.
+    anchors: BTreeMap<(usize, String), Location>,
+    /// The addresses of the resources that have a dynamic anchor.
+    dynamic: BTreeSet<usize>,
+}
+
+/// A document's index, then the position of the field or element at each level.
+type Location = Vec<usize>;
 
 /// A schema or subschema, with the context needed to resolve its references.
 #[derive(Clone, Copy, Debug)]
@@ -25,11 +57,17 @@ pub(super) struct Node<'a> {
     resource: &'a Json,
 }
 
+impl Clone for Documents {
+    fn clone(&self) -> Self {
+        Self { all: self.all.clone(), index: OnceLock::new() }
+    }
+}
+
 impl Documents {
     pub(super) fn new(root: Json, others: Vec<(String, Json)>) -> Self {
         let mut all = vec![(String::new(), root)];
         all.extend(others);
-        Self { all }
+        Self { all, index: OnceLock::new() }
     }
 
     pub(super) fn root(&self) -> &Json {
@@ -38,6 +76,7 @@ impl Documents {
     }
 
     pub(super) fn root_mut(&mut self) -> &mut Json {
+        self.index.take();
         &mut self.all[0].1
     }
 
@@ -46,88 +85,96 @@ impl Documents {
         Node { json: root, documents: self, document: 0, resource: root }
     }
 
-    /// Finds the schema with the given reference name or ID.
-    fn find(&self, uri: &str) -> Option<Node<'_>> {
-        let wanted = uri.trim_end_matches('#');
-        let by_name = self.all.iter().position(|(name, _)| name.trim_end_matches('#') == wanted);
-        let at = |document: usize, json| Node { json, documents: self, document, resource: json };
-        if let Some(document) = by_name.filter(|document| *document > 0) {
-            return Some(at(document, &self.all[document].1));
-        }
-        self.all.iter().enumerate().find_map(|(document, (name, root))| {
-            let id = Draft::of(root).id();
-            let found = with_id(root, id, &mut name.clone(), wanted)?;
-            Some(at(document, found))
+    fn at(&self, location: &[usize]) -> Option<Node<'_>> {
+        let (document, steps) = location.split_first()?;
+        let root = &self.all.get(*document)?.1;
+        let start = Node { json: root, documents: self, document: *document, resource: root };
+        steps.iter().try_fold(start, |node, step| match node.json {
+            Json::Object(fields) => Some(node.inner(fields.get_index(*step)?.1)),
+            other => Some(node.inner(other.as_array()?.get(*step)?)),
+        })
+    }
+
+    fn index(&self) -> &Index {
+        self.index.get_or_init(|| {
+            let mut index = Index::default();
+            // A reference name takes precedence over an ID.
+            for (document, (name, _)) in self.all.iter().enumerate().skip(1) {
+                index.add_uri(name, &[document]);
+                index.add_uri(&join(DEFAULT_BASE, name), &[document]);
+            }
+            for (document, (name, _)) in self.all.iter().enumerate() {
+                if let Some(root) = self.at(&[document]) {
+                    let base = join(DEFAULT_BASE, name);
+                    index.bases.insert(root.address(), base.clone());
+                    index.add(root, &base, &mut vec![document], false);
+                }
+            }
+            let base = index.bases.get(&self.node().address()).cloned().unwrap_or_default();
+            for (document, (name, _)) in self.all.iter().enumerate().skip(1) {
+                index.add_uri(&join(&base, name), &[document]);
+            }
+            index
         })
     }
 }
 
-/// Finds the schema whose ID, resolved against the enclosing IDs, is `wanted`.
-fn with_id<'a>(json: &'a Json, keyword: &str, base: &mut String, wanted: &str) -> Option<&'a Json> {
-    match json {
-        Json::Object(members) => {
-            let outer = base.clone();
-            if let Some(id) = members.get(keyword).and_then(Json::as_str)
-                && !id.starts_with('#')
+impl Index {
+    fn add_uri(&mut self, uri: &str, location: &[usize]) {
+        self.by_uri
+            .entry(uri.trim_end_matches('#').to_owned())
+            .or_insert_with(|| location.to_vec());
+    }
+
+    /// Adds the IDs and anchors in and below `node`. `is_map` is set for the value of one of `MAPS`.
+    fn add(&mut self, node: Node<'_>, base: &str, location: &mut Location, is_map: bool) {
+        let text = |name: &str| node.keyword(name).and_then(Json::as_str);
+        let own_base = text(node.draft().id()).filter(|id| !id.starts_with('#')).map(|id| {
+            let uri = join(base, id);
+            self.add_uri(&uri, location);
+            self.add_uri(id, location);
+            self.bases.insert(node.address(), uri.clone());
+            uri
+        });
+        let resource = std::ptr::from_ref(node.resource).addr();
+        let in_id = |name: &str| text(name)?.strip_prefix('#');
+        for anchor in [text("$anchor"), node.dynamic_anchor(), in_id("$id"), in_id("id")]
+            .into_iter()
+            .flatten()
+        {
+            self.anchors.entry((resource, anchor.to_owned())).or_insert_with(|| location.clone());
+        }
+        if node.dynamic_anchor().is_some() {
+            self.dynamic.insert(resource);
+        }
+        let fields =
+            node.json.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value));
+        let elements = node.json.as_array().into_iter().flatten().map(|value| ("", value));
+        for (position, (name, value)) in fields.chain(elements).enumerate() {
+            if matches!(value, Json::Object(_) | Json::Array(_))
+                && (is_map || !DATA.contains(&name))
             {
-                *base = join(base, id);
-                if base.trim_end_matches('#') == wanted || id.trim_end_matches('#') == wanted {
-                    return Some(json);
-                }
+                location.push(position);
+                self.add(
+                    node.inner(value),
+                    own_base.as_deref().unwrap_or(base),
+                    location,
+                    !is_map && MAPS.contains(&name),
+                );
+                location.pop();
             }
-            let inner = members.iter().filter(|(name, _)| !DATA.contains(&name.as_str()));
-            let found = inner.filter_map(|(_, value)| with_id(value, keyword, base, wanted)).next();
-            *base = outer;
-            found
         }
-        Json::Array(values) => {
-            values.iter().find_map(|value| with_id(value, keyword, base, wanted))
-        }
-        _ => None,
     }
 }
 
-/// Finds the schema that declares `anchor`.
-fn with_anchor<'a>(json: &'a Json, anchor: &str) -> Option<&'a Json> {
-    match json {
-        Json::Object(members) => {
-            let is = |name: &str| members.get(name).and_then(Json::as_str) == Some(anchor);
-            let by_id = |name: &str| {
-                let id = members.get(name).and_then(Json::as_str);
-                id.and_then(|id| id.strip_prefix('#')) == Some(anchor)
-            };
-            if is("$anchor") || is("$dynamicAnchor") || by_id("$id") || by_id("id") {
-                return Some(json);
-            }
-            let inner = members.iter().filter(|(name, _)| !DATA.contains(&name.as_str()));
-            inner.filter_map(|(_, value)| with_anchor(value, anchor)).next()
-        }
-        Json::Array(values) => values.iter().find_map(|value| with_anchor(value, anchor)),
-        _ => None,
-    }
-}
-
-/// Resolves `reference` against `base`, with as much of RFC 3986 as schema IDs need.
+/// Resolves `reference` against `base` by RFC 3986. One that is not a valid URI stays as it is.
 fn join(base: &str, reference: &str) -> String {
-    let is_absolute = reference.split_once(':').is_some_and(|(scheme, _)| {
-        !scheme.is_empty()
-            && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'+')
-    });
-    if is_absolute || base.is_empty() {
-        return reference.to_owned();
-    }
-    let base = base.split('#').next().unwrap_or_default();
-    let authority_end = base.find("://").map_or(0, |at| {
-        let rest = base.get(at + 3..).unwrap_or_default();
-        rest.find('/').map_or(base.len(), |slash| at + 3 + slash)
-    });
-    let (authority, path) = base.split_at(authority_end);
-    if reference.starts_with('/') {
-        return format!("{authority}{reference}");
-    }
-    let folder = path.rfind('/').map_or("/", |at| path.get(..=at).unwrap_or("/"));
-    let folder = if authority.is_empty() && !path.contains('/') { "" } else { folder };
-    format!("{authority}{folder}{reference}")
+    let base = Some(base.split('#').next().unwrap_or_default())
+        .filter(|base| base.len() <= BASE_BYTES_MAX);
+    let base = base.and_then(|base| jsonschema::uri::from_str(base).ok());
+    let joined =
+        base.and_then(|base| jsonschema::uri::resolve_against(&base.borrow(), reference).ok());
+    joined.map_or_else(|| reference.to_owned(), |uri| uri.as_str().to_owned())
 }
 
 impl<'a> Node<'a> {
@@ -178,8 +225,53 @@ impl<'a> Node<'a> {
 
     /// The reference of this schema, if it has one.
     pub(super) fn reference(&self) -> Option<&'a str> {
-        let names = ["$ref", "$dynamicRef", "$recursiveRef"];
-        names.into_iter().find_map(|name| self.keyword(name).and_then(Json::as_str))
+        REFERENCE_KEYWORDS.into_iter().find_map(|name| self.keyword(name).and_then(Json::as_str))
+    }
+
+    /// The name of the schema's `$dynamicAnchor`, or the empty name for a `$recursiveAnchor`.
+    pub(super) fn dynamic_anchor(&self) -> Option<&'a str> {
+        let is_recursive = self.keyword("$recursiveAnchor") == Some(&Json::Bool(true));
+        self.keyword("$dynamicAnchor").and_then(Json::as_str).or(is_recursive.then_some(""))
+    }
+
+    /// The enclosing resource, if it has a dynamic anchor.
+    pub(super) fn dynamic_resource(&self) -> Option<Self> {
+        let resource = Self { json: self.resource, ..*self };
+        self.documents.index().dynamic.contains(&resource.address()).then_some(resource)
+    }
+
+    /// The schema that declares `anchor` in this resource.
+    pub(super) fn anchored(&self, anchor: &str) -> Option<Self> {
+        let anchors = &self.documents.index().anchors;
+        self.documents.at(anchors.get(&(self.address(), anchor.to_owned()))?)
+    }
+
+    /// The schema that declares `anchor` in any resource of this document. Stored schemas may rely
+    /// on that.
+    fn anchored_in_document(&self, anchor: &str) -> Option<Self> {
+        let anchors = self.documents.index().anchors.iter();
+        let found =
+            anchors.filter(|((_, name), at)| name == anchor && at.first() == Some(&self.document));
+        self.documents.at(found.map(|(_, at)| at).min()?)
+    }
+
+    /// The `const` or `enum` values.
+    pub(super) fn listed_values(&self) -> Option<&'a [Json]> {
+        match self.keyword("const") {
+            Some(one) if self.draft() >= Draft::Six => Some(std::slice::from_ref(one)),
+            _ => self.keyword("enum").and_then(Json::as_array),
+        }
+    }
+
+    /// The schemas of an array's leading items, and of the remaining ones.
+    pub(super) fn items(&self) -> (Vec<Self>, Option<Self>) {
+        match self.keyword("items") {
+            Some(Json::Array(_)) => (self.schemas("items"), self.schema("additionalItems")),
+            _ if self.draft() >= Draft::Draft2020 => {
+                (self.schemas("prefixItems"), self.schema("items"))
+            }
+            _ => (Vec::new(), self.schema("items")),
+        }
     }
 
     /// Resolves a reference to its target schema.
@@ -189,21 +281,21 @@ impl<'a> Node<'a> {
             let resource = self.resource;
             Node { json: resource, ..*self }
         } else {
-            let own_id = self.resource.get(self.draft().id()).and_then(Json::as_str);
-            let joined = join(own_id.unwrap_or_default(), uri);
-            let documents = self.documents;
-            documents.find(&joined).or_else(|| documents.find(uri))?
+            let index = self.documents.index();
+            let base = index.bases.get(&std::ptr::from_ref(self.resource).addr());
+            let joined = join(base.map_or(DEFAULT_BASE, String::as_str), uri);
+            self.documents.at(index.by_uri.get(&joined).or_else(|| index.by_uri.get(uri))?)?
         };
         if fragment.is_empty() {
             return Some(start);
         }
         let Some(pointer) = fragment.strip_prefix('/') else {
-            let found = with_anchor(start.json, fragment)?;
-            return Some(start.inner(found));
+            return start.anchored(fragment).or_else(|| start.anchored_in_document(fragment));
         };
         let mut at = start;
         for part in pointer.split('/') {
-            let name = percent_decoded(part).replace("~1", "/").replace("~0", "~");
+            let name =
+                percent_decode_str(part).decode_utf8_lossy().replace("~1", "/").replace("~0", "~");
             let next = match at.json {
                 Json::Object(members) => members.get(&name)?,
                 Json::Array(values) => values.get(name.parse::<usize>().ok()?)?,
@@ -215,38 +307,20 @@ impl<'a> Node<'a> {
     }
 }
 
-fn percent_decoded(text: &str) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        let mut ahead = rest.clone();
-        let digit = |next: Option<u8>| next.and_then(|next| char::from(next).to_digit(16));
-        if byte == b'%'
-            && let (Some(high), Some(low)) = (digit(ahead.next()), digit(ahead.next()))
-        {
-            bytes.push(u8::try_from(high * 16 + low).unwrap_or_default());
-            rest = ahead;
-        } else {
-            bytes.push(byte);
-        }
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_seen_from_the_ids_around_them() {
+    fn ids_resolve_against_their_base() {
         let cases = [
-            ("", "a.json", "a.json"),
-            ("a.json", "b.json", "b.json"),
+            (DEFAULT_BASE, "a.json", "json-schema:///a.json"),
+            ("http://x/y/a.json", "../z/b.json", "http://x/z/b.json"),
+            ("http://x/y/a.json", "not a uri", "not a uri"),
             ("http://x/y/a.json", "b.json", "http://x/y/b.json"),
             ("http://x/y/a.json", "/b.json", "http://x/b.json"),
             ("http://x", "b.json", "http://x/b.json"),
             ("http://x/a", "urn:b", "urn:b"),
-            ("/s/a", "b", "/s/b"),
         ];
         for (base, reference, expected) in cases {
             assert_eq!(join(base, reference), expected, "{reference} seen from {base}");
@@ -254,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn references_lead_by_pointer_anchor_id_and_name() {
+    fn references_resolve_by_pointer_anchor_id_and_name() {
         let root = r##"{"$id":"http://x/root","$defs":{
             "a/b":{"type":"string"}, "c":{"$anchor":"see","type":"integer"},
             "d":{"$id":"inner","$defs":{"e":{"type":"null"}}}}}"##;

@@ -1,6 +1,6 @@
 //! Protobuf compatibility. Fields are matched by number and compared by wire encoding, not by name.
 
-use super::names::{Names, ResolvedType, within};
+use super::names::{MapType, Names, ResolvedType, within};
 use super::{Definition, Field, FieldType, Label, Message, ProtobufSchema};
 use crate::compatibility::{Incompatibility, Rule};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,21 +28,29 @@ pub fn incompatibilities(reader: &ProtobufSchema, writer: &ProtobufSchema) -> Ve
         reader: Side::new(reader),
         writer: Side::new(writer),
         seen: BTreeSet::new(),
+        pending: Vec::new(),
         found: Vec::new(),
     };
     let (new, old) = (&reader.file, &writer.file);
     comparison.compare_types(&new.types, &old.types, "");
+    while let Some((new_name, old_name)) = comparison.pending.pop() {
+        let (new, old) = (reader.names.get(&new_name), writer.names.get(&old_name));
+        if let (Some(ResolvedType::Message(new)), Some(ResolvedType::Message(old))) = (new, old) {
+            let path = comparison.reader.relative(&new_name);
+            comparison.compare_messages((new, &new_name), (old, &old_name), &path);
+        }
+    }
     comparison.found
 }
 
 struct Side<'a> {
-    names: Names<'a>,
+    names: &'a Names,
     package: &'a str,
 }
 
 impl<'a> Side<'a> {
     fn new(schema: &'a ProtobufSchema) -> Self {
-        Self { names: schema.names(), package: schema.file.package.as_deref().unwrap_or_default() }
+        Self { names: &schema.names, package: schema.file.package.as_deref().unwrap_or_default() }
     }
 
     /// Strips the file's package from a full name, because the package may change between versions.
@@ -71,13 +79,14 @@ impl<'a> Side<'a> {
     }
 
     fn encoding_of(&self, field: &Field, scope: &str) -> Encoding {
-        match &field.of {
-            FieldType::Plain(of) => self.encoding(of, scope),
-            FieldType::Group(name) => self.encoding(name, scope),
-            FieldType::Map(key, value) => {
-                Encoding::Map(Box::new((self.encoding(key, scope), self.encoding(value, scope))))
-            }
+        if let Some(MapType { key, value, scope }) = self.names.map_type(field, scope) {
+            return Encoding::Map(Box::new((
+                self.encoding(key, &scope),
+                self.encoding(value, &scope),
+            )));
         }
+        let (FieldType::Plain(name) | FieldType::Group(name) | FieldType::Map(_, name)) = &field.of;
+        self.encoding(name, scope)
     }
 }
 
@@ -85,13 +94,13 @@ impl Encoding {
     /// A description for error messages.
     fn word(&self) -> String {
         match self {
-            Self::Varint => "a number of variable length".to_owned(),
-            Self::Zigzag => "a zigzag number".to_owned(),
-            Self::Length => "text or bytes".to_owned(),
-            Self::Fixed32 => "32 fixed bits".to_owned(),
-            Self::Fixed64 => "64 fixed bits".to_owned(),
-            Self::Float => "a float".to_owned(),
-            Self::Double => "a double".to_owned(),
+            Self::Varint => "a varint".to_owned(),
+            Self::Zigzag => "a zigzag varint".to_owned(),
+            Self::Length => "string or bytes".to_owned(),
+            Self::Fixed32 => "fixed32 or sfixed32".to_owned(),
+            Self::Fixed64 => "fixed64 or sfixed64".to_owned(),
+            Self::Float => "float".to_owned(),
+            Self::Double => "double".to_owned(),
             Self::Message(name, _) => name.clone(),
             Self::Map(entry) => format!("a map of {} to {}", entry.0.word(), entry.1.word()),
             Self::Unknown => "an unknown type".to_owned(),
@@ -104,6 +113,8 @@ struct Comparison<'a> {
     writer: Side<'a>,
     /// The reader and writer message pairs, by full name, that are or were being compared.
     seen: BTreeSet<(String, String)>,
+    /// The message pairs that fields refer to. A chain of them can be too long for recursion.
+    pending: Vec<(String, String)>,
     found: Vec<Incompatibility>,
 }
 
@@ -116,6 +127,10 @@ impl<'a> Comparison<'a> {
     fn compare_types(&mut self, new: &'a [Definition], old: &'a [Definition], scope: &str) {
         for definition in old {
             let Definition::Message(old) = definition else { continue };
+            // The entry type of a map is compared through its field.
+            if old.map_entry().is_some() {
+                continue;
+            }
             let path = within(scope, &old.name);
             let new = new.iter().find_map(|definition| match definition {
                 Definition::Message(new) if new.name == old.name => Some(new),
@@ -129,7 +144,7 @@ impl<'a> Comparison<'a> {
                     self.compare_types(&new.types, &old.types, &path);
                 }
                 None => {
-                    let reason = "messages of this type were written and are not known any more";
+                    let reason = "the reader lacks this message type";
                     self.note(Rule::MessageRemoved, &path, reason.to_owned());
                 }
             }
@@ -158,7 +173,7 @@ impl<'a> Comparison<'a> {
                 }
                 None if old_field.label == Some(Label::Required) => {
                     let path = format!("{path}.{}", old_field.name);
-                    let reason = "a required field is gone".to_owned();
+                    let reason = "the reader lacks this required field".to_owned();
                     self.note(Rule::RequiredFieldChanged, &path, reason);
                 }
                 None => {}
@@ -167,7 +182,7 @@ impl<'a> Comparison<'a> {
         for (number, field) in &new_fields {
             if field.label == Some(Label::Required) && !old_fields.contains_key(number) {
                 let path = format!("{path}.{}", field.name);
-                let reason = "the field is required and was not written".to_owned();
+                let reason = "the writer lacks this required field".to_owned();
                 self.note(Rule::RequiredFieldChanged, &path, reason);
             }
         }
@@ -191,13 +206,17 @@ impl<'a> Comparison<'a> {
             Encoding::Length | Encoding::Message(..) | Encoding::Map(_) | Encoding::Unknown
         );
         if is_repeated(new) != is_repeated(old) && is_number {
-            let word = |field| if is_repeated(field) { "repeated" } else { "single" };
-            let reason = format!("the number was {} and is {} now", word(old), word(new));
+            let word = |field| if is_repeated(field) { "repeated" } else { "singular" };
+            let reason = format!(
+                "the numeric field is {} in the writer and {} in the reader",
+                word(old),
+                word(new)
+            );
             self.note(Rule::FieldLabelChanged, path, reason);
         }
         let is_required = |field: &Field| field.label == Some(Label::Required);
         if is_required(new) && !is_required(old) {
-            let reason = "the field is required and may not have been written".to_owned();
+            let reason = "the field is required in the reader but not in the writer".to_owned();
             self.note(Rule::RequiredFieldChanged, path, reason);
         }
     }
@@ -207,17 +226,11 @@ impl<'a> Comparison<'a> {
         match (expected, written) {
             (Encoding::Message(new, new_full), Encoding::Message(old, old_full)) => {
                 if new != old {
-                    let reason = format!("{new} is expected and {old} written");
+                    let reason = format!("the reader expects {new} but the writer has {old}");
                     self.note(Rule::FieldMessageChanged, path, reason);
                     return false;
                 }
-                let new = self.reader.names.get(new_full);
-                let old = self.writer.names.get(old_full);
-                if let (Some(ResolvedType::Message(new)), Some(ResolvedType::Message(old))) =
-                    (new, old)
-                {
-                    self.compare_messages((new, new_full), (old, old_full), path);
-                }
+                self.pending.push((new_full.clone(), old_full.clone()));
                 true
             }
             (Encoding::Map(new), Encoding::Map(old)) => {
@@ -226,45 +239,52 @@ impl<'a> Comparison<'a> {
             }
             _ if expected == written => true,
             _ => {
-                let reason =
-                    format!("{} is expected and {} written", expected.word(), written.word());
+                let reason = format!(
+                    "the reader expects {} but the writer has {}",
+                    expected.word(),
+                    written.word()
+                );
                 self.note(Rule::FieldTypeChanged, path, reason);
                 false
             }
         }
     }
 
+    /// Oneofs are matched by their field numbers, so that a rename hides no other change.
     fn compare_oneofs(&mut self, new: &Message, old: &Message, path: &str) {
-        let numbers = |fields: &[Field]| -> BTreeSet<i32> {
-            fields.iter().map(|field| field.number).collect()
-        };
-        let still_there = numbers(&new.all_fields().cloned().collect::<Vec<_>>());
+        let kept: BTreeSet<i32> = new.all_fields().map(|field| field.number).collect();
+        let in_oneofs = new.oneofs.iter().flat_map(|oneof| &oneof.fields);
+        let in_oneofs: BTreeSet<i32> = in_oneofs.map(|field| field.number).collect();
         for oneof in &old.oneofs {
-            let Some(kept) = new.oneofs.iter().find(|kept| kept.name == oneof.name) else {
-                continue;
-            };
-            let kept = numbers(&kept.fields);
-            for field in &oneof.fields {
-                // The reader would see the oneof as unset.
-                if !kept.contains(&field.number) && !still_there.contains(&field.number) {
-                    let path = format!("{path}.{}.{}", oneof.name, field.name);
-                    let reason = "an alternative is gone while others remain".to_owned();
-                    self.note(Rule::OneofFieldRemoved, &path, reason);
-                }
+            let remains = oneof.fields.iter().any(|field| in_oneofs.contains(&field.number))
+                || new.oneofs.iter().any(|other| other.name == oneof.name);
+            for field in
+                oneof.fields.iter().filter(|field| remains && !kept.contains(&field.number))
+            {
+                let path = format!("{path}.{}.{}", oneof.name, field.name);
+                let reason = "the reader lacks this field and would see the oneof as unset";
+                self.note(Rule::OneofFieldRemoved, &path, reason.to_owned());
             }
         }
-        let plain = numbers(&old.fields);
+        // The writer sets at most one field of each origin: a oneof, or a field outside of any.
+        let mut origins: BTreeMap<i32, &str> =
+            old.fields.iter().map(|field| (field.number, field.name.as_str())).collect();
+        for oneof in &old.oneofs {
+            origins.extend(oneof.fields.iter().map(|field| (field.number, oneof.name.as_str())));
+        }
         for oneof in &new.oneofs {
-            let moved = oneof.fields.iter().filter(|field| plain.contains(&field.number)).count();
-            let was_there = old.oneofs.iter().any(|earlier| earlier.name == oneof.name);
-            let path = format!("{path}.{}", oneof.name);
-            if moved > 1 {
-                let reason =
-                    format!("{moved} fields that could be set together exclude each other");
-                self.note(Rule::FieldsMovedToOneof, &path, reason);
-            } else if moved == 1 && was_there {
-                let reason = "a field excludes others that could be set beside it".to_owned();
-                self.note(Rule::FieldsMovedToOneof, &path, reason);
+            let merged: BTreeSet<&str> = oneof
+                .fields
+                .iter()
+                .filter_map(|field| origins.get(&field.number).copied())
+                .collect();
+            if merged.len() > 1 {
+                let names: Vec<&str> = merged.into_iter().collect();
+                let reason = format!(
+                    "the writer can set {} together, but the reader keeps only one",
+                    names.join(" and ")
+                );
+                self.note(Rule::FieldsMovedToOneof, &format!("{path}.{}", oneof.name), reason);
             }
         }
     }

@@ -2,8 +2,8 @@
 
 use super::parse::NUMBER_MAX;
 use super::{
-    Definition, Enum, Extend, Field, FieldType, File, Message, ProtoOption, Reserved, SCALARS,
-    Service, Value,
+    Constant, Definition, Enum, Extend, Field, FieldType, File, Message, ProtoOption, Reserved,
+    SCALARS, Service, Value,
 };
 use crate::SchemaError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,11 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The field numbers reserved for the Protobuf implementation.
 const IMPLEMENTATION_RESERVED: std::ops::RangeInclusive<i32> = 19_000..=19_999;
 
-/// Definitions by full name, without a leading dot.
-pub(super) struct Names<'a> {
-    all: BTreeMap<String, ResolvedType<'a>>,
-    enums: BTreeMap<String, &'a Enum>,
-}
+/// The definitions of a file and its imports by full name, without a leading dot. Nested types have
+/// their own entries, and are left out of their parents.
+#[derive(Debug, Default)]
+pub(super) struct Names(BTreeMap<String, Definition>);
 
 /// The definition that a type name resolves to.
 #[derive(Clone, Copy, Debug)]
@@ -24,52 +23,80 @@ pub(super) enum ResolvedType<'a> {
     Enum,
 }
 
-impl<'a> Names<'a> {
-    pub(super) fn new(file: &'a File, others: impl Iterator<Item = &'a File>) -> Self {
-        let mut names = Self { all: BTreeMap::new(), enums: BTreeMap::new() };
+/// The key and value types of a map field, and the scope in which they are resolved.
+pub(super) struct MapType<'a> {
+    pub(super) key: &'a str,
+    pub(super) value: &'a str,
+    pub(super) scope: String,
+}
+
+impl Names {
+    pub(super) fn new<'a>(file: &'a File, others: impl Iterator<Item = &'a File>) -> Self {
+        let mut names = Self::default();
         for file in others.chain([file]) {
-            names.add(file.package.as_deref().unwrap_or_default(), &file.types);
+            names.add(file.package.as_deref().unwrap_or_default(), file.types.clone());
         }
         names
     }
 
-    fn add(&mut self, scope: &str, types: &'a [Definition]) {
-        for definition in types {
-            match definition {
+    fn add(&mut self, scope: &str, types: Vec<Definition>) {
+        for mut definition in types {
+            let full = match &mut definition {
                 Definition::Message(message) => {
                     let full = within(scope, &message.name);
-                    self.add(&full, &message.types);
-                    self.all.insert(full, ResolvedType::Message(message));
+                    self.add(&full, std::mem::take(&mut message.types));
+                    full
                 }
-                Definition::Enum(found) => {
-                    let full = within(scope, &found.name);
-                    self.enums.insert(full.clone(), found);
-                    self.all.insert(full, ResolvedType::Enum);
-                }
-            }
+                Definition::Enum(definition) => within(scope, &definition.name),
+            };
+            self.0.insert(full, definition);
         }
     }
 
     /// A definition by its full name.
-    pub(super) fn get(&self, full: &str) -> Option<ResolvedType<'a>> {
-        self.all.get(full).copied()
+    pub(super) fn get(&self, full: &str) -> Option<ResolvedType<'_>> {
+        Some(match self.0.get(full)? {
+            Definition::Message(message) => ResolvedType::Message(message),
+            Definition::Enum(_) => ResolvedType::Enum,
+        })
+    }
+
+    fn constants(&self, full: &str) -> &[Constant] {
+        match self.0.get(full) {
+            Some(Definition::Enum(definition)) => &definition.constants,
+            _ => &[],
+        }
     }
 
     /// The name of an enum's constant.
-    pub(super) fn constant(&self, full: &str, number: i32) -> Option<&'a str> {
-        let mut constants = self.enums.get(full)?.constants.iter();
+    pub(super) fn constant(&self, full: &str, number: i32) -> Option<&str> {
+        let mut constants = self.constants(full).iter();
         constants.find(|constant| constant.number == number).map(|constant| constant.name.as_str())
     }
 
     /// The number of an enum's constant.
     pub(super) fn number(&self, full: &str, name: &str) -> Option<i32> {
-        let mut constants = self.enums.get(full)?.constants.iter();
+        let mut constants = self.constants(full).iter();
         constants.find(|constant| constant.name == name).map(|constant| constant.number)
+    }
+
+    /// The types of a map, whether it is declared with `map` or as a repeated entry message.
+    pub(super) fn map_type<'a>(&'a self, field: &'a Field, scope: &str) -> Option<MapType<'a>> {
+        match &field.of {
+            FieldType::Map(key, value) => Some(MapType { key, value, scope: scope.to_owned() }),
+            FieldType::Plain(name) if field.label == Some(super::Label::Repeated) => {
+                let (scope, ResolvedType::Message(entry)) = self.find(name, scope)? else {
+                    return None;
+                };
+                entry.map_entry().map(|(key, value)| MapType { key, value, scope })
+            }
+            FieldType::Plain(_) | FieldType::Group(_) => None,
+        }
     }
 
     /// Resolves `name` from `scope`, innermost scope first. Returns the full name and the
     /// definition.
-    pub(super) fn find(&self, name: &str, scope: &str) -> Option<(String, ResolvedType<'a>)> {
+    pub(super) fn find(&self, name: &str, scope: &str) -> Option<(String, ResolvedType<'_>)> {
         if let Some(full) = name.strip_prefix('.') {
             return Some((full.to_owned(), self.get(full)?));
         }
@@ -100,7 +127,10 @@ impl<'a> Names<'a> {
                 for name in [&method.input_type, &method.output_type] {
                     let path = format!("{}.{}", service.name, method.name);
                     if !matches!(self.find(name, scope), Some((_, ResolvedType::Message(_)))) {
-                        return Err(SchemaError::new(&path, format!("{name} is no known message")));
+                        return Err(SchemaError::new(
+                            &path,
+                            format!("unknown message type {name}"),
+                        ));
                     }
                 }
             }
@@ -140,7 +170,7 @@ impl<'a> Names<'a> {
         for name in message.all_fields().map(|field| &field.name).chain(oneofs) {
             if !names.insert(name) {
                 let path = format!("{full}.{name}");
-                return Err(SchemaError::new(&path, "the name is there twice"));
+                return Err(SchemaError::new(&path, "duplicate field or oneof name"));
             }
         }
         for field in message.all_fields() {
@@ -149,11 +179,11 @@ impl<'a> Names<'a> {
             let number = field.number;
             if !(1..=NUMBER_MAX).contains(&number) || IMPLEMENTATION_RESERVED.contains(&number) {
                 return error(format!(
-                    "{number} is no number of a field: 1 to {NUMBER_MAX} but 19000 to 19999"
+                    "invalid field number {number}: use 1 to {NUMBER_MAX}, except 19000 to 19999"
                 ));
             }
             if let Some(other) = numbers.insert(number, &field.name) {
-                return error(format!("{other} has the number {number} too"));
+                return error(format!("field number {number} is already used by {other}"));
             }
             let is_kept = message.reserved.iter().flatten().any(|one| match one {
                 Reserved::Numbers(first, last) => (*first..=*last).contains(&number),
@@ -174,10 +204,8 @@ impl<'a> Names<'a> {
         let of = match &field.of {
             FieldType::Plain(of) => of,
             FieldType::Map(key, value) => {
-                let is_key = SCALARS.contains(&key.as_str())
-                    && !matches!(key.as_str(), "double" | "float" | "bytes");
-                if !is_key {
-                    return Err(SchemaError::new(path, format!("{key} is no type for keys")));
+                if !super::is_map_key(key) {
+                    return Err(SchemaError::new(path, format!("{key} cannot be a map key")));
                 }
                 value
             }
@@ -186,12 +214,12 @@ impl<'a> Names<'a> {
         if SCALARS.contains(&of.as_str()) || self.find(of, scope).is_some() {
             return Ok(());
         }
-        Err(SchemaError::new(path, format!("{of} is defined neither here nor in an import")))
+        Err(SchemaError::new(path, format!("unknown type {of}; define or import it")))
     }
 
     fn check_extend(&self, extend: &Extend, scope: &str) -> Result<(), SchemaError> {
         if self.find(&extend.name, scope).is_none() {
-            let reason = "the message is defined neither here nor in an import";
+            let reason = "unknown message type; define or import it";
             return Err(SchemaError::new(&extend.name, reason));
         }
         for field in &extend.fields {
@@ -229,7 +257,8 @@ impl<'a> Names<'a> {
         }
     }
 
-    fn full(&self, name: &str, scope: &str) -> String {
+    /// Returns a type name as `.package.Name`.
+    pub(super) fn full(&self, name: &str, scope: &str) -> String {
         if SCALARS.contains(&name) {
             return name.to_owned();
         }
@@ -313,10 +342,12 @@ fn check_enum(found: &Enum, scope: &str, is_proto3: bool) -> Result<(), SchemaEr
     let path = within(scope, &found.name);
     let error = |reason: String| Err(SchemaError::new(&path, reason));
     let Some(first) = found.constants.first() else {
-        return error("an enum needs a constant".to_owned());
+        return error("an enum needs at least one value".to_owned());
     };
-    if is_proto3 && first.number != 0 {
-        return error(format!("the first constant of proto3 is 0, not {}", first.number));
+    // Normalization sorts negative constants before the zero.
+    let is_sorted = first.number < 0 && found.constants.iter().any(|one| one.number == 0);
+    if is_proto3 && first.number != 0 && !is_sorted {
+        return error(format!("the first value of a proto3 enum must be 0, not {}", first.number));
     }
     let has_aliases = found
         .options
@@ -325,10 +356,13 @@ fn check_enum(found: &Enum, scope: &str, is_proto3: bool) -> Result<(), SchemaEr
     let (mut numbers, mut names) = (BTreeSet::new(), BTreeSet::new());
     for constant in &found.constants {
         if !names.insert(&constant.name) {
-            return error(format!("{} is there twice", constant.name));
+            return error(format!("duplicate enum value {}", constant.name));
         }
         if !numbers.insert(constant.number) && !has_aliases {
-            return error(format!("two constants are {}; allow_alias allows it", constant.number));
+            return error(format!(
+                "two values have the number {}; set allow_alias to allow that",
+                constant.number
+            ));
         }
     }
     Ok(())

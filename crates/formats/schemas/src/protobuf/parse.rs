@@ -61,7 +61,7 @@ impl Parser<'_> {
                     Some(end) => end + 2,
                     None => {
                         self.start = self.at + skipped;
-                        return Err(self.error("the comment has no end"));
+                        return Err(self.error("unterminated comment"));
                     }
                 }
             } else {
@@ -113,14 +113,14 @@ impl Parser<'_> {
         let quote = rest.next().map_or('"', |(_, quote)| quote);
         loop {
             match rest.next() {
-                None | Some((_, '\n')) => return Err(self.error("the text has no end")),
+                None | Some((_, '\n')) => return Err(self.error("unterminated string")),
                 Some((end, character)) if character == quote => {
                     self.at += end + 1;
                     break;
                 }
                 Some((_, '\\')) => {
                     let Some((_, escaped)) = rest.next() else {
-                        return Err(self.error("the text has no end"));
+                        return Err(self.error("unterminated string"));
                     };
                     let mut number = |first: &str, radix: u32, length: usize| {
                         let mut digits = first.to_owned();
@@ -153,14 +153,14 @@ impl Parser<'_> {
                             let length = if escaped == 'u' { 4 } else { 8 };
                             let character = number("", 16, length).and_then(char::from_u32);
                             let Some(character) = character else {
-                                return Err(self.error("no such escape"));
+                                return Err(self.error("invalid escape sequence"));
                             };
                             bytes.extend_from_slice(character.encode_utf8(&mut buffer).as_bytes());
                             continue;
                         }
                         _ => None,
                     };
-                    bytes.push(byte.ok_or_else(|| self.error("no such escape"))?);
+                    bytes.push(byte.ok_or_else(|| self.error("invalid escape sequence"))?);
                 }
                 Some((_, character)) => {
                     let mut buffer = [0; 4];
@@ -197,16 +197,12 @@ impl Parser<'_> {
     }
 
     fn expect(&mut self, symbol: char) -> Result<(), SchemaError> {
-        if self.consume(symbol)? {
-            Ok(())
-        } else {
-            Err(self.error(format!("{symbol} is expected")))
-        }
+        if self.consume(symbol)? { Ok(()) } else { Err(self.error(format!("expected `{symbol}`"))) }
     }
 
     fn word(&mut self, what: &str) -> Result<String, SchemaError> {
         if !matches!(self.token, Token::Word(_)) {
-            return Err(self.error(format!("{what} is expected")));
+            return Err(self.error(format!("expected {what}")));
         }
         match self.advance()? {
             Token::Word(word) => Ok(word),
@@ -218,7 +214,7 @@ impl Parser<'_> {
     fn name(&mut self, what: &str) -> Result<String, SchemaError> {
         let is_name = matches!(&self.token, Token::Word(word)
             if !word.contains('.') && !word.starts_with(|first: char| first.is_ascii_digit()));
-        if is_name { self.word(what) } else { Err(self.error(format!("{what} is expected"))) }
+        if is_name { self.word(what) } else { Err(self.error(format!("expected {what}"))) }
     }
 
     fn string_value(&mut self) -> Result<String, SchemaError> {
@@ -228,13 +224,13 @@ impl Parser<'_> {
                 whole.get_or_insert_default().push_str(&text);
             }
         }
-        whole.ok_or_else(|| self.error("a text in quotes is expected"))
+        whole.ok_or_else(|| self.error("expected a quoted string"))
     }
 
     fn integer(&mut self) -> Result<i32, SchemaError> {
         let sign = if self.consume('-')? { "-" } else { "" };
         let Token::Word(word) = &self.token else {
-            return Err(self.error("a number is expected"));
+            return Err(self.error("expected a number"));
         };
         let value = match word.strip_prefix("0x").or_else(|| word.strip_prefix("0X")) {
             Some(digits) => i32::from_str_radix(&format!("{sign}{digits}"), 16),
@@ -243,7 +239,7 @@ impl Parser<'_> {
             }
             None => format!("{sign}{word}").parse(),
         };
-        let value = value.map_err(|_| self.error("a number of 32 bits is expected"))?;
+        let value = value.map_err(|_| self.error("expected a 32-bit integer"))?;
         self.advance()?;
         Ok(value)
     }
@@ -258,7 +254,7 @@ impl Parser<'_> {
                 if self.token == Token::End {
                     return Ok(file);
                 }
-                return Err(self.error("a declaration is expected"));
+                return Err(self.error("expected a declaration"));
             };
             match word.as_str() {
                 "syntax" => {
@@ -273,7 +269,11 @@ impl Parser<'_> {
                     file.syntax = Some(syntax);
                     self.expect(';')?;
                 }
-                "edition" => return Err(self.error("editions are not supported: write a syntax")),
+                "edition" => {
+                    return Err(
+                        self.error("editions are not supported; use proto2 or proto3 syntax")
+                    );
+                }
                 "package" => {
                     self.advance()?;
                     file.package = Some(self.word("a package")?);
@@ -301,7 +301,7 @@ impl Parser<'_> {
                 }
                 "service" => file.services.push(self.service()?),
                 other => {
-                    let reason = format!("{other} begins no declaration");
+                    let reason = format!("expected a declaration, found {other}");
                     return Err(self.error(reason));
                 }
             }
@@ -341,7 +341,7 @@ impl Parser<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Value, SchemaError> {
         if depth > DEPTH_MAX {
-            return Err(self.error(format!("more than {DEPTH_MAX} values are in each other")));
+            return Err(self.error(format!("values are nested more than {DEPTH_MAX} levels deep")));
         }
         match &self.token {
             Token::Text(_) => Ok(Value::Text(self.string_value()?)),
@@ -360,7 +360,7 @@ impl Parser<'_> {
                 while !self.consume(']')? {
                     values.push(self.value(depth + 1)?);
                     if !self.consume(',')? && !self.is_symbol(']') {
-                        return Err(self.error(", or ] is expected"));
+                        return Err(self.error("expected `,` or `]`"));
                     }
                 }
                 Ok(Value::List(values))
@@ -379,11 +379,11 @@ impl Parser<'_> {
                         self.expect(']')?;
                         name + "]"
                     } else {
-                        self.word("the name of a member")?
+                        self.word("a field name")?
                     };
                     let has_colon = self.consume(':')?;
                     if !has_colon && !self.is_symbol('{') && !self.is_symbol('<') {
-                        return Err(self.error(": is expected"));
+                        return Err(self.error("expected `:`"));
                     }
                     members.push((name, self.value(depth + 1)?));
                     if !self.consume(',')? {
@@ -392,7 +392,7 @@ impl Parser<'_> {
                 }
                 Ok(Value::Members(members))
             }
-            _ => Err(self.error("a value is expected")),
+            _ => Err(self.error("expected a value")),
         }
     }
 
@@ -419,7 +419,9 @@ impl Parser<'_> {
 
     fn body(&mut self, name: String, depth: usize) -> Result<Message, SchemaError> {
         if depth > DEPTH_MAX {
-            return Err(self.error(format!("more than {DEPTH_MAX} messages are in each other")));
+            return Err(
+                self.error(format!("messages are nested more than {DEPTH_MAX} levels deep"))
+            );
         }
         let mut message = Message { name, ..Message::default() };
         self.expect('{')?;
@@ -428,7 +430,7 @@ impl Parser<'_> {
                 continue;
             }
             let Token::Word(word) = &self.token else {
-                return Err(self.error("a field or } is expected"));
+                return Err(self.error("expected a field or `}`"));
             };
             match word.as_str() {
                 // These keywords can also be field types, so look ahead.
@@ -493,7 +495,7 @@ impl Parser<'_> {
             let value = self.word("the type of values")?;
             self.expect('>')?;
             if label.is_some() {
-                return Err(self.error("a map has no label"));
+                return Err(self.error("a map field cannot have a label"));
             }
             return Ok((self.rest_of_field(label, FieldType::Map(key, value))?, None));
         }
@@ -535,7 +537,7 @@ impl Parser<'_> {
             }
             let (field, group) = self.field(depth)?;
             if field.label.is_some() || matches!(field.of, FieldType::Map(..)) {
-                return Err(self.error("a field of a oneof has no label and is no map"));
+                return Err(self.error("a oneof field cannot have a label or be a map"));
             }
             oneof.fields.push(field);
             groups.extend(group);
@@ -630,12 +632,12 @@ impl Parser<'_> {
                 continue;
             }
             if !self.consume_word("rpc")? {
-                return Err(self.error("rpc is expected"));
+                return Err(self.error("expected `rpc`"));
             }
             let name = self.name("the name of a method")?;
             let (client_streaming, input_type) = self.message_of_method()?;
             if !self.consume_word("returns")? {
-                return Err(self.error("returns is expected"));
+                return Err(self.error("expected `returns`"));
             }
             let (server_streaming, output_type) = self.message_of_method()?;
             let mut options = Vec::new();
@@ -645,7 +647,7 @@ impl Parser<'_> {
                         continue;
                     }
                     if !self.is("option") {
-                        return Err(self.error("an option or } is expected"));
+                        return Err(self.error("expected an option or `}`"));
                     }
                     options.push(self.option()?);
                 }

@@ -18,8 +18,23 @@ struct Options<'a> {
 impl ProtobufSchema {
     /// Visits the messages and fields of this file.
     pub(crate) fn visit_taggables(&mut self, visit: &mut Visit<'_>) {
+        // The visitor may change options, which are part of the descriptor.
+        self.compiled.take();
         walk(&mut self.file.types, &mut String::new(), visit);
     }
+}
+
+/// Returns the tags among `options` as options of their own, whatever their spelling.
+pub(super) fn as_options(options: &mut Vec<ProtoOption>) -> Vec<ProtoOption> {
+    for option in options.iter_mut() {
+        option.name = option.name.replace("(.confluent.", "(confluent.");
+    }
+    let mut found = Vec::new();
+    for name in [MESSAGE_META, FIELD_META] {
+        let tags = Options { settings: options, name }.tags();
+        Options { settings: &mut found, name }.set_tags(tags);
+    }
+    found
 }
 
 fn walk(types: &mut [Definition], path: &mut String, visit: &mut Visit<'_>) {

@@ -36,14 +36,14 @@ impl ProtobufSchema {
         let (message, scope) = self.message(indexes)?;
         let mut rest = bytes;
         let of = ScopedMessage { message, scope: &scope };
-        let checked = fields(&self.names(), Some(of), &mut rest, None, 0);
+        let checked = fields(&self.names, Some(of), &mut rest, None, 0);
         checked.map_err(|error| SchemaError::at(&scope, error))
     }
 }
 
 /// Validates fields up to the end of the input or of `group`. With `of` as `None`, all are unknown.
 fn fields(
-    names: &Names<'_>,
+    names: &Names,
     of: Option<ScopedMessage<'_>>,
     rest: &mut &[u8],
     group: Option<u64>,
@@ -84,7 +84,7 @@ fn fields(
 }
 
 fn skip(
-    names: &Names<'_>,
+    names: &Names,
     (number, wire_type): (u64, u64),
     rest: &mut &[u8],
     depth: usize,
@@ -106,7 +106,7 @@ fn sized<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
 }
 
 fn known_field(
-    names: &Names<'_>,
+    names: &Names,
     of: ScopedMessage<'_>,
     field: &Field,
     (number, wire_type): (u64, u64),
@@ -149,7 +149,7 @@ fn known_field(
 
 /// Validates one value of a type, or a packed run of numbers for a repeated field.
 fn value(
-    names: &Names<'_>,
+    names: &Names,
     (name, scope): (&str, &str),
     wire_type: u64,
     is_list: bool,

@@ -11,7 +11,7 @@ pub enum Raw<'a> {
 
 /// The bytes are not a valid Protobuf message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the bytes are no protobuf message")]
+#[error("not a valid Protobuf message")]
 pub struct Malformed;
 
 impl<'a> Raw<'a> {
@@ -47,26 +47,47 @@ impl<'a> Raw<'a> {
     }
 }
 
-/// Splits a message into `(field number, value)` pairs, in wire order.
+/// Splits a message into `(field number, value)` pairs, in wire order. The value of a group is the
+/// bytes between its markers.
 pub fn fields(bytes: &[u8]) -> Result<Vec<(u32, Raw<'_>)>, Malformed> {
     let mut rest = bytes;
     let mut fields = Vec::new();
     while !rest.is_empty() {
         let key = varint(&mut rest)?;
         let number = u32::try_from(key >> 3).map_err(|_| Malformed)?;
-        let value = match key & 7 {
-            0 => Raw::Number(varint(&mut rest)?),
-            1 => Raw::Bytes(take(&mut rest, 8)?),
-            2 => {
-                let length = usize::try_from(varint(&mut rest)?).map_err(|_| Malformed)?;
-                Raw::Bytes(take(&mut rest, length)?)
-            }
-            5 => Raw::Bytes(take(&mut rest, 4)?),
-            _ => return Err(Malformed),
-        };
+        let value = if key & 7 == 3 { group(&mut rest, key)? } else { value(&mut rest, key)? };
         fields.push((number, value));
     }
     Ok(fields)
+}
+
+fn value<'a>(rest: &mut &'a [u8], key: u64) -> Result<Raw<'a>, Malformed> {
+    let length = match key & 7 {
+        0 => return varint(rest).map(Raw::Number),
+        1 => 8,
+        2 => usize::try_from(varint(rest)?).map_err(|_| Malformed)?,
+        5 => 4,
+        _ => return Err(Malformed),
+    };
+    take(rest, length).map(Raw::Bytes)
+}
+
+/// Reads up to the end marker of the group that `start_key` began.
+fn group<'a>(rest: &mut &'a [u8], start_key: u64) -> Result<Raw<'a>, Malformed> {
+    let mut body = *rest;
+    let mut open_groups = 0_usize;
+    loop {
+        let length = body.len() - rest.len();
+        let key = varint(rest)?;
+        match key & 7 {
+            3 => open_groups += 1,
+            4 if open_groups > 0 => open_groups -= 1,
+            4 if key == start_key + 1 => return take(&mut body, length).map(Raw::Bytes),
+            _ => {
+                value(rest, key)?;
+            }
+        }
+    }
 }
 
 /// Decodes packed varints.
@@ -118,10 +139,6 @@ impl Writer {
         self.0.extend_from_slice(bytes);
     }
 
-    pub(super) fn text(&mut self, number: u32, text: &str) {
-        self.bytes(number, text.as_bytes());
-    }
-
     /// Writes a varint field.
     pub fn number(&mut self, number: u32, value: u64) {
         self.varint(u64::from(number) << 3);
@@ -138,22 +155,9 @@ impl Writer {
         self.number(number, i64::from(value).cast_unsigned());
     }
 
-    pub(super) fn bool(&mut self, number: u32, value: bool) {
-        self.int(number, i32::from(value));
-    }
-
-    pub(super) fn message(&mut self, number: u32, write: impl FnOnce(&mut Self)) {
-        let mut inner = Self::default();
-        write(&mut inner);
-        self.bytes(number, &inner.0);
-    }
-
-    /// Writes a nested message, unless it is empty.
-    pub(super) fn optional_message(&mut self, number: u32, write: impl FnOnce(&mut Self)) {
-        let mut inner = Self::default();
-        write(&mut inner);
-        if !inner.0.is_empty() {
-            self.bytes(number, &inner.0);
-        }
+    pub(super) fn group(&mut self, number: u32, body: &[u8]) {
+        self.varint(u64::from(number) << 3 | 3);
+        self.0.extend_from_slice(body);
+        self.varint(u64::from(number) << 3 | 4);
     }
 }

@@ -46,7 +46,7 @@ fn what_a_reference_defines_is_called_by_its_name() {
         r#"{"type":"record","name":"Outer","namespace":"a","fields":[{"name":"i","type":"b.Inner"}]}"#
     );
     let error = Schema::parse(Format::Avro, outer, &[]).unwrap_err();
-    assert_eq!(error.to_string(), "a.Outer.i: b.Inner is defined neither here nor by a reference");
+    assert_eq!(error.to_string(), "a.Outer.i: unknown type b.Inner; define it or add a reference");
 }
 
 #[test]
@@ -74,6 +74,24 @@ fn normal_forms_do_not_depend_on_the_order_of_attributes() {
         assert_ne!(one.canonical(), other.canonical());
         assert_eq!(one.normalized(), other.normalized());
     }
+}
+
+#[test]
+fn avro_files_may_have_comments() {
+    let text = "/* a licence */ { \"type\": \"int\", // a remark\n \"x\": \"/* kept */\" } // end";
+    let schema = Schema::parse(Format::Avro, text, &[]).unwrap();
+    assert_eq!(schema.canonical(), r#"{"type":"int","x":"/* kept */"}"#);
+    assert!(Schema::parse(Format::Avro, "\"int\" /* open", &[]).is_err());
+    assert!(Schema::parse(Format::Json, "/* no */ {}", &[]).is_err());
+}
+
+#[test]
+fn the_avro_normal_form_is_canonical_text() {
+    let text = r#"{"name":"a.R","type":"record","z":1,"b":2,"aliases":["Y","X"],"fields":[]}"#;
+    assert_eq!(
+        Schema::parse(Format::Avro, text, &[]).unwrap().normalized(),
+        r#"{"type":"record","name":"R","namespace":"a","fields":[],"b":2,"z":1,"aliases":["X","Y"]}"#
+    );
 }
 
 /// A file that uses every language construct.
@@ -179,9 +197,10 @@ fn a_descriptor_says_what_its_file_says() {
     let Schema::Protobuf(schema) = Schema::parse(Format::Protobuf, file, &[]).unwrap() else {
         panic!("another format");
     };
-    let descriptor = schema.serialized();
+    let descriptor = schema.descriptor().unwrap();
     let from_descriptor = Schema::parse(Format::Protobuf, &descriptor, &[]).unwrap();
-    assert_eq!(from_descriptor.normalized(), schema.normalized());
+    // A descriptor lists messages and enums separately, so their order is lost.
+    assert_eq!(from_descriptor.equivalence_key(), Schema::Protobuf(schema).equivalence_key());
     let Schema::Protobuf(again) = from_descriptor else { panic!("another format") };
-    assert_eq!(again.serialized(), descriptor);
+    assert_eq!(again.descriptor().unwrap(), descriptor);
 }

@@ -15,14 +15,15 @@ fn avro(schema: &str, value: &str) -> Result<Vec<u8>, String> {
 
 #[test]
 fn avro_values_have_the_bytes_of_the_specification() {
-    let cases: [(&str, &str, &[u8]); 12] = [
+    let cases: [(&str, &str, &[u8]); 13] = [
         (r#""null""#, "null", &[]),
         (r#""boolean""#, "true", &[1]),
         (r#""int""#, "-2", &[3]),
         (r#""long""#, "64", &[0x80, 1]),
         (r#""float""#, "0.1", &[0xcd, 0xcc, 0xcc, 0x3d]),
         (r#""string""#, r#""foo""#, &[6, 0x66, 0x6f, 0x6f]),
-        (r#""bytes""#, "\"ÿ\"", &[2, 0xff]),
+        (r#""bytes""#, "\"ÿ\"", &[0xff]),
+        (r#"["bytes"]"#, "\"ÿ\"", &[0, 2, 0xff]),
         (r#"["null","string"]"#, r#""a""#, &[2, 2, 0x61]),
         (r#"{"type":"array","items":"long"}"#, "[3,27]", &[4, 6, 0x36, 0]),
         (r#"{"type":"map","values":"int"}"#, r#"{"a":1}"#, &[2, 2, 0x61, 2, 0]),
@@ -37,23 +38,23 @@ fn avro_values_have_the_bytes_of_the_specification() {
         assert_eq!(avro(schema, value).as_deref(), Ok(bytes), "{value}");
     }
     let record = r#"{"type":"record","name":"T","fields":[{"name":"a","type":["null","long"]}]}"#;
-    assert_eq!(avro(record, r#"{"a":"x"}"#).unwrap_err(), ".a: null is expected, not \"x\"");
-    assert_eq!(avro(record, r#"{"b":1}"#).unwrap_err(), "there is no field b");
+    assert_eq!(avro(record, r#"{"a":"x"}"#).unwrap_err(), ".a: expected null, found \"x\"");
+    assert_eq!(avro(record, r#"{"b":1}"#).unwrap_err(), "unknown field b");
 }
 
 #[test]
 fn broken_avro_values_are_refused() {
     let lists = r#"{"type":"record","name":"L","fields":[{"name":"n","type":"L"}]}"#;
     let cases: [(&str, &[u8], &str); 5] = [
-        (r#""long""#, &[0x80], "the bytes end within the value"),
-        (r#""null""#, &[1], "1 bytes follow the value"),
-        (r#""string""#, &[0xfe, 0xff, 0xff, 0xff, 0xf], "the bytes end within the value"),
+        (r#""long""#, &[0x80], "the data is truncated"),
+        (r#""null""#, &[1], "unexpected data after the value (length 1)"),
+        (r#""string""#, &[0xfe, 0xff, 0xff, 0xff, 0xf], "the data is truncated"),
         (
             r#"{"type":"array","items":"null"}"#,
             &[0xfe, 0xff, 0xff, 0xff, 0xf, 0],
-            "2147483647 items cannot be in so few bytes",
+            "2147483647 items do not fit in the data",
         ),
-        (lists, &[], "more than 200 values are in each other"),
+        (lists, &[], "values are nested more than 200 levels deep"),
     ];
     for (schema, bytes, reason) in cases {
         let Schema::Avro(schema) = Schema::parse(Format::Avro, schema, &[]).unwrap() else {
@@ -100,22 +101,25 @@ fn avro_data_is_checked_without_making_its_value() {
     let cases: [(&str, &[u8], &str); 13] = [
         (record, &[4, 0, 2, 3, 0, 2, 2, b'k', 1, 0, 0, 7, 7, 6, 2, b's'], "fine"),
         (record, &[3, 4, 0, 0, 0, 0, 0, 7, 7, 4, 0], "fine"),
-        (record, &[2, 4], ".a: the union has no branch 2"),
-        (record, &[0, 2, 2, b'k', 7], ".b: [7] is no boolean"),
-        (record, &[0, 2, 2, 255, 1, 0], ".b: the text is not UTF-8"),
-        (record, &[0, 0, 2], ".c: there is no symbol 1"),
-        (record, &[0, 0, 0, 7], ".d: the bytes end within the value"),
-        (record, &[0, 0, 0, 7, 7, 4, 0, 9], "1 bytes follow the value"),
-        (r#""int""#, &[0x80, 0x80, 0x80, 0x80, 0x20], "4294967296 is no int"),
+        (record, &[2, 4], ".a: the union has no branch with index 2"),
+        (record, &[0, 2, 2, b'k', 7], ".b: [7] is not a valid boolean"),
+        (record, &[0, 2, 2, 255, 1, 0], ".b: invalid UTF-8"),
+        (record, &[0, 0, 2], ".c: the enum has no symbol with index 1"),
+        (record, &[0, 0, 0, 7], ".d: the data is truncated"),
+        (record, &[0, 0, 0, 7, 7, 4, 0, 9], "unexpected data after the value (length 1)"),
+        (r#""int""#, &[0x80, 0x80, 0x80, 0x80, 0x20], "4294967296 is out of range for int"),
         (r#""int""#, &[0xff, 0xff, 0xff, 0xff, 0xf], "fine"),
-        (nulls, &[0xfe, 0xff, 0xff, 0xff, 0xf, 0], "2147483647 items cannot be in so few bytes"),
+        (nulls, &[0xfe, 0xff, 0xff, 0xff, 0xf, 0], "2147483647 items do not fit in the data"),
         (nulls, &[8, 0], "fine"),
-        (r#""string""#, &[1], "a length is below 0"),
+        (r#""string""#, &[1], "negative length"),
     ];
     for (schema, data, expected) in cases {
         assert_eq!(checked(Format::Avro, schema, data), expected, "{data:?}");
     }
-    assert!(checked(Format::Avro, list, &[]).ends_with("too many values are in the value"));
+    assert!(
+        checked(Format::Avro, list, &[])
+            .ends_with("the data has too many or too deeply nested values")
+    );
     // Each level doubles the number of values, all of which take zero bytes.
     let doubling = (0..50).fold(r#""null""#.to_owned(), |inner, level| {
         let second = if level == 0 { r#""null""#.to_owned() } else { format!(r#""R{}""#, level - 1) };
@@ -123,7 +127,10 @@ fn avro_data_is_checked_without_making_its_value() {
             r#"{{"type":"record","name":"R{level}","fields":[{{"name":"a","type":{inner}}},{{"name":"b","type":{second}}}]}}"#
         )
     });
-    assert!(checked(Format::Avro, &doubling, &[]).ends_with("too many values are in the value"));
+    assert!(
+        checked(Format::Avro, &doubling, &[])
+            .ends_with("the data has too many or too deeply nested values")
+    );
 }
 
 #[test]
@@ -131,14 +138,14 @@ fn protobuf_data_is_checked_without_making_its_value() {
     let file = r#"syntax = "proto2"; message M { message N { required fixed32 x = 1; }
         required int32 a = 1; repeated int32 b = 2; optional string c = 3; optional N d = 4;
         map<string, N> e = 5; repeated group G = 6 { optional bool x = 1; } optional double f = 7; }"#;
-    let wrong = "M: the bytes are no protobuf message";
+    let wrong = "M: not a valid Protobuf message";
     let cases: [(&[u8], &str); 20] = [
         (&[0, 8, 1], "fine"),
         (&[0], wrong),
         (&[2, 0, 8, 1], "fine"),
         (&[4, 0, 0, 13, 1, 2, 3, 4], "fine"),
-        (&[4, 0, 4, 8, 1], "M: there is no message 2"),
-        (&[2], "the places of the message in its file are broken"),
+        (&[4, 0, 4, 8, 1], "M: no message has index 2"),
+        (&[2], "the Protobuf message indexes are malformed"),
         (&[0, 8, 1, 16, 5, 18, 3, 1, 172, 2], "fine"),
         (&[0, 8, 1, 18, 1, 172], wrong),
         (&[0, 10, 1, 1], wrong),

@@ -10,25 +10,25 @@ fn refused(format: Format, text: &str) -> String {
 #[test]
 fn broken_avro_schemas_are_refused_with_the_place() {
     let cases = [
-        ("", "line 1, column 1: the text ends where a value is expected"),
-        ("1", "a schema is a name, an object or an array, not 1"),
-        (r#""Foo""#, "Foo is defined neither here nor by a reference"),
+        ("", "line 1, column 1: expected a value, found the end of the text"),
+        ("1", "expected a type name, an object or an array, found 1"),
+        (r#""Foo""#, "unknown type Foo; define it or add a reference"),
         (r#"{"type":"record","name":"R"}"#, "R: a record needs an array of `fields`"),
         (
             r#"{"type":"record","name":"1R","fields":[]}"#,
-            "`1R` is no name: write letters, digits and _, no digit first",
+            "invalid name `1R`: use letters, digits and _, and do not start with a digit",
         ),
         (
             r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":"x"}]}"#,
-            r#"R.a: the default "x" is no int"#,
+            r#"R.a: the default "x" is not a valid int"#,
         ),
         (
             r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"a","type":"int"}]}"#,
-            "R.a: two fields have this name",
+            "R.a: duplicate field name",
         ),
-        (r#"["int",["null"]]"#, "a union may not hold another union"),
-        (r#"["int","int"]"#, "a union has int twice"),
-        (r#"{"type":"enum","name":"E","symbols":["A","A"]}"#, "E: the symbol A is there twice"),
+        (r#"["int",["null"]]"#, "a union cannot contain another union"),
+        (r#"["int","int"]"#, "duplicate type int in a union"),
+        (r#"{"type":"enum","name":"E","symbols":["A","A"]}"#, "E: duplicate symbol A"),
         (
             r#"{"type":"fixed","name":"F","size":-1}"#,
             "F: `size` must be a number of bytes up to 1073741824",
@@ -44,21 +44,21 @@ fn broken_avro_schemas_are_refused_with_the_place() {
 #[test]
 fn broken_json_schemas_are_refused_with_the_place() {
     let cases = [
-        ("[]", "#: a schema is an object or a truth value, not []"),
+        ("[]", "#: expected an object or a boolean, found []"),
         (
             r#"{"type":"text"}"#,
-            "#/type: this must be null, boolean, object, array, number, string, integer, or several of them",
+            "#/type: expected null, boolean, object, array, number, string, integer, or an array of these",
         ),
         (
             r#"{"properties":{"a":{"minLength":-1}}}"#,
-            "#/properties/a/minLength: this must be a whole number from 0",
+            "#/properties/a/minLength: expected a non-negative integer",
         ),
         (
             r##"{"$ref":"#/definitions/a"}"##,
-            "#: #/definitions/a leads nowhere: it is neither here nor among the references",
+            "#: cannot resolve #/definitions/a; define it or add a reference",
         ),
-        (r#"{"allOf":{}}"#, "#/allOf: this must be an array of schemas"),
-        (r#"{"required":true}"#, "#/required: this must be an array of names"),
+        (r#"{"allOf":{}}"#, "#/allOf: expected an array of schemas"),
+        (r#"{"required":true}"#, "#/required: expected an array of names"),
     ];
     for (text, reason) in cases {
         assert_eq!(refused(Format::Json, text), reason);
@@ -68,23 +68,26 @@ fn broken_json_schemas_are_refused_with_the_place() {
 #[test]
 fn broken_protobuf_files_are_refused_with_the_place() {
     let cases = [
-        ("{}", "line 1, column 1: a declaration is expected"),
-        ("message M {\n  int32 a;\n}", "line 2, column 10: = is expected"),
-        ("message M { int32 a = 1; int32 b = 1; }", "M.b: a has the number 1 too"),
+        ("{}", "line 1, column 1: expected a declaration"),
+        ("message M {\n  int32 a;\n}", "line 2, column 10: expected `=`"),
+        ("message M { int32 a = 1; int32 b = 1; }", "M.b: field number 1 is already used by a"),
         (
             "message M { int32 a = 0; }",
-            "M.a: 0 is no number of a field: 1 to 536870911 but 19000 to 19999",
+            "M.a: invalid field number 0: use 1 to 536870911, except 19000 to 19999",
         ),
-        ("message M { N n = 1; }", "M.n: N is defined neither here nor in an import"),
+        ("message M { N n = 1; }", "M.n: unknown type N; define or import it"),
         (
             "import \"a.proto\";",
-            "a.proto: the import is neither well-known nor among the references",
+            "a.proto: the import is not built in; add it to the schema's references",
         ),
         ("syntax = \"proto4\";", "line 1, column 18: syntax proto4 is neither proto2 nor proto3"),
-        ("syntax = \"proto3\"; enum E { A = 1; }", "E: the first constant of proto3 is 0, not 1"),
+        (
+            "syntax = \"proto3\"; enum E { A = 1; }",
+            "E: the first value of a proto3 enum must be 0, not 1",
+        ),
         ("message M { reserved 1; int32 a = 1; }", "M.a: the name or the number is reserved"),
-        ("/* no end", "line 1, column 1: the comment has no end"),
-        ("aGVsbG8=", "descriptor: the bytes are no protobuf message"),
+        ("/* no end", "line 1, column 1: unterminated comment"),
+        ("aGVsbG8=", "descriptor: not a valid FileDescriptorProto"),
     ];
     for (text, reason) in cases {
         assert_eq!(refused(Format::Protobuf, text), reason);
@@ -108,7 +111,7 @@ fn depth_and_size_have_a_bound() {
         })
         .collect();
     let chain = format!(r#"[{},{{"type":"record","name":"R2000","fields":[]}}]"#, chain.join(","));
-    assert!(refused(Format::Avro, &chain).contains("defined in each other"));
+    assert!(refused(Format::Avro, &chain).contains("nested more than 60 levels"));
 }
 
 #[test]

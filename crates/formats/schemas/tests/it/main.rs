@@ -5,5 +5,8 @@
 mod canonical;
 mod data;
 mod hostile;
+mod json_schema;
 mod pairs;
+mod properties;
+mod protobuf;
 mod tags;

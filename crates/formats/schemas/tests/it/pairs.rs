@@ -94,7 +94,7 @@ fn a_lenient_policy_lets_properties_be_added_to_open_objects() {
     let found = check(&new, &[&earlier], Level::Backward, Policy::Strict);
     assert_eq!(
         found[0].incompatibility.to_string(),
-        "#/properties/a: other properties were allowed, so this one may hold anything \
+        "#/properties/a: the writer allows additional properties, so this one can have any value \
          (PROPERTY_ADDED_TO_OPEN_MODEL); set additionalProperties to false before adding \
          properties, or the compatibility policy to LENIENT"
     );

@@ -120,6 +120,6 @@ fn paths_that_are_much_longer_than_the_text_are_refused() {
     let mut schema = Schema::parse(Format::Json, &text, &[]).unwrap();
     assert_eq!(
         schema.tags().unwrap_err().to_string(),
-        "the paths of its tags are over 4194304 bytes"
+        "the schema's tag paths exceed 4194304 bytes"
     );
 }

@@ -1,0 +1,30 @@
+//! The subschemas and patterns that one compatibility check has compiled.
+
+use crate::json::Json;
+use crate::json_schema::bundle::bundle;
+use crate::json_schema::documents::Node;
+use crate::json_schema::validate::{CompiledSchema, portable_pattern};
+use std::collections::BTreeMap;
+
+/// `None` marks one that does not compile.
+#[derive(Default)]
+pub(super) struct Validators {
+    by_address: BTreeMap<usize, Option<CompiledSchema>>,
+    by_pattern: BTreeMap<String, Option<CompiledSchema>>,
+}
+
+impl Validators {
+    /// Whether `value` is valid for the subschema.
+    pub(super) fn accepts(&mut self, node: Node<'_>, value: &Json) -> bool {
+        let compile = || CompiledSchema::new(&bundle(node).ok()?).ok();
+        let compiled = self.by_address.entry(node.address()).or_insert_with(compile);
+        compiled.as_ref().is_some_and(|compiled| compiled.accepts(value))
+    }
+
+    /// Whether `pattern` may match the property `name`. One that does not compile may match any.
+    pub(super) fn matches(&mut self, pattern: &str, name: &str) -> bool {
+        let compile = || CompiledSchema::of_pattern(&portable_pattern(pattern)).ok();
+        let compiled = self.by_pattern.entry(pattern.to_owned()).or_insert_with(compile);
+        compiled.as_ref().is_none_or(|compiled| compiled.accepts(&Json::from(name)))
+    }
+}

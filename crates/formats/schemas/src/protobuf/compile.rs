@@ -1,0 +1,227 @@
+//! Compiles a parsed file and its imports to descriptors with `protox`.
+//!
+//! Registries accept files that `protoc` rejects: fields without a label, options without an import,
+//! types from indirect imports. Each file is therefore printed in a strict spelling first. The
+//! printed text is as shallow as the parser's limits allow, which bounds the compiler's recursion.
+
+use super::names::{Names, within};
+use super::{
+    Definition, Extend, Field, FieldType, File, Import, Label, ProtoOption, Value, builtin, tags,
+    write,
+};
+use crate::SchemaError;
+use prost_reflect::FileDescriptor;
+use protox::file::{FileResolver, GoogleFileResolver};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The file name in the descriptors that registries serve.
+const ROOT: &str = "default";
+
+/// A generated file that imports all others, dependencies first, so that no import chain is deep.
+const INDEX: &str = "keld/index.proto";
+
+/// The options that affect the wire format or the JSON mapping.
+const ESSENTIAL_OPTIONS: [&str; 4] = ["json_name", "packed", "allow_alias", "map_entry"];
+
+/// Compiles `file`. If its options do not compile, only tags and the essential options are kept.
+pub(super) fn compile(
+    file: &File,
+    imports: &[Import],
+    names: &Names,
+) -> Result<FileDescriptor, SchemaError> {
+    let mut extensions = BTreeSet::new();
+    let meta = builtin::file(builtin::META);
+    for file in imports.iter().map(|import| &*import.file).chain([file]).chain(meta.as_deref()) {
+        collect_extensions(&file.extends, &file.types, &mut extensions);
+    }
+    let attempt = |is_minimal| {
+        let rewriter = Rewriter {
+            names,
+            extensions: &extensions,
+            is_minimal,
+            uses_meta: false,
+            is_proto3: false,
+        };
+        compile_with(file, imports, rewriter)
+    };
+    attempt(false).or_else(|_| attempt(true))
+}
+
+fn compile_with(
+    file: &File,
+    imports: &[Import],
+    rewriter: Rewriter<'_>,
+) -> Result<FileDescriptor, SchemaError> {
+    let is_builtin = |path: &str| builtin::file(path).is_some();
+    let mut visible: Vec<String> =
+        imports.iter().map(|import| import.path.clone()).filter(|path| is_builtin(path)).collect();
+    let mut index = File { imports: vec![builtin::META.to_owned()], ..File::default() };
+    let mut sources = BTreeMap::new();
+    let files = imports.iter().map(|import| (import.path.as_str(), &*import.file));
+    for (path, file) in files.chain([(ROOT, file)]) {
+        let mut strict = rewriter.rewrite(file);
+        if !is_builtin(path) {
+            if rewriter.is_minimal {
+                strict.imports.extend(visible.iter().cloned());
+            }
+            visible.push(path.to_owned());
+        }
+        remove_duplicate_imports(&mut strict);
+        sources.insert(path.to_owned(), write::text(&strict));
+        index.imports.push(path.to_owned());
+    }
+    if let Some(meta) = builtin::file(builtin::META) {
+        sources.entry(builtin::META.to_owned()).or_insert_with(|| write::text(&meta));
+    }
+    remove_duplicate_imports(&mut index);
+    sources.insert(INDEX.to_owned(), write::text(&index));
+    let mut compiler = protox::Compiler::with_file_resolver(Sources(sources));
+    let invalid =
+        |reason: String| SchemaError::new("", format!("cannot compile the file: {reason}"));
+    compiler.open_file(INDEX).map_err(|error| invalid(error.to_string()))?;
+    let root = compiler.descriptor_pool().get_file_by_name(ROOT);
+    root.ok_or_else(|| invalid("it has no descriptor".to_owned()))
+}
+
+fn remove_duplicate_imports(file: &mut File) {
+    let mut seen = BTreeSet::new();
+    file.public_imports.retain(|path| seen.insert(path.clone()));
+    file.imports.retain(|path| seen.insert(path.clone()));
+}
+
+/// Collects the simple names of all extension fields.
+fn collect_extensions(extends: &[Extend], types: &[Definition], found: &mut BTreeSet<String>) {
+    found.extend(extends.iter().flat_map(|extend| &extend.fields).map(|field| field.name.clone()));
+    for definition in types {
+        if let Definition::Message(message) = definition {
+            collect_extensions(&message.extends, &message.types, found);
+        }
+    }
+}
+
+/// File texts by import path. Nothing is read from the disk.
+struct Sources(BTreeMap<String, String>);
+
+impl FileResolver for Sources {
+    fn open_file(&self, name: &str) -> Result<protox::file::File, protox::Error> {
+        GoogleFileResolver::new()
+            .open_file(name)
+            .or_else(|error| protox::file::File::from_source(name, self.0.get(name).ok_or(error)?))
+    }
+}
+
+/// Rewrites a file in the spelling that `protoc` accepts.
+#[derive(Clone, Copy)]
+struct Rewriter<'a> {
+    names: &'a Names,
+    extensions: &'a BTreeSet<String>,
+    /// Whether only tags and `ESSENTIAL_OPTIONS` are kept.
+    is_minimal: bool,
+    is_proto3: bool,
+    /// Whether the file has used an option of `confluent/meta.proto`.
+    uses_meta: bool,
+}
+
+impl Rewriter<'_> {
+    fn rewrite(mut self, original: &File) -> File {
+        let mut file = original.clone();
+        self.is_proto3 = file.syntax.as_deref() == Some("proto3");
+        let scope = original.package.as_deref().unwrap_or_default();
+        self.options(&mut file.options);
+        self.types(&mut file.types, scope);
+        self.extends(&mut file.extends, scope);
+        for service in &mut file.services {
+            self.options(&mut service.options);
+            service.methods.iter_mut().for_each(|method| self.options(&mut method.options));
+        }
+        if self.uses_meta {
+            file.imports.push(builtin::META.to_owned());
+        }
+        file
+    }
+
+    fn types(&mut self, types: &mut [Definition], scope: &str) {
+        for definition in types {
+            match definition {
+                Definition::Message(message) => {
+                    let scope = within(scope, &message.name);
+                    // `prost-reflect` panics on a map entry without a valid key and value.
+                    if message.map_entry().is_none() {
+                        message.options.retain(|option| option.name != "map_entry");
+                    }
+                    self.options(&mut message.options);
+                    self.fields(&mut message.fields, &scope, true);
+                    message.oneofs.retain(|oneof| !oneof.fields.is_empty());
+                    for oneof in &mut message.oneofs {
+                        self.options(&mut oneof.options);
+                        self.fields(&mut oneof.fields, &scope, false);
+                    }
+                    self.extends(&mut message.extends, &scope);
+                    self.types(&mut message.types, &scope);
+                }
+                Definition::Enum(definition) => {
+                    self.options(&mut definition.options);
+                    if self.is_proto3
+                        && definition.constants.first().is_some_and(|first| first.number != 0)
+                    {
+                        definition.constants.sort_by_key(|constant| constant.number != 0);
+                    }
+                    for constant in &mut definition.constants {
+                        self.options(&mut constant.options);
+                    }
+                }
+            }
+        }
+    }
+
+    fn extends(&mut self, extends: &mut [Extend], scope: &str) {
+        for extend in extends {
+            extend.name = self.names.full(&extend.name, scope);
+            self.fields(&mut extend.fields, scope, true);
+        }
+    }
+
+    fn fields(&mut self, fields: &mut [Field], scope: &str, takes_label: bool) {
+        for field in fields {
+            if let FieldType::Plain(name) | FieldType::Map(_, name) = &mut field.of {
+                *name = self.names.full(name, scope);
+            }
+            if self.is_proto3 {
+                field.options.retain(|option| option.name != "default");
+            } else if takes_label && !matches!(field.of, FieldType::Map(..)) {
+                field.label.get_or_insert(Label::Optional);
+            }
+            self.options(&mut field.options);
+        }
+    }
+
+    fn options(&mut self, options: &mut Vec<ProtoOption>) {
+        let mut given = std::mem::take(options);
+        if self.is_minimal {
+            let tags = tags::as_options(&mut given);
+            given.retain(|option| ESSENTIAL_OPTIONS.contains(&option.name.as_str()));
+            given.extend(tags);
+        }
+        for ProtoOption { name, value } in given {
+            if let Some((extension, _)) =
+                name.strip_prefix('(').and_then(|rest| rest.split_once(')'))
+            {
+                // An option that no file defines has no field number.
+                if !self.extensions.contains(extension.rsplit('.').next().unwrap_or_default()) {
+                    continue;
+                }
+                self.uses_meta |= extension.trim_start_matches('.').starts_with("confluent.");
+            }
+            match value {
+                // Current versions of `descriptor.proto` no longer have this option.
+                _ if name == "php_generic_services" => {}
+                Value::List(values) => {
+                    options.extend(
+                        values.into_iter().map(|value| ProtoOption { name: name.clone(), value }),
+                    );
+                }
+                value => options.push(ProtoOption { name, value }),
+            }
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Protobuf descriptors and the JSON mapping.
+
+use keld_schemas::json::Json;
+use keld_schemas::protobuf::ProtobufSchema;
+use keld_schemas::protobuf::wire::Writer;
+use keld_schemas::{Format, Schema};
+
+fn parse(text: &str) -> ProtobufSchema {
+    ProtobufSchema::parse(text, &[]).unwrap()
+}
+
+#[test]
+fn tags_and_custom_options_survive_a_descriptor() {
+    let units = r#"syntax = "proto3"; package units; import "google/protobuf/descriptor.proto";
+        extend google.protobuf.FieldOptions { string unit = 50000; repeated int32 scales = 50001; }"#;
+    let references = [("units.proto", units)];
+    let text = r#"syntax = "proto3"; package club; import "confluent/meta.proto"; import "units.proto";
+        message Member { option (confluent.message_meta) = { tags: ["A"], params: [{ key: "k", value: "v" }] };
+            string mail = 1 [(confluent.field_meta).tags = "PII"];
+            int32 height = 2 [(units.unit) = "cm", (units.scales) = [1, 2]]; }"#;
+    let descriptor = ProtobufSchema::parse(text, &references).unwrap().descriptor().unwrap();
+    let again = ProtobufSchema::parse(&descriptor, &references).unwrap();
+    assert_eq!(again.descriptor().unwrap(), descriptor);
+    let text: String = again.canonical().split_whitespace().collect();
+    for part in [
+        r#"(confluent.message_meta)={params:[{key:"k",value:"v"}],tags:["A"]}"#,
+        r#"mail=1[(confluent.field_meta)={tags:["PII"]}]"#,
+        r#"[(units.unit)="cm",(units.scales)=1,(units.scales)=2]"#,
+    ] {
+        assert!(text.contains(part), "{part} is not in {text}");
+    }
+    assert!(!again.without_extensions().contains("(units."));
+}
+
+#[test]
+fn files_that_protoc_rejects_keep_their_tags_in_a_descriptor() {
+    for text in [
+        r#"message M { string a = 1 [(confluent.field_meta).tags = "PII", (undefined) = 1]; }"#,
+        r#"syntax = "proto3"; option no_such_option = 1;
+        message M { option map_entry = true; string a = 1 [(confluent.field_meta) = { tags: "PII" }]; }"#,
+    ] {
+        let descriptor = parse(text).descriptor().unwrap();
+        let tags = Schema::parse(Format::Protobuf, &descriptor, &[]).unwrap().tags().unwrap();
+        assert_eq!((&*tags[0].path, &*tags[0].tags[0]), ("M.a", "PII"), "{text}");
+    }
+}
+
+#[test]
+fn both_json_forms_give_the_same_message() {
+    let imports = ["any", "duration", "field_mask", "struct", "timestamp", "wrappers"];
+    let imports = imports.map(|name| format!(r#"import "google/protobuf/{name}.proto";"#)).concat();
+    let cases = [
+        ("string user_name = 1", r#"{"userName":"a"}"#, r#"{"user_name":"a"}"#),
+        (r#"int64 a = 1 [json_name = "b"]"#, r#"{"b":"7"}"#, r#"{"a":7}"#),
+        ("Timestamp a = 1", r#"{"a":"2020-09-13T12:26:40Z"}"#, r#"{"a":{"seconds":1600000000}}"#),
+        ("Duration a = 1", r#"{"a":"1.500s"}"#, r#"{"a":{"seconds":1,"nanos":500000000}}"#),
+        ("Int64Value a = 1", r#"{"a":"7"}"#, r#"{"a":{"value":7}}"#),
+        ("FieldMask a = 1", r#"{"a":"userName"}"#, r#"{"a":{"paths":["user_name"]}}"#),
+        ("Value a = 1", r#"{"a":null}"#, r#"{"a":{"null_value":"NULL_VALUE"}}"#),
+        (
+            "Struct a = 1",
+            r#"{"a":{"x":1.5,"y":[true]}}"#,
+            r#"{"a":{"fields":{"x":{"number_value":1.5},"y":{"list_value":{"values":[{"bool_value":true}]}}}}}"#,
+        ),
+        (
+            "Any a = 1",
+            r#"{"a":{"@type":"x/google.protobuf.Duration","value":"1s"}}"#,
+            r#"{"a":{"type_url":"x/google.protobuf.Duration","value":"CAE="}}"#,
+        ),
+    ];
+    for (field, standard, plain) in cases {
+        let scope = if field.starts_with(char::is_uppercase) { "google.protobuf." } else { "" };
+        let schema =
+            parse(&format!(r#"syntax = "proto3"; {imports} message M {{ {scope}{field}; }}"#));
+        let bytes = schema.write(&Json::parse(standard).unwrap()).unwrap();
+        assert_eq!(schema.write(&Json::parse(plain).unwrap()).unwrap(), bytes, "{field}");
+        assert_eq!(schema.read(&[0], &bytes).unwrap().to_text(), plain);
+        assert_eq!(schema.read_standard(&[0], &bytes).unwrap().to_text(), standard);
+    }
+}
+
+#[test]
+fn written_bytes_keep_the_input_order_and_default_values() {
+    let schema = parse(r#"syntax = "proto3"; message M { int32 a = 1; repeated int32 b = 2; }"#);
+    let value = Json::parse(r#"{"b":[1,2.0],"a":0}"#).unwrap();
+    assert_eq!(schema.write(&value).unwrap(), [16, 1, 16, 2, 8, 0]);
+    let error = schema.write(&Json::parse(r#"{"a":1.5}"#).unwrap()).unwrap_err();
+    assert_eq!(error.to_string(), "M.a: expected int32, found 1.5");
+}
+
+#[test]
+fn groups_and_extensions_are_written_and_read() {
+    let schema = parse(
+        "message M { repeated group G = 1 { optional int32 x = 1; } extensions 9; } extend M { optional bool e = 9; }",
+    );
+    let value = Json::parse(r#"{"g":[{"x":1}]}"#).unwrap();
+    assert_eq!(schema.write(&value).unwrap(), [11, 8, 1, 12]);
+    assert_eq!(schema.read(&[0], &[11, 8, 1, 12]).unwrap(), value);
+    let extended = schema.read_standard(&[0], &[72, 1]).unwrap();
+    assert_eq!(schema.write(&extended).unwrap(), [72, 1]);
+}
+
+#[test]
+fn deep_nesting_is_an_error_and_not_a_stack_overflow() {
+    let schema = parse(
+        r#"import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+        message M { google.protobuf.Any a = 1; google.protobuf.Value v = 2; }"#,
+    );
+    let any = (0..2_000).fold(Vec::new(), |inner, _| {
+        let mut any = Writer::default();
+        any.bytes(1, b"x/google.protobuf.Any");
+        any.bytes(2, &inner);
+        any.0
+    });
+    let mut message = Writer::default();
+    message.bytes(1, &any);
+    let error = schema.read_standard(&[0], &message.0).unwrap_err();
+    assert!(error.reason.contains("nested more than 100 levels"), "{error}");
+    let deepest = format!("{}1{}", r#"{"v":"#.repeat(200), "}".repeat(200));
+    let error = schema.write(&Json::parse(&deepest).unwrap()).unwrap_err();
+    assert!(error.reason.contains("recursion limit"), "{error}");
+    let nested = parse(&("message M {".repeat(50) + &"}".repeat(50)));
+    assert!(nested.descriptor().is_err());
+    assert_eq!(nested.read(&[0], &[]).unwrap().to_text(), "{}");
+}
