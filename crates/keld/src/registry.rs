@@ -53,9 +53,9 @@ impl SchemaProvider for LazyRegistry {
     fn validator<'a>(&'a self, expected: ExpectedSchema<'a>) -> Validator<'a> {
         let ExpectedSchema { topic, is_key, naming, is_decoded } = expected;
         let expected = ValidationSettings { topic, is_key, naming, is_decoded };
-        let mut judge = self.get().judge(expected);
+        let mut validate = self.get().judge(expected);
         Box::new(move |data, header| {
-            judge(data, header).map_err(|fault| match fault {
+            validate(data, header).map_err(|error| match error {
                 ValidationError::Unknown(reason) => SchemaError::Unknown(reason),
                 ValidationError::Wrong(reason) => SchemaError::Wrong(reason),
             })

@@ -3,9 +3,15 @@
 
 mod compatibility;
 mod configs;
+mod contract;
 mod delete;
 mod lookups;
+mod matching;
+mod modes;
+mod references;
 mod register;
+mod requests;
+mod responses;
 mod rules;
 mod tags;
 
@@ -17,7 +23,10 @@ use crate::record::Record;
 use crate::state::State;
 use crate::subject::{Subject, context};
 use keld_schemas::Schema;
-use serde_json::{Map, Value, json};
+use responses::{ClusterIdResponse, DeploymentResponse, EmptyObject, ServerVersionResponse};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// A REST request, independent of the HTTP server.
@@ -66,12 +75,12 @@ pub struct ServerInfo {
 const SCHEMAS_MAX: usize = 1000;
 
 impl RequestOutcome {
-    fn read(value: Value) -> Self {
-        Self { records: Vec::new(), answer: ResponseBody::Json(value) }
+    fn read(response: impl Serialize) -> Self {
+        Self::write(Vec::new(), response)
     }
 
-    fn write(records: Vec<Record>, value: Value) -> Self {
-        Self { records, answer: ResponseBody::Json(value) }
+    fn write(records: Vec<Record>, response: impl Serialize) -> Self {
+        Self { records, answer: ResponseBody::Json(to_json(&response)) }
     }
 }
 
@@ -89,11 +98,9 @@ pub fn handle(
     let request = RequestContext { state, call, context: within.as_deref() };
     let subject = |name: &str| request.subject(name);
     match (call.method.as_str(), &*path) {
-        ("GET" | "POST", []) => Ok(RequestOutcome::read(json!({}))),
+        ("GET" | "POST", []) => Ok(RequestOutcome::read(EmptyObject {})),
         ("GET", ["schemas"]) => request.schemas(),
-        ("GET", ["schemas", "types"]) => {
-            Ok(RequestOutcome::read(json!(["JSON", "PROTOBUF", "AVRO"])))
-        }
+        ("GET", ["schemas", "types"]) => Ok(RequestOutcome::read(["JSON", "PROTOBUF", "AVRO"])),
         ("GET", ["schemas", "ids", id]) => request.schema_by_id(id),
         ("GET", ["schemas", "ids", id, "schema"]) => request.text_by_id(id),
         ("GET", ["schemas", "ids", id, "subjects"]) => request.subjects_of_id(id),
@@ -122,10 +129,10 @@ pub fn handle(
             request.tag(&subject(name)?, version)
         }
         ("POST", ["compatibility", "subjects", name, "versions"]) => {
-            request.check_all(&subject(name)?)
+            request.check(&subject(name)?, None)
         }
         ("POST", ["compatibility", "subjects", name, "versions", version]) => {
-            request.check_one(&subject(name)?, version)
+            request.check(&subject(name)?, Some(version))
         }
         ("GET", ["config", of @ ..]) if of.len() <= 1 => request.config(of.first().copied()),
         ("PUT", ["config", of @ ..]) if of.len() <= 1 => request.set_config(of.first().copied()),
@@ -139,24 +146,23 @@ pub fn handle(
             let prefix = request.text("contextPrefix").unwrap_or_default();
             let all: Vec<&str> =
                 state.contexts().filter(|context| context.starts_with(prefix)).collect();
-            Ok(RequestOutcome::read(json!(request.page(all, usize::MAX)?)))
+            Ok(RequestOutcome::read(request.page(all, usize::MAX)?))
         }
         ("DELETE", ["contexts", name]) => request.delete_context(&context(name)?),
-        ("GET", ["v1", "metadata", "id"]) => Ok(RequestOutcome::read(json!({
-            "scope": { "path": [], "clusters": {
-                "kafka-cluster": about.cluster_id, "schema-registry-cluster": "schema-registry"
-            } },
-            "id": ""
-        }))),
-        ("GET", ["v1", "metadata", "version"]) => {
-            Ok(RequestOutcome::read(json!({ "version": about.version, "commitId": "" })))
+        ("GET", ["v1", "metadata", "id"]) => {
+            Ok(RequestOutcome::read(ClusterIdResponse::new(&about.cluster_id)))
         }
+        ("GET", ["v1", "metadata", "version"]) => Ok(RequestOutcome::read(ServerVersionResponse {
+            version: &about.version,
+            commit_id: "",
+        })),
         // Clients ask for the edition. Keld has only one.
         ("GET", ["v1", "metadata", "deployment"]) => {
-            Ok(RequestOutcome::read(json!({ "attributes": ["opensource"] })))
+            Ok(RequestOutcome::read(DeploymentResponse { attributes: ["opensource"] }))
         }
         (method, path) => {
-            let message = format!("there is nothing for {method} at /{}", path.join("/"));
+            let message =
+                format!("HTTP 404 Not Found: there is no endpoint {method} /{}", path.join("/"));
             Err(RegistryError::new(RegistryErrorKind::NoSuchPath, message))
         }
     }
@@ -190,6 +196,11 @@ impl RequestContext<'_> {
         self.call.query.get(name).map(String::as_str).filter(|text| !text.is_empty())
     }
 
+    /// The values of a query parameter that may repeat.
+    fn values(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.text(name).into_iter().flat_map(|values| values.split('\n'))
+    }
+
     /// Whether a boolean query parameter is set, as in `deleted=true`.
     fn flag(&self, name: &str) -> bool {
         self.text(name).is_some_and(|text| text.eq_ignore_ascii_case("true"))
@@ -202,7 +213,7 @@ impl RequestContext<'_> {
             Some(text) => text.parse::<i64>().map_err(|_| {
                 RegistryError::new(
                     RegistryErrorKind::BadRequest,
-                    format!("{name} is no number: {text}"),
+                    format!("the parameter {name} must be an integer, not {text}"),
                 )
             }),
         };
@@ -212,14 +223,27 @@ impl RequestContext<'_> {
         Ok(all.into_iter().skip(offset).take(limit.min(most)).collect())
     }
 
-    /// Parses the body as a JSON object.
-    fn body(&self) -> Result<Map<String, Value>, RegistryError> {
-        let refused = |reason: String| RegistryError::new(RegistryErrorKind::BadRequest, reason);
-        match serde_json::from_slice(&self.call.body) {
-            Ok(Value::Object(members)) => Ok(members),
-            Ok(_) => Err(refused("the body must be a JSON object".to_owned())),
-            Err(error) => Err(refused(format!("the body is not JSON: {error}"))),
+    /// Parses the body. `kind` is the error for an object whose fields are invalid.
+    fn body<T: DeserializeOwned>(&self, kind: RegistryErrorKind) -> Result<T, RegistryError> {
+        let body = &self.call.body;
+        if !body.trim_ascii_start().starts_with(b"{") {
+            return Err(RegistryError::new(
+                RegistryErrorKind::BadRequest,
+                "the request body must be a JSON object",
+            ));
         }
+        // Parsing to a `Value` first lets the last of duplicate fields win.
+        let value: Value = serde_json::from_slice(body).map_err(|error| {
+            RegistryError::new(
+                RegistryErrorKind::BadRequest,
+                format!("the request body is not valid JSON: {error}"),
+            )
+        })?;
+        serde_json::from_str(&value.to_string()).map_err(|error| {
+            let message = error.to_string();
+            let reason = message.rsplit_once(" at line ").map_or(&*message, |(reason, _)| reason);
+            RegistryError::new(kind, format!("invalid request body: {reason}"))
+        })
     }
 }
 
@@ -238,7 +262,6 @@ pub(crate) fn stored_schema(state: &State, content: &Content) -> Result<Schema, 
     request.parse_stored(content, request.context())
 }
 
-/// Returns a JSON field unless it is absent or null.
-fn given<'a>(members: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
-    members.get(name).filter(|value| !value.is_null())
+fn to_json(response: &impl Serialize) -> Value {
+    serde_json::to_value(response).expect("responses have only string keys")
 }

@@ -1,13 +1,14 @@
 //! Schema contents, shared between versions. Equal contents have one ID per context and are stored
 //! in memory once.
 
-use crate::md5::md5;
 use keld_schemas::Format;
+use md5::{Digest as _, Md5};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::fmt;
 
 /// A reference from one schema to a registered version of another.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize, Serialize)]
 pub struct Reference {
     /// The name by which the referring schema uses it.
     pub name: String,
@@ -47,50 +48,29 @@ impl Content {
         }
         for reference in &self.references {
             bytes.push(0);
-            bytes.extend_from_slice(reference.to_json().to_string().as_bytes());
+            bytes.extend_from_slice(json!(reference).to_string().as_bytes());
         }
         for value in [&self.metadata, &self.rule_set].into_iter().flatten() {
             bytes.push(0);
             bytes.extend_from_slice(sorted(value).to_string().as_bytes());
         }
-        Guid(md5(&bytes))
+        Guid(Md5::digest(&bytes).into())
     }
 
-    /// Adds the non-empty fields to a response or a `_schemas` record. Set `names_avro` for
-    /// responses, because records omit the default `schemaType`.
-    pub(crate) fn write(&self, members: &mut Map<String, Value>, names_avro: bool) {
-        members.insert("schema".to_owned(), json!(self.text));
-        if names_avro || self.format != Format::Avro {
-            members.insert("schemaType".to_owned(), json!(self.format.name()));
+    /// Adds the non-empty fields to a `_schemas` record, which omits the default `schemaType`.
+    pub(crate) fn write(&self, fields: &mut Map<String, Value>) {
+        fields.insert("schema".to_owned(), json!(self.text));
+        if self.format != Format::Avro {
+            fields.insert("schemaType".to_owned(), json!(self.format.name()));
         }
         if !self.references.is_empty() {
-            let references: Vec<Value> = self.references.iter().map(Reference::to_json).collect();
-            members.insert("references".to_owned(), json!(references));
+            fields.insert("references".to_owned(), json!(self.references));
         }
         for (name, value) in [("metadata", &self.metadata), ("ruleSet", &self.rule_set)] {
             if let Some(value) = value {
-                members.insert(name.to_owned(), value.clone());
+                fields.insert(name.to_owned(), value.clone());
             }
         }
-    }
-}
-
-impl Reference {
-    pub(crate) fn to_json(&self) -> Value {
-        json!({ "name": self.name, "subject": self.subject, "version": self.version })
-    }
-
-    /// Parses a JSON array of references. Returns `None` if it is malformed.
-    pub(crate) fn read_all(value: Option<&Value>) -> Option<Vec<Self>> {
-        let Some(value) = value.filter(|value| !value.is_null()) else { return Some(Vec::new()) };
-        let read = |value: &Value| {
-            Some(Self {
-                name: value.get("name")?.as_str()?.to_owned(),
-                subject: value.get("subject")?.as_str()?.to_owned(),
-                version: i32::try_from(value.get("version")?.as_i64()?).ok()?,
-            })
-        };
-        value.as_array()?.iter().map(read).collect()
     }
 }
 
@@ -122,13 +102,13 @@ impl fmt::Display for Guid {
 fn sorted(value: &Value) -> Value {
     match value {
         Value::Array(values) => Value::Array(values.iter().map(sorted).collect()),
-        Value::Object(members) => {
-            let mut names: Vec<&String> = members.keys().collect();
+        Value::Object(fields) => {
+            let mut names: Vec<&String> = fields.keys().collect();
             names.sort_unstable();
-            let members = names
+            let fields = names
                 .into_iter()
-                .filter_map(|name| members.get(name).map(|value| (name.clone(), sorted(value))));
-            Value::Object(members.collect())
+                .filter_map(|name| fields.get(name).map(|value| (name.clone(), sorted(value))));
+            Value::Object(fields.collect())
         }
         other => other.clone(),
     }

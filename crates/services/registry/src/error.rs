@@ -1,4 +1,6 @@
 //! Registry API errors, with the error codes that Schema Registry clients expect.
+//!
+//! Clients also match on the first words of some messages, so those are Confluent's.
 
 use std::fmt;
 
@@ -45,8 +47,10 @@ pub enum RegistryErrorKind {
     Referenced,
     /// The subject name is invalid.
     InvalidSubject,
-    /// The request or the resulting record is too large.
+    /// The schema does not fit in a record.
     TooLarge,
+    /// The request body exceeds the size limit.
+    BodyTooLarge,
     /// The rule set is invalid.
     InvalidRules,
     /// The context still has subjects.
@@ -64,6 +68,7 @@ impl RegistryErrorKind {
             Self::BadRequest => 400,
             Self::ForeignPage => 403,
             Self::NoSuchPath => 404,
+            Self::BodyTooLarge => 413,
             Self::NoSubject => 40401,
             Self::NoVersion => 40402,
             Self::NoSchema => 40403,
@@ -125,6 +130,33 @@ pub struct RegistryError {
 impl RegistryError {
     pub(crate) fn new(reason: RegistryErrorKind, message: impl Into<String>) -> Self {
         Self { reason, message: message.into() }
+    }
+
+    pub(crate) fn no_subject(subject: impl fmt::Display) -> Self {
+        Self::new(RegistryErrorKind::NoSubject, format!("Subject '{subject}' not found."))
+    }
+
+    pub(crate) fn no_version(subject: impl fmt::Display, version: impl fmt::Display) -> Self {
+        Self::new(
+            RegistryErrorKind::NoVersion,
+            format!("Version {version} not found. List the versions of subject '{subject}'."),
+        )
+    }
+
+    /// `id` is a schema ID or GUID.
+    pub(crate) fn no_schema(id: &str) -> Self {
+        Self::new(RegistryErrorKind::NoSchema, format!("Schema {id} not found"))
+    }
+
+    pub(crate) fn invalid_schema(reason: impl fmt::Display) -> Self {
+        Self::new(RegistryErrorKind::InvalidSchema, format!("Invalid schema: {reason}"))
+    }
+
+    pub(crate) fn invalid_subject(name: &str, reason: &str) -> Self {
+        Self::new(
+            RegistryErrorKind::InvalidSubject,
+            format!("The specified subject '{}' is not valid: {reason}", name.escape_debug()),
+        )
     }
 }
 

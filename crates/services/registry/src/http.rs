@@ -9,18 +9,26 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use futures_util::TryStreamExt as _;
 use keld_http::{
     DRY_RUN_UNSUPPORTED, OPEN_METRICS_TYPE, is_dry_run, pairs, readiness, unescaped, whole_body,
 };
-use serde_json::json;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The media type that clients prefer. The API's other media types are equivalent.
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// The maximum request body size. A larger schema would not fit in a record anyway.
 const BODY_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Serialize)]
+struct ErrorResponse {
+    error_code: u32,
+    message: String,
+}
 
 /// Returns the registry's HTTP router.
 pub fn routes(registry: Arc<Registry>) -> Router {
@@ -38,7 +46,7 @@ async fn metrics(State(registry): State<Arc<Registry>>) -> Response {
 async fn ready(State(registry): State<Arc<Registry>>) -> Response {
     let state = match registry.is_ready() {
         true => Ok("ready\n".to_owned()),
-        false => Err("the schemas are not read yet".to_owned()),
+        false => Err("the registry is still loading schemas".to_owned()),
     };
     readiness(state)
 }
@@ -46,7 +54,7 @@ async fn ready(State(registry): State<Arc<Registry>>) -> Response {
 async fn call(State(registry): State<Arc<Registry>>, request: Request) -> Response {
     let answer = match read(request).await {
         Ok(call) => registry.call(&call).await,
-        Err(refusal) => Err(refusal),
+        Err(error) => Err(error),
     };
     let (status, body) = match answer {
         Ok(ResponseBody::Json(value)) => (StatusCode::OK, value.to_string()),
@@ -54,8 +62,8 @@ async fn call(State(registry): State<Arc<Registry>>, request: Request) -> Respon
         Ok(ResponseBody::Empty) => return StatusCode::NO_CONTENT.into_response(),
         Err(RegistryError { reason, message }) => {
             let status = StatusCode::from_u16(reason.status());
-            let body = json!({ "error_code": reason.code(), "message": message });
-            (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body.to_string())
+            let body = serde_json::to_string(&ErrorResponse { error_code: reason.code(), message });
+            (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), body.unwrap_or_default())
         }
     };
     (status, [(header::CONTENT_TYPE, MEDIA_TYPE)], Body::from(body)).into_response()
@@ -69,8 +77,8 @@ fn reject_cross_origin(headers: &HeaderMap) -> Result<(), RegistryError> {
     if is_own || !headers.contains_key(header::ORIGIN) {
         return Ok(());
     }
-    let message = "pages of other sites are not answered: serve the page and the registry at one \
-                   address by https, or have the proxy leave out the header Origin";
+    let message = "cross-origin requests are not allowed; serve the page and the registry from one \
+                   HTTPS origin, or have the proxy remove the Origin header";
     Err(RegistryError::new(RegistryErrorKind::ForeignPage, message))
 }
 
@@ -81,7 +89,7 @@ async fn read(request: Request) -> Result<ApiRequest, RegistryError> {
     let path: Vec<String> = parts.map(|part| unescaped(part, false)).collect();
     let mut query: BTreeMap<String, String> = BTreeMap::new();
     for (name, value) in pairs(head.uri.query().unwrap_or_default()) {
-        // Only metadata key and value parameters are expected to repeat.
+        // `key`, `value` and `findTags` may repeat.
         query
             .entry(name)
             .and_modify(|all| {
@@ -90,10 +98,7 @@ async fn read(request: Request) -> Result<ApiRequest, RegistryError> {
             })
             .or_insert(value);
     }
-    let body = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
-        let message = format!("the body has not come whole, or is over {BODY_BYTES_MAX} bytes");
-        RegistryError::new(RegistryErrorKind::TooLarge, message)
-    })?;
+    let body = read_body(body).await?;
     let is_read_only =
         head.method == Method::GET || path.first().is_some_and(|first| first == "compatibility");
     let invalid = |message: String| RegistryError::new(RegistryErrorKind::BadRequest, message);
@@ -101,4 +106,20 @@ async fn read(request: Request) -> Result<ApiRequest, RegistryError> {
         return Err(invalid(DRY_RUN_UNSUPPORTED.to_owned()));
     }
     Ok(ApiRequest { method: head.method.to_string(), path, query, body })
+}
+
+async fn read_body(body: Body) -> Result<Vec<u8>, RegistryError> {
+    let received = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&received);
+    let counted = body.into_data_stream().inspect_ok(move |chunk| {
+        counter.fetch_add(chunk.len(), Ordering::Relaxed);
+    });
+    whole_body(Body::from_stream(counted), BODY_BYTES_MAX).await.ok_or_else(|| {
+        if received.load(Ordering::Relaxed) > BODY_BYTES_MAX {
+            let message = format!("the request body exceeds the limit of {BODY_BYTES_MAX} bytes");
+            RegistryError::new(RegistryErrorKind::BodyTooLarge, message)
+        } else {
+            RegistryError::new(RegistryErrorKind::BadRequest, "the request body is truncated")
+        }
+    })
 }

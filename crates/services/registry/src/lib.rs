@@ -9,7 +9,6 @@ mod api;
 mod content;
 mod error;
 mod http;
-mod md5;
 mod record;
 mod service;
 mod state;

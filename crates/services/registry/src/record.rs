@@ -41,18 +41,18 @@ pub enum UnreadableRecord {
     #[error("the {0} is not a JSON object")]
     NotJson(&'static str),
     /// The `keytype` is unknown, perhaps from a later release or another registry.
-    #[error("records of the type {0} are not known here")]
+    #[error("unknown key type {0}")]
     UnknownType(String),
     /// A required field is missing or has the wrong type.
-    #[error("{0} is missing or is something else")]
+    #[error("{0} is missing or has the wrong type")]
     Member(&'static str),
 }
 
 impl Key {
     /// Parses a record key.
     pub(crate) fn read(bytes: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
-        let members = object(bytes.ok_or(UnreadableRecord::NoKey)?, "key")?;
-        let text = |name: &str| members.get(name).and_then(Value::as_str).map(str::to_owned);
+        let fields = object(bytes.ok_or(UnreadableRecord::NoKey)?, "key")?;
+        let text = |name: &str| fields.get(name).and_then(Value::as_str).map(str::to_owned);
         let subject = || text("subject").ok_or(UnreadableRecord::Member("subject"));
         // The default context's explicit prefix `:.:` is equivalent to none.
         let scope = || {
@@ -62,7 +62,7 @@ impl Key {
         let kind = text("keytype").ok_or(UnreadableRecord::Member("keytype"))?;
         Ok(match kind.as_str() {
             "SCHEMA" => {
-                let version = members.get("version").and_then(Value::as_i64);
+                let version = fields.get("version").and_then(Value::as_i64);
                 let version = version.and_then(|version| i32::try_from(version).ok());
                 let version = version.filter(|version| *version > 0);
                 Self::Schema(subject()?, version.ok_or(UnreadableRecord::Member("version"))?)
@@ -114,7 +114,7 @@ pub(crate) fn object(
     what: &'static str,
 ) -> Result<Map<String, Value>, UnreadableRecord> {
     match serde_json::from_slice(bytes) {
-        Ok(Value::Object(members)) => Ok(members),
+        Ok(Value::Object(fields)) => Ok(fields),
         _ => Err(UnreadableRecord::NotJson(what)),
     }
 }
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn further_members_and_another_order_mean_the_same() {
+    fn extra_and_reordered_fields_give_the_same_key() {
         let other = br#"{"seq":7,"node":1,"magic":1,"version":3,"subject":"s","keytype":"SCHEMA"}"#;
         assert_eq!(Key::read(Some(other)), Ok(Key::Schema("s".to_owned(), 3)));
         assert_eq!(
@@ -155,18 +155,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_told() {
+    fn an_invalid_key_is_an_error_with_its_reason() {
         let cases = [
             (None, "the record has no key"),
             (Some("x"), "the key is not a JSON object"),
-            (Some(r#"{"keytype":"ASSOC"}"#), "records of the type ASSOC are not known here"),
+            (Some(r#"{"keytype":"ASSOC"}"#), "unknown key type ASSOC"),
             (
                 Some(r#"{"keytype":"SCHEMA","subject":"s"}"#),
-                "version is missing or is something else",
+                "version is missing or has the wrong type",
             ),
             (
                 Some(r#"{"keytype":"SCHEMA","version":1}"#),
-                "subject is missing or is something else",
+                "subject is missing or has the wrong type",
             ),
         ];
         for (key, text) in cases {

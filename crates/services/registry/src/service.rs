@@ -104,16 +104,16 @@ impl Registry {
         let subjects = applied.state.subjects().count();
         let versions: usize = applied.state.subjects().map(|(_, versions)| versions.len()).sum();
         let gauges = [
-            ("subjects", "Subjects, also deleted ones.", subjects as u64),
+            ("subjects", "Subjects, including soft-deleted ones.", subjects as u64),
             ("versions", "Versions of all subjects.", versions as u64),
             (
                 "unreadable_records",
-                "Records without a meaning here.",
+                "Records of _schemas that were skipped as unreadable.",
                 self.unreadable.load(Ordering::Relaxed),
             ),
             (
                 "id_conflicts",
-                "Ids that others gave out twice.",
+                "Schema IDs that other registries assigned twice.",
                 self.conflicts.load(Ordering::Relaxed),
             ),
         ];
@@ -127,13 +127,13 @@ impl Registry {
     /// Handles a request, responding only after its changes are written. Times out after 30 s.
     pub async fn call(&self, call: &ApiRequest) -> Result<ResponseBody, RegistryError> {
         let deadline = self.env.clock.monotonic() + CALL_TIMEOUT;
-        let call = self.answer(call);
+        let call = self.respond(call);
         tokio::pin!(call);
         tokio::select! {
             biased;
             answer = &mut call => answer,
             () = self.env.clock.sleep_until(deadline) => {
-                let message = format!("the topic {TOPIC} cannot be read or written; see the brokers' logs");
+                let message = format!("timed out reading or writing the topic {TOPIC}; see the brokers' logs");
                 Err(RegistryError::new(RegistryErrorKind::Timeout, message))
             }
         }
@@ -165,13 +165,13 @@ impl Registry {
         })
     }
 
-    async fn answer(&self, call: &ApiRequest) -> Result<ResponseBody, RegistryError> {
+    async fn respond(&self, call: &ApiRequest) -> Result<ResponseBody, RegistryError> {
         let mut position = self.position.subscribe();
         // Cannot fail, because `self` owns the sender.
         let _ = position.wait_for(Option::is_some).await;
         match self.decide(call).0 {
             Ok(plan) if plan.records.is_empty() => return Ok(plan.answer),
-            Err(refusal) if !refusal.reason.depends_on_state() => return Err(refusal),
+            Err(error) if !error.reason.depends_on_state() => return Err(error),
             Ok(_) | Err(_) => {}
         }
         let _write_guard = self.write_lock.lock().await;
@@ -203,7 +203,7 @@ impl Registry {
             Ok(Append::Moved) => {
                 if self.catch_up().await == at {
                     // Another writer's records are in the log but not yet committed.
-                    self.pause().await;
+                    self.back_off().await;
                 }
                 return Ok(false);
             }
@@ -212,16 +212,19 @@ impl Registry {
         if matches!(error, ClientError::Topic { .. }) {
             self.create_topic().await?;
             // The new topic takes a moment to reach the brokers.
-            self.pause().await;
+            self.back_off().await;
             return Ok(false);
         }
         match error.code() {
             Some(ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) => {
-                let message =
-                    format!("the schema is larger than max.message.bytes of {TOPIC} allows");
+                let message = format!(
+                    "the schema is too large; raise max.message.bytes of the topic {TOPIC}"
+                );
                 return Err(RegistryError::new(RegistryErrorKind::TooLarge, message));
             }
-            _ if error.is_retriable() => tracing::debug!(%error, "a write of {TOPIC} is uncertain"),
+            _ if error.is_retriable() => {
+                tracing::debug!(%error, "the result of a write to {TOPIC} is unknown")
+            }
             _ => {
                 tracing::warn!(%error, "{TOPIC} cannot be written");
                 return Err(RegistryError::new(
@@ -230,7 +233,7 @@ impl Registry {
                 ));
             }
         }
-        self.pause().await;
+        self.back_off().await;
         self.catch_up().await;
         Ok(self.is_written(at, records).await)
     }
@@ -262,7 +265,7 @@ impl Registry {
                 Err(ClientError::Topic { .. }) => return Offset::ZERO,
                 Err(error) => {
                     tracing::debug!(%error, "the end of {TOPIC} is not known");
-                    self.pause().await;
+                    self.back_off().await;
                 }
             }
         }
@@ -275,7 +278,7 @@ impl Registry {
         reached.ok().and_then(|next| *next).unwrap_or(end)
     }
 
-    async fn pause(&self) {
+    async fn back_off(&self) {
         let clock = &self.env.clock;
         clock.sleep_until(clock.monotonic() + RETRY_BACKOFF).await;
     }
@@ -299,7 +302,7 @@ impl Registry {
             Some("compact") => self.is_compacted.store(true, Ordering::Relaxed),
             Some(policy) => {
                 let message = format!(
-                    "the topic {TOPIC} has cleanup.policy={policy}, by which schemas would be lost: set it to compact"
+                    "the topic {TOPIC} has cleanup.policy={policy}, which would delete schemas; set it to compact"
                 );
                 return Err(RegistryError::new(RegistryErrorKind::Store, message));
             }
@@ -357,7 +360,7 @@ impl Registry {
                 let next = read.next;
                 let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
                 for record in &read.records {
-                    self.take(&mut applied.state, record);
+                    self.apply_record(&mut applied.state, record);
                 }
                 applied.next = next;
                 drop(applied);
@@ -387,23 +390,28 @@ impl Registry {
             }
             Err(error) => {
                 tracing::debug!(%error, "{TOPIC} cannot be read");
-                self.pause().await;
+                self.back_off().await;
                 next
             }
         }
     }
 
-    fn take(&self, state: &mut State, record: &keld_client::ConsumerRecord) {
+    fn apply_record(&self, state: &mut State, record: &keld_client::ConsumerRecord) {
         let offset = record.offset;
-        match state.apply(offset.get(), record.key.as_deref(), record.value.as_deref()) {
+        match state.apply_timed(
+            offset.get(),
+            Some(record.timestamp).filter(|ms| *ms > 0),
+            record.key.as_deref(),
+            record.value.as_deref(),
+        ) {
             Ok(Applied::Taken) => {}
             Ok(Applied::Conflict(conflict)) => {
                 self.conflicts.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!(%offset, conflict, "{TOPIC} gives an id twice");
+                tracing::warn!(%offset, conflict, "duplicate schema ID in {TOPIC}");
             }
             Err(reason) => {
                 self.unreadable.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!(%offset, %reason, "a record of {TOPIC} is skipped");
+                tracing::warn!(%offset, %reason, "skipped an unreadable record of {TOPIC}");
             }
         }
     }
@@ -412,13 +420,13 @@ impl Registry {
     async fn rebuild(&self, next: Offset) -> Offset {
         match self.log.start().await {
             Ok(start) if start != next => {
-                tracing::warn!(from = %next, to = %start, "{TOPIC} is read again from its start");
+                tracing::warn!(from = %next, to = %start, "reading {TOPIC} again from its start");
                 let mut applied = self.applied.write().unwrap_or_else(PoisonError::into_inner);
                 *applied = AppliedState { state: State::default(), next: start };
                 start
             }
             Ok(_) | Err(_) => {
-                self.pause().await;
+                self.back_off().await;
                 next
             }
         }

@@ -8,6 +8,7 @@ use crate::content::{Content, Guid, Reference};
 use crate::record::{Key, Record, UnreadableRecord, object};
 use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject, within};
 use keld_schemas::Format;
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub struct Version {
     pub content: Arc<Content>,
     /// The record's offset.
     offset: i64,
+    timestamp_ms: Option<i64>,
     /// Unknown fields of the record, preserved when it is rewritten.
     others: Map<String, Value>,
 }
@@ -85,31 +87,42 @@ impl State {
     pub fn apply(
         &mut self,
         offset: i64,
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+    ) -> Result<Applied, UnreadableRecord> {
+        self.apply_timed(offset, None, key, value)
+    }
+
+    /// Applies a record with its timestamp, which a version reports as `ts`.
+    pub fn apply_timed(
+        &mut self,
+        offset: i64,
+        timestamp_ms: Option<i64>,
         key_bytes: Option<&[u8]>,
         value: Option<&[u8]>,
     ) -> Result<Applied, UnreadableRecord> {
         let key = normal(Key::read(key_bytes)?);
         // Some registries write an empty value as a tombstone.
         let value = value.filter(|value| !value.is_empty());
-        let members = value.map(|value| object(value, "value")).transpose()?;
-        let applied = match (&key, members) {
-            (Key::Schema(subject, version), Some(members)) => {
-                self.put_version(offset, subject, *version, members)?
+        let fields = value.map(|value| object(value, "value")).transpose()?;
+        let applied = match (&key, fields) {
+            (Key::Schema(subject, version), Some(fields)) => {
+                self.put_version(offset, timestamp_ms, subject, *version, fields)?
             }
             (Key::Schema(subject, version), None) => {
                 self.remove_version(subject, *version);
                 Applied::Taken
             }
-            (Key::Config(of), Some(members)) => {
-                self.configs.insert(of.clone(), members);
+            (Key::Config(of), Some(fields)) => {
+                self.configs.insert(of.clone(), fields);
                 Applied::Taken
             }
             (Key::Config(of), None) => {
                 self.configs.remove(of);
                 Applied::Taken
             }
-            (Key::Mode(of), Some(members)) => {
-                let mode = members.get("mode").and_then(Value::as_str);
+            (Key::Mode(of), Some(fields)) => {
+                let mode = fields.get("mode").and_then(Value::as_str);
                 let mode = mode.ok_or(UnreadableRecord::Member("mode"))?;
                 self.modes.insert(of.clone(), mode.to_owned());
                 Applied::Taken
@@ -118,8 +131,8 @@ impl State {
                 self.modes.remove(of);
                 Applied::Taken
             }
-            (Key::DeleteSubject(subject), Some(members)) => {
-                let last = members.get("version").and_then(Value::as_i64);
+            (Key::DeleteSubject(subject), Some(fields)) => {
+                let last = fields.get("version").and_then(Value::as_i64);
                 let last = last.ok_or(UnreadableRecord::Member("version"))?;
                 for (version, found) in self.subjects.get_mut(subject).into_iter().flatten() {
                     found.is_deleted |= i64::from(*version) <= last;
@@ -132,13 +145,13 @@ impl State {
                 versions.into_iter().for_each(|version| self.remove_version(subject, version));
                 Applied::Taken
             }
-            (Key::Context(context), members) => {
-                self.context_mut(context).is_declared = members.is_some();
+            (Key::Context(context), fields) => {
+                self.context_mut(context).is_declared = fields.is_some();
                 self.drop_context_if_empty(context);
                 Applied::Taken
             }
-            (Key::LastId(context), Some(members)) => {
-                let id = members.get("maxId").and_then(Value::as_i64);
+            (Key::LastId(context), Some(fields)) => {
+                let id = fields.get("maxId").and_then(Value::as_i64);
                 let id = id.and_then(|id| i32::try_from(id).ok());
                 let id = id.ok_or(UnreadableRecord::Member("maxId"))?;
                 let context = self.context_mut(context);
@@ -166,24 +179,28 @@ impl State {
     fn put_version(
         &mut self,
         offset: i64,
+        timestamp_ms: Option<i64>,
         subject: &str,
         version: i32,
-        mut members: Map<String, Value>,
+        mut fields: Map<String, Value>,
     ) -> Result<Applied, UnreadableRecord> {
-        let id = members.get("id").and_then(Value::as_i64).and_then(|id| i32::try_from(id).ok());
+        let id = fields.get("id").and_then(Value::as_i64).and_then(|id| i32::try_from(id).ok());
         let id = id.ok_or(UnreadableRecord::Member("id"))?;
-        let format = match members.get("schemaType").and_then(Value::as_str) {
+        let format = match fields.get("schemaType").and_then(Value::as_str) {
             None => Format::Avro,
             Some(name) => Format::parse(name).ok_or(UnreadableRecord::Member("schemaType"))?,
         };
-        let text = members.get("schema").and_then(Value::as_str);
+        let text = fields.get("schema").and_then(Value::as_str);
         let text = text.ok_or(UnreadableRecord::Member("schema"))?.to_owned();
-        let references = Reference::read_all(members.get("references"));
-        let references = references.ok_or(UnreadableRecord::Member("references"))?;
-        let is_deleted = members.get("deleted").and_then(Value::as_bool).unwrap_or_default();
-        let mut given = |name: &str| members.remove(name).filter(|value| !value.is_null());
+        let references =
+            Option::<Vec<Reference>>::deserialize(fields.get("references").unwrap_or(&Value::Null));
+        let references =
+            references.map_err(|_| UnreadableRecord::Member("references"))?.unwrap_or_default();
+        let timestamp_ms = fields.get("ts").and_then(Value::as_i64).or(timestamp_ms);
+        let is_deleted = fields.get("deleted").and_then(Value::as_bool).unwrap_or_default();
+        let mut given = |name: &str| fields.remove(name).filter(|value| !value.is_null());
         let (metadata, rule_set) = (given("metadata"), given("ruleSet"));
-        members.retain(|name, _| !VERSION_FIELDS.contains(&name.as_str()));
+        fields.retain(|name, _| !VERSION_FIELDS.contains(&name.as_str()));
         let content = Content { format, text, references, metadata, rule_set };
         let guid = content.guid();
         self.remove_version(subject, version);
@@ -194,11 +211,11 @@ impl State {
         let first = holders.values().next().map(|(.., content)| content.guid());
         holders.insert(offset, (subject.to_owned(), version, Arc::clone(&content)));
         context.index(id, first);
-        let found = Version { id, is_deleted, content, offset, others: members };
+        let found = Version { id, is_deleted, content, offset, timestamp_ms, others: fields };
         self.subjects.entry(subject.to_owned()).or_default().insert(version, found);
         Ok(match first {
             Some(first) if first != guid => Applied::Conflict(format!(
-                "id {id} of {subject} version {version} already means another schema"
+                "ID {id} of {subject} version {version} already belongs to another schema"
             )),
             _ => Applied::Taken,
         })
@@ -339,14 +356,14 @@ impl State {
 
     /// Serializes a version as a `SCHEMA` record, preserving unknown fields.
     pub(crate) fn record(subject: &Subject, number: i32, version: &Version) -> Record {
-        let mut members = Map::new();
-        members.insert("subject".to_owned(), json!(subject.key()));
-        members.insert("version".to_owned(), json!(number));
-        members.insert("id".to_owned(), json!(version.id));
-        version.content.write(&mut members, false);
-        members.extend(version.others.clone());
-        members.insert("deleted".to_owned(), json!(version.is_deleted));
-        Key::Schema(subject.key(), number).with(&Value::Object(members))
+        let mut fields = Map::new();
+        fields.insert("subject".to_owned(), json!(subject.key()));
+        fields.insert("version".to_owned(), json!(number));
+        fields.insert("id".to_owned(), json!(version.id));
+        version.content.write(&mut fields);
+        fields.extend(version.others.clone());
+        fields.insert("deleted".to_owned(), json!(version.is_deleted));
+        Key::Schema(subject.key(), number).with(&Value::Object(fields))
     }
 }
 
@@ -354,7 +371,12 @@ impl Version {
     /// Creates a version that is not in the log yet.
     pub(crate) fn new(id: i32, content: Content) -> Self {
         let content = Arc::new(content);
-        Self { id, is_deleted: false, content, offset: -1, others: Map::new() }
+        Self { id, is_deleted: false, content, offset: -1, timestamp_ms: None, others: Map::new() }
+    }
+
+    /// The time at which the version's record was written, if it is known.
+    pub(crate) fn timestamp_ms(&self) -> Option<i64> {
+        self.timestamp_ms
     }
 
     /// Returns a soft-deleted copy.
@@ -392,7 +414,7 @@ pub(crate) fn in_context(name: &str, context: &str) -> Subject {
 }
 
 /// The key under which a context's config and mode are stored.
-pub(crate) fn scope_of(context: &str) -> String {
+fn scope_of(context: &str) -> String {
     if context == DEFAULT_CONTEXT { String::new() } else { within(context, "") }
 }
 

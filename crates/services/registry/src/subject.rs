@@ -1,6 +1,6 @@
 //! Subject names and schema contexts: `orders-value`, `:.dev:orders-value`.
 
-use crate::error::{RegistryError, RegistryErrorKind};
+use crate::error::RegistryError;
 use std::fmt;
 
 /// The context of unqualified subjects.
@@ -25,21 +25,19 @@ pub struct Subject {
 impl Subject {
     /// Parses and validates a subject name. `context` comes from the request path.
     pub(crate) fn parse(text: &str, context: Option<&str>) -> Result<Self, RegistryError> {
-        let refused = |why: &str| {
-            RegistryError::new(RegistryErrorKind::InvalidSubject, format!("{text:?} {why}"))
-        };
+        let invalid = |reason: &str| RegistryError::invalid_subject(text, reason);
         let (own, name) = split(text);
         if name.is_empty() {
-            return Err(refused("names no subject"));
+            return Err(invalid("the name is empty"));
         }
         if text.len() > LENGTH_MAX {
-            return Err(refused("is too long for a subject"));
+            return Err(invalid(&format!("the name is longer than {LENGTH_MAX} bytes")));
         }
         if text.chars().any(char::is_control) {
-            return Err(refused("holds a control character"));
+            return Err(invalid("the name has a control character"));
         }
         if matches!(name, "__GLOBAL" | "__EMPTY") {
-            return Err(refused("is a name that the registry keeps for itself"));
+            return Err(invalid("the name is reserved"));
         }
         let context = own.or(context);
         Ok(Self {
@@ -54,6 +52,25 @@ impl Subject {
         let (context, name) = split(text);
         let context = context.unwrap_or(DEFAULT_CONTEXT).to_owned();
         Self { context, name: name.to_owned(), is_qualified: true }
+    }
+
+    /// A whole context, as the scope of a config or mode.
+    pub(crate) fn of_context(context: &str) -> Self {
+        Self { context: context.to_owned(), name: String::new(), is_qualified: true }
+    }
+
+    pub(crate) fn is_context(&self) -> bool {
+        self.name.is_empty()
+    }
+
+    /// Whether the qualified name `other` is this subject, or is in this context. The global context
+    /// contains all.
+    pub(crate) fn contains(&self, other: &str) -> bool {
+        let other = Self::of_record(other);
+        match self.is_context() {
+            true => self.context == other.context || self.context == GLOBAL_CONTEXT,
+            false => self.context == other.context && self.name == other.name,
+        }
     }
 
     /// Returns the subject's context.
@@ -108,9 +125,11 @@ pub(crate) fn context(text: &str) -> Result<String, RegistryError> {
     let text = text.strip_prefix(':').and_then(|text| text.strip_suffix(':')).unwrap_or(text);
     let text = if text.starts_with('.') { text.to_owned() } else { format!(".{text}") };
     if text.contains(':') || text.chars().any(char::is_control) || text.len() > LENGTH_MAX {
-        return Err(RegistryError::new(
-            RegistryErrorKind::InvalidSubject,
-            format!("{text:?} is no context"),
+        return Err(RegistryError::invalid_subject(
+            &text,
+            &format!(
+                "a context name has at most {LENGTH_MAX} bytes, and no colon or control character"
+            ),
         ));
     }
     Ok(text)
@@ -119,6 +138,7 @@ pub(crate) fn context(text: &str) -> Result<String, RegistryError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::RegistryErrorKind;
 
     #[test]
     fn a_subject_may_name_its_context() {
@@ -136,8 +156,8 @@ mod tests {
             assert_eq!((subject.context(), subject.name(), &*subject.key()), (context, name, key));
         }
         for text in ["", ":.dev:", "a\nb", "__EMPTY"] {
-            let refusal = Subject::parse(text, None).unwrap_err();
-            assert_eq!(refusal.reason, RegistryErrorKind::InvalidSubject, "{text:?}");
+            let error = Subject::parse(text, None).unwrap_err();
+            assert_eq!(error.reason, RegistryErrorKind::InvalidSubject, "{text:?}");
         }
     }
 }

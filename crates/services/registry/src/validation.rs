@@ -95,7 +95,7 @@ pub(crate) fn validator<'a>(
         let schema = last.as_ref().and_then(|(_, found)| found.schema.as_ref());
         match schema.filter(|_| expected.is_decoded) {
             Some(schema) => schema.check_data(header_indexes, value).map_err(|error| {
-                ValidationError::Wrong(format!("the data is not as {identifier} has it: {error}"))
+                ValidationError::Wrong(format!("the data does not match {identifier}: {error}"))
             }),
             None => Ok(()),
         }
@@ -104,22 +104,22 @@ pub(crate) fn validator<'a>(
 
 /// Splits off the schema identifier, from the header if there is one.
 fn framed<'a>(data: &'a [u8], header: Option<&'a [u8]>) -> Result<Framed<'a>, ValidationError> {
-    match (header.map(name), name(data)) {
+    match (header.map(split_identifier), split_identifier(data)) {
         (Some(Some((identifier, header_indexes))), _) => {
             Ok(Framed { identifier, header_indexes: Some(header_indexes), value: data })
         }
         (Some(None), _) => {
-            Err(ValidationError::Wrong("the header for the schema names none".to_owned()))
+            Err(ValidationError::Wrong("the schema ID header is malformed".to_owned()))
         }
         (None, Some((identifier, value))) => Ok(Framed { identifier, header_indexes: None, value }),
         (None, None) => {
-            let reason = "the data does not begin with a 0 and the id of a schema";
+            let reason = "the data does not start with a magic byte and a schema ID";
             Err(ValidationError::Wrong(reason.to_owned()))
         }
     }
 }
 
-fn name(bytes: &[u8]) -> Option<(SchemaIdentifier, &[u8])> {
+fn split_identifier(bytes: &[u8]) -> Option<(SchemaIdentifier, &[u8])> {
     match bytes.split_first()? {
         (0, rest) => {
             let (id, rest) = rest.split_first_chunk()?;
@@ -146,13 +146,15 @@ pub(crate) fn find(
     };
     let known = id.and_then(|id| Some((id, state.content(DEFAULT_CONTEXT, id)?)));
     let (id, content) =
-        known.ok_or_else(|| ValidationError::Unknown(format!("{identifier} is not known")))?;
+        known.ok_or_else(|| ValidationError::Unknown(format!("{identifier} is not registered")))?;
     let needs_schema = expected.is_decoded || expected.naming != SubjectNaming::Topic;
     let schema = needs_schema.then(|| parsed.get(state, id, content)).transpose()?;
     let record = || {
         let name = schema.as_ref().and_then(|schema| schema.name_of_data(header_indexes, value));
         name.ok_or_else(|| {
-            ValidationError::Wrong(format!("{identifier} has no name that a subject could have"))
+            ValidationError::Wrong(format!(
+                "{identifier} has no record name for the subject name strategy"
+            ))
         })
     };
     let topic = expected.topic;
@@ -164,7 +166,9 @@ pub(crate) fn find(
         SubjectNaming::TopicRecord => format!("{topic}-{}", record()?),
     };
     if !has_id(state, &subject, id) {
-        return Err(ValidationError::Unknown(format!("{identifier} is none of {subject}")));
+        return Err(ValidationError::Unknown(format!(
+            "{identifier} is not registered under subject {subject}"
+        )));
     }
     let has_one_name = !matches!(schema.as_deref(), Some(Schema::Protobuf(_)));
     Ok(CheckedSchema {
@@ -184,8 +188,8 @@ impl SchemaCache {
         if let Some((_, schema)) = parsed.get(&id).filter(|(of, _)| Arc::ptr_eq(of, content)) {
             return Ok(Arc::clone(schema));
         }
-        let schema = stored_schema(state, content).map_err(|refusal| {
-            ValidationError::Wrong(format!("schema {id} cannot be read here: {}", refusal.message))
+        let schema = stored_schema(state, content).map_err(|error| {
+            ValidationError::Wrong(format!("cannot parse schema {id}: {error}"))
         })?;
         if parsed.len() >= CACHE_CAPACITY {
             parsed.clear();
@@ -235,7 +239,7 @@ mod tests {
         state
     }
 
-    fn judged(
+    fn validated(
         naming: SubjectNaming,
         is_decoded: bool,
         data: &[u8],
@@ -254,19 +258,24 @@ mod tests {
     #[test]
     fn data_names_a_schema_of_its_subject_and_decodes_by_it() {
         use SubjectNaming::{Record, Topic, TopicRecord};
-        let unframed = "the data does not begin with a 0 and the id of a schema";
+        let unframed = "the data does not start with a magic byte and a schema ID";
         let cases: [(SubjectNaming, bool, &[u8], &str); 17] = [
             (Topic, false, b"", unframed),
             (Topic, false, b"hello", unframed),
             (Topic, false, &[0, 0, 0, 1], unframed),
             (Topic, false, &[0, 0, 0, 0, 1], "fine"),
-            (Topic, false, &[0, 0, 0, 0, 9], "unknown: schema 9 is not known"),
-            (Topic, false, &[0, 0, 0, 0, 2], "unknown: schema 2 is none of t-value"),
+            (Topic, false, &[0, 0, 0, 0, 9], "unknown: schema 9 is not registered"),
+            (
+                Topic,
+                false,
+                &[0, 0, 0, 0, 2],
+                "unknown: schema 2 is not registered under subject t-value",
+            ),
             (
                 Topic,
                 true,
                 &[0, 0, 0, 0, 1],
-                "the data is not as schema 1 has it: .id: the bytes end within the value",
+                "the data does not match schema 1: .id: the data is truncated",
             ),
             (Topic, true, &[0, 0, 0, 0, 1, 14], "fine"),
             (Topic, true, b"\0\0\0\0\x03{\"id\":7}", "fine"),
@@ -274,23 +283,43 @@ mod tests {
                 Topic,
                 true,
                 b"\0\0\0\0\x03{}",
-                "the data is not as schema 3 has it: #: id is missing",
+                "the data does not match schema 3: #: \"id\" is a required property",
             ),
             (Record, false, &[0, 0, 0, 0, 1], "fine"),
-            (Record, false, &[0, 0, 0, 0, 2, 0], "unknown: schema 2 is none of A"),
-            (Record, false, &[0, 0, 0, 0, 3], "schema 3 has no name that a subject could have"),
-            (TopicRecord, false, &[0, 0, 0, 0, 1], "unknown: schema 1 is none of t-shop.Order"),
-            (TopicRecord, false, &[0, 0, 0, 0, 2, 0], "unknown: schema 2 is none of t-A"),
+            (
+                Record,
+                false,
+                &[0, 0, 0, 0, 2, 0],
+                "unknown: schema 2 is not registered under subject A",
+            ),
+            (
+                Record,
+                false,
+                &[0, 0, 0, 0, 3],
+                "schema 3 has no record name for the subject name strategy",
+            ),
+            (
+                TopicRecord,
+                false,
+                &[0, 0, 0, 0, 1],
+                "unknown: schema 1 is not registered under subject t-shop.Order",
+            ),
+            (
+                TopicRecord,
+                false,
+                &[0, 0, 0, 0, 2, 0],
+                "unknown: schema 2 is not registered under subject t-A",
+            ),
             (TopicRecord, true, &[0, 0, 0, 0, 2, 2, 2, 10, 1, b'y'], "fine"),
             (
                 TopicRecord,
                 true,
                 &[0, 0, 0, 0, 2, 2, 2, 8, 1],
-                "the data is not as schema 2 has it: B: the bytes are no protobuf message",
+                "the data does not match schema 2: B: not a valid Protobuf message",
             ),
         ];
         for (naming, is_decoded, data, expected) in cases {
-            assert_eq!(judged(naming, is_decoded, data, None), expected, "{data:?}");
+            assert_eq!(validated(naming, is_decoded, data, None), expected, "{data:?}");
         }
     }
 
@@ -298,13 +327,19 @@ mod tests {
     fn a_header_may_name_the_schema() {
         let guid = state().content(DEFAULT_CONTEXT, 1).unwrap().guid().0;
         let header = [&[1][..], &guid].concat();
-        assert_eq!(judged(SubjectNaming::Topic, true, &[14], Some(&header)), "fine");
-        let unknown = judged(SubjectNaming::Topic, true, &[14], Some(&[1; 17]));
-        assert_eq!(unknown, "unknown: schema 01010101-0101-0101-0101-010101010101 is not known");
-        let reason = "the header for the schema names none";
-        assert_eq!(judged(SubjectNaming::Topic, true, &[14], Some(&[1; 5])), reason);
+        assert_eq!(validated(SubjectNaming::Topic, true, &[14], Some(&header)), "fine");
+        let unknown = validated(SubjectNaming::Topic, true, &[14], Some(&[1; 17]));
+        assert_eq!(
+            unknown,
+            "unknown: schema 01010101-0101-0101-0101-010101010101 is not registered"
+        );
+        let reason = "the schema ID header is malformed";
+        assert_eq!(validated(SubjectNaming::Topic, true, &[14], Some(&[1; 5])), reason);
         // The Protobuf message indexes follow the ID in the header.
         let header = [0, 0, 0, 0, 2, 2, 2];
-        assert_eq!(judged(SubjectNaming::TopicRecord, true, &[10, 1, b'y'], Some(&header)), "fine");
+        assert_eq!(
+            validated(SubjectNaming::TopicRecord, true, &[10, 1, b'y'], Some(&header)),
+            "fine"
+        );
     }
 }

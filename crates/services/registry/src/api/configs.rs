@@ -1,242 +1,199 @@
-//! The `/config` and `/mode` endpoints, for subjects, contexts and the whole registry.
+//! The `/config` endpoints, and the config that applies to a subject.
+//!
+//! Each field comes from the first scope that sets it: the subject, its context, the global context.
 
-use super::compatibility::{DEFAULT_LEVEL, EffectiveConfig};
-use super::{RequestContext, RequestOutcome, given};
+use super::contract::Contract;
+use super::requests::{ConfigBody, Object};
+use super::rules::check_rules;
+use super::{RequestContext, RequestOutcome, to_json};
+use crate::content::Content;
 use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::Key;
-use crate::state::{State, scope_of};
-use crate::subject::{DEFAULT_CONTEXT, Subject, context, split};
-use keld_schemas::Level;
-use serde_json::{Map, Value, json};
+use crate::state::{State, Version};
+use crate::subject::{Subject, context, split};
+use keld_schemas::{Level, Policy};
+use serde_json::Value;
 
-/// The mode if none is configured.
-const DEFAULT_MODE: &str = "READWRITE";
+/// The compatibility level if none is configured.
+const DEFAULT_LEVEL: Level = Level::Backward;
 
-const MODES: [&str; 5] = [DEFAULT_MODE, "READONLY", "READONLY_OVERRIDE", "IMPORT", "FORWARD"];
+/// The name of the compatibility level in stored configs and in responses to `GET` and `DELETE`.
+const LEVEL: &str = "compatibilityLevel";
 
-/// Validates the value of a config field.
-type IsValid = fn(&Value) -> bool;
+/// The settings that apply to a subject.
+pub(super) struct EffectiveConfig {
+    pub(super) level: Level,
+    pub(super) policy: Policy,
+    pub(super) normalize: bool,
+    pub(super) validates_fields: bool,
+    pub(super) validates_new_schemas: bool,
+    /// `compatibilityGroup`: only versions with the same value of this metadata property are
+    /// compared.
+    group: Option<String>,
+    defaults: Contract,
+    overrides: Contract,
+}
 
-/// The config fields other than the compatibility level, with their validators.
-const CONFIG_FIELDS: [(&str, IsValid); 10] = [
-    ("compatibilityPolicy", |value| matches!(value.as_str(), Some("STRICT" | "LENIENT"))),
-    ("compatibilityGroup", Value::is_string),
-    ("normalize", Value::is_boolean),
-    ("alias", Value::is_string),
-    ("validateFields", Value::is_boolean),
-    ("validateRules", Value::is_boolean),
-    ("defaultMetadata", Value::is_object),
-    ("overrideMetadata", Value::is_object),
-    ("defaultRuleSet", Value::is_object),
-    ("overrideRuleSet", Value::is_object),
-];
+impl EffectiveConfig {
+    pub(super) fn of(state: &State, subject: &Subject) -> Self {
+        Self::from_fields(&merged(state, subject))
+    }
 
-impl RequestContext<'_> {
-    /// Resolves the storage key of a config or mode, and the subject if it is subject-level.
-    fn scope(&self, of: Option<&str>) -> Result<(String, Option<Subject>), RegistryError> {
-        match of {
-            None => Ok((scope_of(self.context()), None)),
-            Some(name) => match split(name) {
-                (Some(within), "") => Ok((scope_of(&context(within)?), None)),
-                _ => {
-                    let subject = Subject::parse(name, self.context)?;
-                    Ok((subject.key(), Some(subject)))
-                }
-            },
+    /// An imported schema is stored as it is, without checks or defaults.
+    pub(super) fn for_import() -> Self {
+        Self {
+            level: Level::None,
+            validates_new_schemas: false,
+            ..Self::from_fields(&Object::new())
         }
     }
 
-    pub(super) fn config(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
-        let (scope, subject) = self.scope(of)?;
-        let own = self.state.config(&scope);
-        let level = |level: Level| json!({ "compatibilityLevel": level.name() });
-        if self.flag("defaultToGlobal")
-            && let Some(subject) = &subject
-        {
-            let mut members = own.map(shown).unwrap_or_default();
-            let settings = EffectiveConfig::of(self.state, subject);
-            members.insert("compatibilityLevel".to_owned(), json!(settings.level.name()));
-            return Ok(RequestOutcome::read(Value::Object(members)));
-        }
-        match own {
-            Some(own) => Ok(RequestOutcome::read(Value::Object(shown(own)))),
-            None if subject.is_none() => Ok(RequestOutcome::read(level(DEFAULT_LEVEL))),
-            None => {
-                let message = format!("{scope} has no compatibility level of its own");
-                Err(RegistryError::new(RegistryErrorKind::NoConfig, message))
-            }
-        }
-    }
-
-    pub(super) fn set_config(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
-        let (scope, subject) = self.scope(of)?;
-        let body = self.body()?;
-        let invalid =
-            |message: String| RegistryError::new(RegistryErrorKind::InvalidCompatibility, message);
-        // Fields absent from the request keep their values.
-        let mut members = self.state.config(&scope).cloned().unwrap_or_default();
-        if let Some(subject) = &subject {
-            members.insert("subject".to_owned(), json!(subject.key()));
-        }
-        let named = body.get("compatibility").or_else(|| body.get("compatibilityLevel"));
-        match named {
-            None => {}
-            Some(Value::Null) => {
-                members.remove("compatibilityLevel");
-            }
-            Some(name) => {
-                let level = name.as_str().and_then(Level::parse);
-                let all = || Level::all().map(Level::name).collect::<Vec<_>>().join(", ");
-                let level = level.ok_or_else(|| invalid(format!("{name} is none of {}", all())))?;
-                members.insert("compatibilityLevel".to_owned(), json!(level.name()));
-            }
-        }
-        for (name, is_valid) in CONFIG_FIELDS {
-            match body.get(name) {
-                None => {}
-                Some(Value::Null) => {
-                    members.remove(name);
-                }
-                Some(value) if is_valid(value) => {
-                    members.insert(name.to_owned(), value.clone());
-                }
-                Some(value) => return Err(invalid(format!("{value} is no value of {name}"))),
-            }
-        }
-        let record = Key::Config(scope).with(&Value::Object(members));
-        Ok(RequestOutcome::write(vec![record], Value::Object(body)))
-    }
-
-    pub(super) fn delete_config(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
-        let (scope, _) = self.scope(of)?;
-        let Some(own) = self.state.config(&scope) else {
-            if of.is_none() {
-                return Ok(RequestOutcome::read(
-                    json!({ "compatibilityLevel": DEFAULT_LEVEL.name() }),
-                ));
-            }
-            let message = format!("{scope} has no compatibility level of its own");
-            return Err(RegistryError::new(RegistryErrorKind::NoSubject, message));
+    /// Stored fields of the wrong type count as absent, because other registries write them too.
+    fn from_fields(fields: &Object) -> Self {
+        let text = |name: &str| fields.get(name).and_then(Value::as_str);
+        let flag = |name: &str| fields.get(name).and_then(Value::as_bool);
+        let contract = |metadata: &str, rules: &str| Contract {
+            metadata: fields.get(metadata).cloned(),
+            rule_set: fields.get(rules).cloned(),
         };
-        let answer = Value::Object(shown(own));
-        Ok(RequestOutcome::write(self.state.tombstones(&Key::Config(scope)), answer))
-    }
-
-    /// The effective mode of a subject.
-    fn mode_of(&self, subject: &Subject) -> &str {
-        let scopes = State::scopes(subject);
-        scopes.iter().find_map(|scope| self.state.mode(scope)).unwrap_or(DEFAULT_MODE)
-    }
-
-    /// Checks that the mode allows a registration. Returns whether it is an import with a client's
-    /// ID.
-    pub(super) fn may_write(&self, subject: &Subject, has_id: bool) -> Result<bool, RegistryError> {
-        let mode = self.mode_of(subject);
-        let refused = |why: &str| {
-            let message = format!("{subject} is in mode {mode}, {why}");
-            Err(RegistryError::new(RegistryErrorKind::NotPermitted, message))
-        };
-        match (mode, has_id) {
-            ("READONLY" | "READONLY_OVERRIDE", _) => refused("in which nothing is written"),
-            ("IMPORT" | "FORWARD", true) => Ok(true),
-            ("IMPORT" | "FORWARD", false) => refused("in which a schema must bring its id"),
-            (_, true) => refused("and only IMPORT takes ids from clients"),
-            _ => Ok(false),
+        let is_lenient = text("compatibilityPolicy") == Some("LENIENT");
+        Self {
+            level: text(LEVEL).and_then(Level::parse).unwrap_or(DEFAULT_LEVEL),
+            policy: if is_lenient { Policy::Lenient } else { Policy::Strict },
+            normalize: flag("normalize").unwrap_or(false),
+            validates_fields: flag("validateFields").unwrap_or(false),
+            validates_new_schemas: flag("validateNewSchemas").unwrap_or(true),
+            group: text("compatibilityGroup").map(str::to_owned),
+            defaults: contract("defaultMetadata", "defaultRuleSet"),
+            overrides: contract("overrideMetadata", "overrideRuleSet"),
         }
     }
 
-    /// Checks that the mode allows deletes, which every writable mode does.
-    pub(super) fn may_delete(&self, subject: &Subject) -> Result<(), RegistryError> {
-        self.may_write(subject, matches!(self.mode_of(subject), "IMPORT" | "FORWARD")).map(|_| ())
-    }
-
-    pub(super) fn mode(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
-        let (scope, subject) = self.scope(of)?;
-        let mode = match (self.state.mode(&scope), &subject) {
-            (Some(mode), _) => mode,
-            (None, None) => DEFAULT_MODE,
-            (None, Some(subject)) if self.flag("defaultToGlobal") => self.mode_of(subject),
-            (None, Some(_)) => {
-                let message = format!("{scope} has no mode of its own");
-                return Err(RegistryError::new(RegistryErrorKind::NoMode, message));
-            }
-        };
-        Ok(RequestOutcome::read(json!({ "mode": mode })))
-    }
-
-    pub(super) fn set_mode(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
-        let (scope, subject) = self.scope(of)?;
-        let body = self.body()?;
-        let mode = given(&body, "mode").and_then(Value::as_str).unwrap_or_default();
-        let mode = mode.to_uppercase();
-        if !MODES.contains(&mode.as_str()) {
-            let message = format!("{mode:?} is none of {}", MODES.join(", "));
-            return Err(RegistryError::new(RegistryErrorKind::InvalidMode, message));
-        }
-        let mut records = Vec::new();
-        if mode == "IMPORT" && !self.flag("force") {
-            let context = self.context();
-            let within: Vec<Subject> = match &subject {
-                Some(subject) => vec![subject.clone()],
-                None => {
-                    let all = self.state.subjects().map(|(name, _)| Subject::of_record(name));
-                    all.filter(|subject| subject.context() == context).collect()
-                }
+    /// Keeps the versions that are in the compatibility group of `content`.
+    pub(super) fn group_of<'a>(
+        &self,
+        content: &Content,
+        mut versions: Vec<(i32, &'a Version)>,
+    ) -> Vec<(i32, &'a Version)> {
+        if let Some(group) = &self.group {
+            let value = |content: &Content| {
+                content.metadata.as_ref()?.get("properties")?.get(group).cloned()
             };
-            for subject in within {
-                let versions = self.state.versions(&subject);
-                if versions.into_iter().flatten().any(|(_, version)| !version.is_deleted) {
-                    let message = format!(
-                        "{subject} has schemas, whose ids imported ones could take: delete them, or use force"
-                    );
-                    return Err(RegistryError::new(RegistryErrorKind::NotPermitted, message));
-                }
-                let deleted: Vec<i32> =
-                    versions.into_iter().flat_map(|all| all.keys().copied()).collect();
-                records.extend(self.forget(&subject, &deleted));
-            }
+            versions.retain(|(_, version)| value(&version.content) == value(content));
         }
-        let mut value = json!({ "mode": mode });
-        if let (Some(subject), Value::Object(members)) = (&subject, &mut value) {
-            members.insert("subject".to_owned(), json!(subject.key()));
-        }
-        records.push(Key::Mode(scope).with(&value));
-        Ok(RequestOutcome::write(records, json!({ "mode": mode })))
+        versions
     }
 
-    pub(super) fn delete_mode(&self, of: Option<&str>) -> Result<RequestOutcome, RegistryError> {
-        let (scope, subject) = self.scope(of)?;
-        let own = self.state.mode(&scope);
-        // A recursive delete also removes the modes of the context's subjects.
-        let is_recursive = subject.is_none() && self.flag("recursive");
-        let goes = |other: &&str| {
-            **other == *scope
-                || is_recursive && scope_of(Subject::of_record(other).context()) == scope
-        };
-        let all: Vec<&str> = self.state.with_mode().filter(goes).collect();
-        if all.is_empty() {
-            let message = format!("{scope} has no mode of its own");
-            return Err(RegistryError::new(RegistryErrorKind::NoMode, message));
-        }
-        let records =
-            all.into_iter().flat_map(|of| self.state.tombstones(&Key::Mode(of.to_owned())));
-        Ok(RequestOutcome::write(records.collect(), json!({ "mode": own.unwrap_or(DEFAULT_MODE) })))
-    }
-
-    pub(super) fn delete_context(&self, context: &str) -> Result<RequestOutcome, RegistryError> {
-        let is_used =
-            self.state.subjects().any(|(name, _)| Subject::of_record(name).context() == context);
-        if is_used || context == DEFAULT_CONTEXT {
-            let message = format!("the context {context} is in use");
-            return Err(RegistryError::new(RegistryErrorKind::ContextNotEmpty, message));
-        }
-        let records = self.state.tombstones(&Key::Context(context.to_owned()));
-        Ok(RequestOutcome { records, answer: super::ResponseBody::Empty })
+    /// Merges metadata and rules with the configured defaults and overrides.
+    pub(super) fn with_defaults(&self, own: Contract) -> Contract {
+        self.defaults.clone().merged(own).merged(self.overrides.clone())
     }
 }
 
-/// A config in its response form.
-fn shown(config: &Map<String, Value>) -> Map<String, Value> {
-    let members = config.iter().filter(|(name, value)| *name != "subject" && !value.is_null());
-    members.map(|(name, value)| (name.clone(), value.clone())).collect()
+impl RequestContext<'_> {
+    /// The subject that a config or mode belongs to. A context is a subject with an empty name.
+    pub(super) fn scope(&self, name: Option<&str>) -> Result<Subject, RegistryError> {
+        match name.map(|name| (name, split(name))) {
+            None => Ok(Subject::of_context(self.context())),
+            Some((_, (Some(within), ""))) => Ok(Subject::of_context(&context(within)?)),
+            Some((name, _)) => Subject::parse(name, self.context),
+        }
+    }
+
+    pub(super) fn config(&self, name: Option<&str>) -> Result<RequestOutcome, RegistryError> {
+        let scope = self.scope(name)?;
+        let is_inherited = self.flag("defaultToGlobal");
+        let mut fields = match self.state.config(&scope.key()).filter(|_| !is_inherited) {
+            Some(own) => public_fields(own),
+            None if is_inherited || scope.is_context() => merged(self.state, &scope),
+            None => {
+                let message = format!(
+                    "Subject '{scope}' does not have subject-level compatibility configured"
+                );
+                return Err(RegistryError::new(RegistryErrorKind::NoConfig, message));
+            }
+        };
+        if is_inherited || scope.is_context() {
+            fields.insert(
+                LEVEL.to_owned(),
+                EffectiveConfig::of(self.state, &scope).level.name().into(),
+            );
+        }
+        Ok(RequestOutcome::read(fields))
+    }
+
+    pub(super) fn set_config(&self, name: Option<&str>) -> Result<RequestOutcome, RegistryError> {
+        let scope = self.scope(name)?;
+        let invalid =
+            |message| RegistryError::new(RegistryErrorKind::InvalidCompatibility, message);
+        let mut body: ConfigBody = self.body(RegistryErrorKind::InvalidCompatibility)?;
+        let is_stored_name = body.compatibility.is_none() && body.compatibility_level.is_some();
+        body.compatibility_level = body.compatibility.take().or(body.compatibility_level);
+        if let Some(Some(name)) = &mut body.compatibility_level {
+            let all = || Level::all().map(Level::name).collect::<Vec<_>>().join(", ");
+            let level = Level::parse(name).ok_or_else(|| {
+                invalid(format!("Invalid compatibility level {name}: use one of {}", all()))
+            })?;
+            level.name().clone_into(name);
+        }
+        if body.alias_for_deks.is_some() {
+            return Err(invalid(
+                "aliasForDeks is not supported, because there is no key registry".to_owned(),
+            ));
+        }
+        [&body.default_rule_set, &body.override_rule_set]
+            .into_iter()
+            .flatten()
+            .flatten()
+            .try_for_each(check_rules)?;
+        self.check_writable(&scope)?;
+        let mut fields = self.state.config(&scope.key()).cloned().unwrap_or_default();
+        if !scope.is_context() {
+            fields.insert("subject".to_owned(), scope.key().into());
+        }
+        if let Value::Object(changes) = to_json(&body) {
+            fields.extend(changes);
+        }
+        fields.retain(|_, value| !value.is_null());
+        // The response has the form of the request.
+        let response = public_fields(&fields).into_iter().map(|(name, value)| {
+            (
+                if name == LEVEL && !is_stored_name { "compatibility".to_owned() } else { name },
+                value,
+            )
+        });
+        let response: Object = response.collect();
+        Ok(RequestOutcome::write(vec![Key::Config(scope.key()).with(&fields.into())], response))
+    }
+
+    pub(super) fn delete_config(
+        &self,
+        name: Option<&str>,
+    ) -> Result<RequestOutcome, RegistryError> {
+        let scope = self.scope(name)?;
+        let Some(own) = self.state.config(&scope.key()) else {
+            if name.is_none() || scope.key().is_empty() {
+                return self.config(name);
+            }
+            let message = format!("Subject '{scope}' not found. It has no config of its own.");
+            return Err(RegistryError::new(RegistryErrorKind::NoSubject, message));
+        };
+        self.check_writable(&scope)?;
+        Ok(RequestOutcome::write(
+            self.state.tombstones(&Key::Config(scope.key())),
+            public_fields(own),
+        ))
+    }
+}
+
+/// The fields of all scopes of `subject`.
+fn merged(state: &State, subject: &Subject) -> Object {
+    let scopes = State::scopes(subject);
+    scopes.iter().rev().filter_map(|scope| state.config(scope)).flat_map(public_fields).collect()
+}
+
+/// The fields of a stored config that responses have.
+fn public_fields(config: &Object) -> Object {
+    let fields = config.iter().filter(|(name, value)| *name != "subject" && !value.is_null());
+    fields.map(|(name, value)| (name.clone(), value.clone())).collect()
 }

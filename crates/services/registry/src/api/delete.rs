@@ -1,73 +1,101 @@
 //! Soft and permanent deletes. A soft-deleted schema can still be fetched by ID. A permanently
 //! deleted one is tombstoned, and its ID is never reused.
 
-use super::{RequestContext, RequestOutcome};
+use super::{RequestContext, RequestOutcome, ResponseBody};
 use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::{Key, Record};
 use crate::state::{State, Version};
-use crate::subject::Subject;
+use crate::subject::{DEFAULT_CONTEXT, Subject};
 use serde_json::json;
 use std::collections::BTreeMap;
 
 impl RequestContext<'_> {
     fn all_versions(&self, subject: &Subject) -> Result<&BTreeMap<i32, Version>, RegistryError> {
-        let message = || format!("there is no subject {subject}");
-        let versions = self.state.versions(subject);
-        versions.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSubject, message()))
+        self.state.versions(subject).ok_or_else(|| RegistryError::no_subject(subject))
     }
 
-    /// Rejects the deletion of a referenced version. References from versions deleted with it are
-    /// ignored.
-    fn check_referrers(
+    /// Rejects the deletion of versions that a version references, if `is_kept` holds for that one.
+    pub(super) fn check_referrers(
         &self,
         subject: &Subject,
         versions: &[i32],
-        is_final: bool,
+        is_kept: impl Fn(&str, i32, &Version) -> bool,
     ) -> Result<(), RegistryError> {
-        let key = subject.key();
         for version in versions {
-            let referrers = self.state.referrers(subject, *version);
-            let referrer = referrers.into_iter().find(|(name, number, found)| {
-                let goes_too = *name == key && versions.contains(number);
-                !goes_too && (is_final || !found.is_deleted)
-            });
-            if let Some((name, number, _)) = referrer {
-                let message =
-                    format!("{name} version {number} refers to {subject} version {version}");
+            let mut referrers = self.state.referrers(subject, *version).into_iter();
+            if let Some((name, number, _)) =
+                referrers.find(|(name, number, found)| is_kept(name, *number, found))
+            {
+                let message = format!(
+                    "One or more references exist to the schema: version {number} of subject '{name}' refers to version {version} of '{subject}'; delete it first"
+                );
                 return Err(RegistryError::new(RegistryErrorKind::Referenced, message));
             }
         }
         Ok(())
     }
 
+    /// Rejects the deletion of a referenced version. References from versions deleted with it are
+    /// ignored.
+    fn check_unreferenced(
+        &self,
+        subject: &Subject,
+        versions: &[i32],
+        is_permanent: bool,
+    ) -> Result<(), RegistryError> {
+        let key = subject.key();
+        self.check_referrers(subject, versions, |name, number, found| {
+            !(name == key && versions.contains(&number)) && (is_permanent || !found.is_deleted)
+        })
+    }
+
+    pub(super) fn delete_context(&self, context: &str) -> Result<RequestOutcome, RegistryError> {
+        let scope = Subject::of_context(context);
+        if context == DEFAULT_CONTEXT || self.state.subjects().any(|(name, _)| scope.contains(name))
+        {
+            let next = if context == DEFAULT_CONTEXT {
+                "the default context cannot be deleted"
+            } else {
+                "permanently delete its subjects first"
+            };
+            let message = format!("The specified context '{context}' is not empty: {next}");
+            return Err(RegistryError::new(RegistryErrorKind::ContextNotEmpty, message));
+        }
+        let records = self.state.tombstones(&Key::Context(context.to_owned()));
+        Ok(RequestOutcome { records, answer: ResponseBody::Empty })
+    }
+
     pub(super) fn delete_subject(
         &self,
         subject: &Subject,
     ) -> Result<RequestOutcome, RegistryError> {
-        self.may_delete(subject)?;
+        self.check_writable(subject)?;
         let versions = self.all_versions(subject)?;
-        let is_final = self.flag("permanent");
+        let is_permanent = self.flag("permanent");
         let live = versions.iter().filter(|(_, version)| !version.is_deleted);
         let live: Vec<i32> = live.map(|(number, _)| *number).collect();
-        if is_final {
+        if is_permanent {
             if !live.is_empty() {
-                let message = format!("{subject} must be deleted before it is deleted for good");
+                let message = format!(
+                    "Subject '{subject}' was not deleted first before being permanently deleted"
+                );
                 return Err(RegistryError::new(RegistryErrorKind::SubjectNotDeleted, message));
             }
             let all: Vec<i32> = versions.keys().copied().collect();
-            self.check_referrers(subject, &all, true)?;
-            return Ok(RequestOutcome::write(self.remove(subject, &all), json!(all)));
+            self.check_unreferenced(subject, &all, true)?;
+            return Ok(RequestOutcome::write(self.remove(subject, &all), all));
         }
         if live.is_empty() {
-            let message =
-                format!("{subject} was deleted; add permanent=true to delete it for good");
+            let message = format!(
+                "Subject '{subject}' was soft deleted. Add permanent=true to delete it permanently"
+            );
             return Err(RegistryError::new(RegistryErrorKind::SubjectDeleted, message));
         }
-        self.check_referrers(subject, &live, false)?;
+        self.check_unreferenced(subject, &live, false)?;
         let last = versions.keys().next_back().copied().unwrap_or_default();
         let value = json!({ "subject": subject.key(), "version": last });
         let record = Key::DeleteSubject(subject.key()).with(&value);
-        Ok(RequestOutcome::write(vec![record], json!(live)))
+        Ok(RequestOutcome::write(vec![record], live))
     }
 
     pub(super) fn delete_version(
@@ -75,41 +103,39 @@ impl RequestContext<'_> {
         subject: &Subject,
         text: &str,
     ) -> Result<RequestOutcome, RegistryError> {
-        self.may_delete(subject)?;
+        self.check_writable(subject)?;
         let wanted = super::lookups::version_number(text)?;
         let versions = self.all_versions(subject)?;
-        let is_final = self.flag("permanent");
+        let is_permanent = self.flag("permanent");
         let found = match wanted {
             Some(number) => versions.get(&number).map(|version| (number, version)),
             None => {
                 let mut all = versions.iter().rev().map(|(number, version)| (*number, version));
-                all.find(|(_, version)| version.is_deleted == is_final)
+                all.find(|(_, version)| version.is_deleted == is_permanent)
             }
         };
-        let message = || format!("{subject} has no version {text}");
-        let (number, version) =
-            found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoVersion, message()))?;
-        match (is_final, version.is_deleted) {
+        let (number, version) = found.ok_or_else(|| RegistryError::no_version(subject, text))?;
+        match (is_permanent, version.is_deleted) {
             (true, false) => {
                 let message = format!(
-                    "{subject} version {number} must be deleted before it is deleted for good"
+                    "Subject '{subject}' Version {number} was not deleted first before being permanently deleted"
                 );
                 Err(RegistryError::new(RegistryErrorKind::VersionNotDeleted, message))
             }
             (false, true) => {
                 let message = format!(
-                    "{subject} version {number} was deleted; add permanent=true to delete it for good"
+                    "Subject '{subject}' Version {number} was soft deleted. Add permanent=true to delete it permanently"
                 );
                 Err(RegistryError::new(RegistryErrorKind::VersionDeleted, message))
             }
             _ => {
-                self.check_referrers(subject, &[number], is_final)?;
-                let records = if is_final {
+                self.check_unreferenced(subject, &[number], is_permanent)?;
+                let records = if is_permanent {
                     self.remove(subject, &[number])
                 } else {
                     vec![State::record(subject, number, &version.deleted())]
                 };
-                Ok(RequestOutcome::write(records, json!(number)))
+                Ok(RequestOutcome::write(records, number))
             }
         }
     }
@@ -117,7 +143,7 @@ impl RequestContext<'_> {
     /// The records that permanently delete versions and, with the last one, the subject's config
     /// and mode.
     fn remove(&self, subject: &Subject, numbers: &[i32]) -> Vec<Record> {
-        let mut records = self.forget(subject, numbers);
+        let mut records = self.tombstones(subject, numbers);
         let (key, versions) = (subject.key(), self.state.versions(subject));
         if versions.is_some_and(|versions| versions.len() == numbers.len()) {
             if self.state.config(&key).is_some() {
@@ -131,7 +157,7 @@ impl RequestContext<'_> {
     }
 
     /// The records that permanently delete versions.
-    pub(super) fn forget(&self, subject: &Subject, numbers: &[i32]) -> Vec<Record> {
+    pub(super) fn tombstones(&self, subject: &Subject, numbers: &[i32]) -> Vec<Record> {
         let key = subject.key();
         let mut records = Vec::new();
         let versions = self.state.versions(subject);

@@ -1,65 +1,90 @@
 //! The read endpoints: subjects, versions and schemas by ID or GUID.
 
+use super::contract::property;
+use super::responses::{ContextId, SchemaResponse, SubjectVersion};
+use super::rules::has_rule_type;
 use super::{RequestContext, RequestOutcome, ResponseBody, SCHEMAS_MAX};
-use crate::content::{Content, Guid, Reference};
+use crate::content::{Content, Guid};
 use crate::error::{RegistryError, RegistryErrorKind};
 use crate::state::{Version, in_context};
 use crate::subject::{Subject, split};
 use keld_schemas::{Format, Schema};
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 impl RequestContext<'_> {
     /// `GET /schemas`: lists every version with its schema.
     pub(super) fn schemas(&self) -> Result<RequestOutcome, RegistryError> {
+        let prefix = self.text("subjectPrefix").unwrap_or_default();
+        let aliases = if self.flag("aliases") { self.aliases() } else { BTreeMap::new() };
+        let aliases_of = |name: &str| aliases.get(name).map(Vec::as_slice).unwrap_or_default();
+        // No subject has an association, so only the filter for those without one matches.
+        let is_filtered = ["resourceType", "associationType", "lifecycle"]
+            .iter()
+            .any(|name| self.text(name).is_some());
+        let is_excluded = is_filtered && !self.values("lifecycle").any(|one| one == "NONE");
         let mut found = Vec::new();
-        for (name, versions) in self.with_prefix(self.text("subjectPrefix").unwrap_or_default()) {
+        for (name, versions) in self.state.subjects().filter(|_| !is_excluded) {
+            if !self.has_prefix(name, prefix)
+                && !aliases_of(name).iter().any(|alias| self.has_prefix(alias, prefix))
+            {
+                continue;
+            }
             let visible = self.visible(versions);
             let skipped = if self.flag("latestOnly") { visible.len().saturating_sub(1) } else { 0 };
-            let subject = Subject::of_record(name);
             let wanted = visible.into_iter().skip(skipped).filter(|(_, version)| {
-                self.text("ruleType").is_none_or(|kind| has_rule(&version.content, kind))
+                let rules = version.content.rule_set.as_ref();
+                self.text("ruleType")
+                    .is_none_or(|kind| rules.is_some_and(|rules| has_rule_type(rules, kind)))
             });
-            found.extend(wanted.map(|(number, version)| (subject.clone(), number, version)));
+            found.extend(wanted.map(|(number, version)| (name, number, version)));
         }
-        let names = if self.flag("aliases") { self.aliases() } else { BTreeMap::new() };
-        let page = self.page(found, SCHEMAS_MAX)?;
-        let page = page.into_iter().map(|(subject, number, version)| {
-            let mut members = version_json(&subject, number, version);
-            if let Some(names) = names.get(&subject.key()) {
-                members.insert("aliases".to_owned(), json!(names));
-            }
-            Value::Object(members)
+        let page = self.page(found, SCHEMAS_MAX)?.into_iter().map(|(name, number, version)| {
+            let mut response =
+                SchemaResponse::of_version(&Subject::of_record(name), number, version);
+            response.aliases = aliases_of(name).to_vec();
+            response
         });
-        Ok(RequestOutcome::read(Value::Array(page.collect())))
+        Ok(RequestOutcome::read(page.collect::<Vec<_>>()))
     }
 
     /// The aliases of each subject.
-    fn aliases(&self) -> BTreeMap<String, Vec<&str>> {
-        let mut names: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    fn aliases(&self) -> BTreeMap<String, Vec<String>> {
+        let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (name, config) in self.state.configs() {
             let alias = config.get("alias").and_then(Value::as_str);
             if let Some(alias) = alias.filter(|alias| !alias.is_empty()) {
                 let context = Subject::of_record(name);
-                names.entry(in_context(alias, context.context()).key()).or_default().push(name);
+                names
+                    .entry(in_context(alias, context.context()).key())
+                    .or_default()
+                    .push(name.to_owned());
             }
         }
         names
     }
 
-    /// The subjects whose names start with `prefix`. The context `:*:` matches all contexts.
-    fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = (&str, &BTreeMap<i32, Version>)> {
+    /// Whether a qualified subject name starts with `prefix`. The context `:*:` matches all contexts.
+    fn has_prefix(&self, name: &str, prefix: &str) -> bool {
         let (context, prefix) = split(prefix);
-        let context = context.or(self.context).unwrap_or(self.context()).to_owned();
-        let prefix = prefix.to_owned();
-        self.state.subjects().filter(move |(name, _)| {
-            let subject = Subject::of_record(name);
-            (context == "*" || subject.context() == context) && subject.name().starts_with(&prefix)
-        })
+        let (context, subject) = (context.unwrap_or(self.context()), Subject::of_record(name));
+        (context == "*" || subject.context() == context) && subject.name().starts_with(prefix)
+    }
+
+    /// The versions of a subject that are not deleted, oldest first.
+    pub(super) fn live_versions(&self, subject: &Subject) -> Vec<(i32, &Version)> {
+        let versions = self.state.versions(subject).into_iter().flatten();
+        versions
+            .filter(|(_, version)| !version.is_deleted)
+            .map(|(number, version)| (*number, version))
+            .collect()
     }
 
     /// Filters versions by the `deleted`, `deletedAsNegative` and `deletedOnly` query parameters.
-    fn visible<'a>(&self, versions: &'a BTreeMap<i32, Version>) -> Vec<(i32, &'a Version)> {
+    pub(super) fn visible<'a>(
+        &self,
+        versions: &'a BTreeMap<i32, Version>,
+    ) -> Vec<(i32, &'a Version)> {
         let only_deleted = self.flag("deletedOnly");
         let all = self.flag("deleted") || self.flag("deletedAsNegative");
         let versions = versions.iter().filter(|(_, version)| {
@@ -71,200 +96,201 @@ impl RequestContext<'_> {
     pub(super) fn subjects(&self) -> Result<RequestOutcome, RegistryError> {
         let everywhere = if self.context.is_some() { "" } else { ":*:" };
         let prefix = self.text("subjectPrefix").unwrap_or(everywhere);
-        let names = self.with_prefix(prefix).filter(|(_, versions)| {
-            let is_deleted = versions.values().all(|version| version.is_deleted);
-            if self.flag("deletedOnly") { is_deleted } else { self.flag("deleted") || !is_deleted }
-        });
+        let names = self.state.subjects().filter(|(name, _)| self.has_prefix(name, prefix)).filter(
+            |(_, versions)| {
+                let is_deleted = versions.values().all(|version| version.is_deleted);
+                if self.flag("deletedOnly") {
+                    is_deleted
+                } else {
+                    self.flag("deleted") || !is_deleted
+                }
+            },
+        );
         let names: Vec<&str> = names.map(|(name, _)| name).collect();
-        Ok(RequestOutcome::read(json!(self.page(names, usize::MAX)?)))
+        Ok(RequestOutcome::read(self.page(names, usize::MAX)?))
     }
 
-    /// Looks up a schema ID in the context of the `subject` parameter or the path, or else in the
-    /// first context that has it.
-    fn content_of(&self, id: &str) -> Result<(String, i32, &Content), RegistryError> {
-        let missing =
-            || RegistryError::new(RegistryErrorKind::NoSchema, format!("there is no schema {id}"));
-        let number: i32 = id.parse().map_err(|_| missing())?;
-        let subject = self.text("subject").map(|name| Subject::parse(name, self.context));
-        let subject = subject.transpose()?;
-        let named = subject.as_ref().filter(|subject| subject.is_qualified()).map(Subject::context);
-        let contexts: Vec<&str> = match named.or(self.context) {
+    /// Looks up a schema ID in the context of the `subject` parameter or the path. Without one, it
+    /// prefers a context in which that subject has the ID, and then takes the first that has it.
+    fn content_of(&self, id: &str) -> Result<(&str, i32, &Content), RegistryError> {
+        let number: i32 = id.parse().map_err(|_| RegistryError::no_schema(id))?;
+        let (named, name) = split(self.text("subject").unwrap_or_default());
+        let mut contexts: Vec<&str> = match named.or(self.context) {
             Some(context) => vec![context],
             None => self.state.contexts().collect(),
         };
-        let found = contexts.into_iter().find_map(|context| {
-            Some((context.to_owned(), number, &**self.state.content(context, number)?))
-        });
-        found.ok_or_else(missing)
+        if !name.is_empty() {
+            contexts.sort_by_key(|context| self.version_with_id(context, number).is_none());
+        }
+        let found = contexts
+            .into_iter()
+            .find_map(|context| Some((context, number, &**self.state.content(context, number)?)));
+        found.ok_or_else(|| RegistryError::no_schema(id))
+    }
+
+    /// The latest version with `id` of the subject in the `subject` parameter.
+    fn version_with_id(&self, context: &str, id: i32) -> Option<(Subject, i32, &Version)> {
+        let subject = Subject::of_record(self.text("subject")?).within(context);
+        let (number, version) =
+            self.state.versions(&subject)?.iter().rfind(|(_, version)| version.id == id)?;
+        Some((subject, *number, version))
     }
 
     pub(super) fn schema_by_id(&self, id: &str) -> Result<RequestOutcome, RegistryError> {
         let (context, id, content) = self.content_of(id)?;
-        let mut members = self.content_json(content, &context)?;
-        if self.flag("fetchMaxId") {
-            members.insert("maxId".to_owned(), json!(self.state.last_id(&context)));
-        }
-        if let Some(subject) = self.text("subject") {
-            let subject = Subject::parse(subject, Some(&context))?.key();
-            let holders = self.state.holders(&context, id);
-            let holder = holders.into_iter().find(|(name, _)| *name == subject);
-            if let Some((name, version)) = holder {
-                members.insert("subject".to_owned(), json!(name));
-                members.insert("version".to_owned(), json!(version));
+        let mut response = match self
+            .version_with_id(context, id)
+            .filter(|(.., found)| *found.content == *content)
+        {
+            Some((subject, number, version)) => {
+                SchemaResponse::of_version(&subject, number, version)
             }
-        }
-        Ok(RequestOutcome::read(Value::Object(members)))
-    }
-
-    fn content_json(
-        &self,
-        content: &Content,
-        context: &str,
-    ) -> Result<Map<String, Value>, RegistryError> {
-        let mut members = Map::new();
-        content.write(&mut members, true);
-        members.insert("guid".to_owned(), json!(content.guid().to_string()));
-        self.apply_query_options(&mut members, content, context)?;
-        Ok(members)
+            None => SchemaResponse::of_content(content),
+        };
+        response.id = None;
+        response.max_id = self.flag("fetchMaxId").then(|| self.state.last_id(context));
+        self.with_query_options(response, content, context)
     }
 
     /// The response for one version, in the format that the query requests.
-    pub(super) fn shown(
+    pub(super) fn version_response(
         &self,
         subject: &Subject,
         number: i32,
         version: &Version,
     ) -> Result<RequestOutcome, RegistryError> {
-        let mut members = version_json(subject, number, version);
-        self.apply_query_options(&mut members, &version.content, subject.context())?;
-        Ok(RequestOutcome::read(Value::Object(members)))
+        self.with_query_options(
+            SchemaResponse::of_version(subject, number, version),
+            &version.content,
+            subject.context(),
+        )
     }
 
     /// Applies the `format`, `referenceFormat` and `findTags` query parameters.
-    fn apply_query_options(
+    fn with_query_options(
         &self,
-        members: &mut Map<String, Value>,
+        mut response: SchemaResponse,
         content: &Content,
         context: &str,
-    ) -> Result<(), RegistryError> {
-        members.insert("schema".to_owned(), json!(self.formatted(content, context)?));
-        if self.text("referenceFormat") == Some("qualified") && !content.references.is_empty() {
-            let references = content.references.iter().map(|reference| {
-                let subject = in_context(&reference.subject, context).key();
-                Reference { subject, ..reference.clone() }.to_json()
-            });
-            members.insert("references".to_owned(), references.collect());
+    ) -> Result<RequestOutcome, RegistryError> {
+        response.schema = self.formatted(content, context)?;
+        if self.text("referenceFormat") == Some("qualified") {
+            for reference in &mut response.references {
+                reference.subject = in_context(&reference.subject, context).key();
+            }
         }
-        self.add_tags(members, content, context)
+        response.schema_tags = self.found_tags(content, context)?;
+        Ok(RequestOutcome::read(response))
     }
 
     pub(super) fn text_by_id(&self, id: &str) -> Result<RequestOutcome, RegistryError> {
         let (context, _, content) = self.content_of(id)?;
-        let answer = ResponseBody::Text(self.formatted(content, &context)?);
+        let answer = ResponseBody::Text(self.formatted(content, context)?);
         Ok(RequestOutcome { records: Vec::new(), answer })
     }
 
-    /// The schema text in the requested `format`.
-    fn formatted(&self, content: &Content, context: &str) -> Result<String, RegistryError> {
-        let text = || content.text.clone();
-        match (self.text("format"), content.format) {
-            (Some("serialized"), Format::Protobuf) | (Some("resolved"), Format::Avro) => {
-                let schema = self.parse_stored(content, context)?;
-                Ok(match schema {
-                    Schema::Protobuf(schema) => schema.serialized(),
-                    Schema::Avro(schema) => schema.resolved(),
-                    Schema::Json(_) => text(),
-                })
+    /// The schema text in the requested `format`. One that does not apply gives the stored text.
+    pub(super) fn formatted(
+        &self,
+        content: &Content,
+        context: &str,
+    ) -> Result<String, RegistryError> {
+        let format = self.text("format").unwrap_or_default();
+        if format == "logical" {
+            return Err(RegistryError::new(
+                RegistryErrorKind::BadRequest,
+                "format=logical is not supported",
+            ));
+        }
+        if !matches!(
+            (format, content.format),
+            ("serialized" | "ignore_extensions", Format::Protobuf) | ("resolved", Format::Avro)
+        ) {
+            return Ok(content.text.clone());
+        }
+        match self.parse_stored(content, context)? {
+            Schema::Protobuf(schema) if format == "serialized" => {
+                schema.descriptor().map_err(RegistryError::invalid_schema)
             }
-            _ => Ok(text()),
+            Schema::Protobuf(schema) => Ok(schema.without_extensions()),
+            Schema::Avro(schema) => Ok(schema.resolved()),
+            Schema::Json(schema) => Ok(schema.canonical()),
         }
     }
 
-    /// The subjects and versions that use an ID, filtered by the query.
-    fn shown_holders(&self, id: &str) -> Result<Vec<(String, i32)>, RegistryError> {
+    /// The subjects and versions that use an ID. The `subject` parameter only selects the context.
+    fn versions_using(&self, id: &str) -> Result<Vec<SubjectVersion<'_>>, RegistryError> {
         let (context, id, _) = self.content_of(id)?;
-        let subject = self.text("subject").map(|name| Subject::parse(name, Some(&context)));
-        let subject = subject.transpose()?.map(|subject| subject.key());
-        let holders = self.state.holders(&context, id).into_iter().filter(|(name, number)| {
+        let users = self.state.holders(context, id).into_iter().filter(|(name, number)| {
             let versions = self.state.versions(&Subject::of_record(name));
             let version = versions.and_then(|versions| versions.get(number));
-            subject.as_ref().is_none_or(|subject| subject == name)
-                && version.is_some_and(|version| !version.is_deleted || self.flag("deleted"))
+            version.is_some_and(|version| !version.is_deleted || self.flag("deleted"))
         });
-        Ok(holders.map(|(name, number)| (name.to_owned(), number)).collect())
+        Ok(users.map(|(subject, version)| SubjectVersion { subject, version }).collect())
     }
 
     pub(super) fn subjects_of_id(&self, id: &str) -> Result<RequestOutcome, RegistryError> {
-        let mut names: Vec<String> =
-            self.shown_holders(id)?.into_iter().map(|(name, _)| name).collect();
+        let mut names: Vec<&str> =
+            self.versions_using(id)?.into_iter().map(|one| one.subject).collect();
         names.dedup();
-        Ok(RequestOutcome::read(json!(self.page(names, usize::MAX)?)))
+        Ok(RequestOutcome::read(self.page(names, usize::MAX)?))
     }
 
     pub(super) fn versions_of_id(&self, id: &str) -> Result<RequestOutcome, RegistryError> {
-        let holders = self.page(self.shown_holders(id)?, usize::MAX)?;
-        let holders = holders.into_iter();
-        let holders = holders.map(|(name, version)| json!({ "subject": name, "version": version }));
-        Ok(RequestOutcome::read(Value::Array(holders.collect())))
+        Ok(RequestOutcome::read(self.page(self.versions_using(id)?, usize::MAX)?))
     }
 
     /// The contexts that have the schema with this GUID, and its ID in each.
-    fn ids_by_context(&self, guid: &str) -> Result<Vec<(&str, i32)>, RegistryError> {
-        let missing = || {
-            RegistryError::new(RegistryErrorKind::NoSchema, format!("there is no schema {guid}"))
-        };
-        let known = Guid::parse(guid).ok_or_else(missing)?;
-        let places = self
-            .state
-            .contexts()
-            .filter_map(|context| Some((context, self.state.id_of(context, known)?)));
-        let places: Vec<(&str, i32)> = places.collect();
-        if places.is_empty() { Err(missing()) } else { Ok(places) }
+    fn ids_by_context(&self, guid: &str) -> Result<Vec<ContextId<'_>>, RegistryError> {
+        let parsed = Guid::parse(guid).ok_or_else(|| RegistryError::no_schema(guid))?;
+        let ids = self.state.contexts().filter_map(|context| {
+            Some(ContextId { context, id: self.state.id_of(context, parsed)? })
+        });
+        let ids: Vec<_> = ids.collect();
+        if ids.is_empty() { Err(RegistryError::no_schema(guid)) } else { Ok(ids) }
     }
 
     pub(super) fn schema_by_guid(&self, guid: &str) -> Result<RequestOutcome, RegistryError> {
-        let places = self.ids_by_context(guid)?;
-        let found = places
-            .iter()
-            .find_map(|(context, id)| Some((*context, self.state.content(context, *id)?)));
-        let missing = || {
-            RegistryError::new(RegistryErrorKind::NoSchema, format!("there is no schema {guid}"))
-        };
-        let (context, content) = found.ok_or_else(missing)?;
-        Ok(RequestOutcome::read(Value::Object(self.content_json(content, context)?)))
+        let mut ids = self.ids_by_context(guid)?.into_iter();
+        let found = ids.find_map(|ContextId { context, id }| {
+            Some((context, self.state.content(context, id)?))
+        });
+        let (context, content) = found.ok_or_else(|| RegistryError::no_schema(guid))?;
+        self.with_query_options(SchemaResponse::of_content(content), content, context)
     }
 
     pub(super) fn ids_of_guid(&self, guid: &str) -> Result<RequestOutcome, RegistryError> {
-        let places = self.ids_by_context(guid)?.into_iter();
-        let places = places.map(|(context, id)| json!({ "context": context, "id": id }));
-        Ok(RequestOutcome::read(Value::Array(places.collect())))
+        Ok(RequestOutcome::read(self.ids_by_context(guid)?))
     }
 
     /// Finds a subject and its versions. An unqualified subject is searched for in all contexts.
     pub(super) fn find(
         &self,
         subject: &Subject,
+        includes_deleted: bool,
     ) -> Result<(Subject, &BTreeMap<i32, Version>), RegistryError> {
         let own = std::iter::once(subject.clone());
         let contexts = self.state.contexts().filter(|_| !subject.is_qualified());
         let others = contexts.map(|context| subject.within(context));
         let found = own.chain(others).find_map(|subject| {
             let versions = self.state.versions(&subject)?;
-            let is_live = versions.values().any(|version| !version.is_deleted);
-            (is_live || self.flag("deleted") || self.flag("deletedOnly"))
+            (includes_deleted || versions.values().any(|version| !version.is_deleted))
                 .then_some((subject, versions))
         });
-        let message = || format!("there is no subject {subject}");
-        found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSubject, message()))
+        found.ok_or_else(|| RegistryError::no_subject(subject))
+    }
+
+    fn includes_deleted(&self) -> bool {
+        self.flag("deleted") || self.flag("deletedOnly")
     }
 
     pub(super) fn versions(&self, subject: &Subject) -> Result<RequestOutcome, RegistryError> {
-        let (_, versions) = self.find(subject)?;
+        let (_, versions) = self.find(subject, self.includes_deleted())?;
         let is_negative = self.flag("deletedAsNegative");
         let numbers = self.visible(versions).into_iter().map(|(number, version)| {
             if is_negative && version.is_deleted { -number } else { number }
         });
-        Ok(RequestOutcome::read(json!(self.page(numbers.collect(), usize::MAX)?)))
+        Ok(RequestOutcome::read(self.page(numbers.collect(), usize::MAX)?))
     }
 
     /// A version by its number, `latest` or -1.
@@ -274,15 +300,13 @@ impl RequestContext<'_> {
         number: &str,
     ) -> Result<(Subject, i32, &Version), RegistryError> {
         let wanted = version_number(number)?;
-        let (subject, versions) = self.find(subject)?;
+        let (subject, versions) = self.find(subject, self.includes_deleted())?;
         let visible = self.visible(versions);
         let found = match wanted {
             None => visible.last(),
             Some(wanted) => visible.iter().find(|(number, _)| *number == wanted),
         };
-        let message = || format!("{subject} has no version {number}");
-        let found =
-            found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoVersion, message()))?;
+        let found = found.ok_or_else(|| RegistryError::no_version(&subject, number))?;
         Ok((subject, found.0, found.1))
     }
 
@@ -292,7 +316,7 @@ impl RequestContext<'_> {
         number: &str,
     ) -> Result<RequestOutcome, RegistryError> {
         let (subject, number, version) = self.find_version(subject, number)?;
-        self.shown(&subject, number, version)
+        self.version_response(&subject, number, version)
     }
 
     pub(super) fn text_of_version(
@@ -310,13 +334,19 @@ impl RequestContext<'_> {
         subject: &Subject,
         number: &str,
     ) -> Result<RequestOutcome, RegistryError> {
-        let (subject, number, _) = self.find_version(subject, number)?;
+        // A soft-deleted version can still be referenced.
+        let wanted = version_number(number)?;
+        let (subject, versions) = self.find(subject, true)?;
+        let latest =
+            || versions.iter().max_by_key(|(number, version)| (!version.is_deleted, **number));
+        let found = wanted.map_or_else(latest, |wanted| versions.get_key_value(&wanted));
+        let (&number, _) = found.ok_or_else(|| RegistryError::no_version(&subject, number))?;
         let referrers = self.state.referrers(&subject, number).into_iter();
         let referrers = referrers.filter(|(.., found)| !found.is_deleted || self.flag("deleted"));
         let mut ids: Vec<i32> = referrers.map(|(.., found)| found.id).collect();
         ids.sort_unstable();
         ids.dedup();
-        Ok(RequestOutcome::read(json!(self.page(ids, usize::MAX)?)))
+        Ok(RequestOutcome::read(self.page(ids, usize::MAX)?))
     }
 
     /// The latest version whose metadata has all the properties in the query.
@@ -324,25 +354,18 @@ impl RequestContext<'_> {
         &self,
         subject: &Subject,
     ) -> Result<RequestOutcome, RegistryError> {
-        let (keys, values) = (self.text("key"), self.text("value"));
-        let (subject, versions) = self.find(subject)?;
-        let pairs: Vec<(&str, &str)> = keys
-            .into_iter()
-            .flat_map(|keys| keys.split('\n'))
-            .zip(values.into_iter().flat_map(|values| values.split('\n')))
-            .collect();
+        let (subject, versions) = self.find(subject, self.includes_deleted())?;
         let has_all = |content: &Content| {
-            let metadata = content.metadata.as_ref().and_then(|all| all.get("properties"));
-            pairs.iter().all(|(key, value)| {
-                metadata.and_then(|all| all.get(*key)).and_then(Value::as_str) == Some(*value)
-            })
+            let mut pairs = self.values("key").zip(self.values("value"));
+            pairs.all(|(key, value)| property(content.metadata.as_ref(), key) == Some(value))
         };
         let visible = self.visible(versions);
         let found = visible.into_iter().rev().find(|(_, version)| has_all(&version.content));
-        let message = || format!("no version of {subject} has such metadata");
+        let message =
+            || format!("Schema not found: no version of subject '{subject}' has this metadata");
         let (number, version) =
             found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSchema, message()))?;
-        self.shown(&subject, number, version)
+        self.version_response(&subject, number, version)
     }
 }
 
@@ -352,26 +375,10 @@ pub(super) fn version_number(text: &str) -> Result<Option<i32>, RegistryError> {
         return Ok(None);
     }
     let number = text.parse::<i32>().ok().filter(|number| *number > 0);
-    let message = || format!("{text} is no version: write a number from 1, or latest");
+    let message = || {
+        format!(
+            "The specified version '{text}' is not a valid version id: use a positive integer or latest"
+        )
+    };
     number.map(Some).ok_or_else(|| RegistryError::new(RegistryErrorKind::InvalidVersion, message()))
-}
-
-/// Whether the schema has a rule of type `kind`.
-fn has_rule(content: &Content, kind: &str) -> bool {
-    let sets = content.rule_set.as_ref().and_then(Value::as_object);
-    let rules = sets.into_iter().flat_map(Map::values).filter_map(Value::as_array).flatten();
-    rules.filter_map(|rule| rule.get("type")?.as_str()).any(|found| found == kind)
-}
-
-fn version_json(subject: &Subject, number: i32, version: &Version) -> Map<String, Value> {
-    let mut members = Map::new();
-    members.insert("subject".to_owned(), json!(subject.key()));
-    members.insert("version".to_owned(), json!(number));
-    members.insert("id".to_owned(), json!(version.id));
-    members.insert("guid".to_owned(), json!(version.content.guid().to_string()));
-    version.content.write(&mut members, true);
-    if version.is_deleted {
-        members.insert("deleted".to_owned(), json!(true));
-    }
-    members
 }

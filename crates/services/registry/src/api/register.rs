@@ -1,214 +1,41 @@
-//! Schema registration: parses a schema, checks compatibility and assigns a version and an ID.
+//! Schema registration: finds an existing version, or checks compatibility and assigns a version
+//! and an ID.
 
-use super::compatibility::{EffectiveConfig, describe, merge};
-use super::rules::{check_rules, without_rules};
-use super::tags::{change_tags, tag_changes};
-use super::{RequestContext, RequestOutcome, given};
-use crate::content::{Content, Reference};
+use super::configs::EffectiveConfig;
+use super::contract::Contract;
+use super::matching::{ParsedRequest, SchemaRequest, VersionRequest};
+use super::requests::TagsBody;
+use super::responses::SchemaResponse;
+use super::rules::{check_rules, invalid_rules, without_rules};
+use super::tags::tag_changes;
+use super::{RequestContext, RequestOutcome};
+use crate::content::Content;
 use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::{Key, Record};
-use crate::state::{State, Version, in_context};
-use crate::subject::{DEFAULT_CONTEXT, Subject};
-use keld_schemas::{Format, Schema, TagChange};
-use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
-
-/// The maximum number of direct and transitive references of a schema.
-const REFERENCES_MAX: usize = 1000;
-
-/// The body of a registration, lookup or compatibility request.
-pub(super) struct SchemaRequest {
-    text: String,
-    /// `None` means Avro.
-    format: Option<Format>,
-    references: Vec<Reference>,
-    metadata: Option<Value>,
-    rule_set: Option<Value>,
-    id: Option<i32>,
-    version: Option<i32>,
-    /// Tags to add to or remove from the schema text.
-    tags: Vec<TagChange>,
-    /// `propagateSchemaTags`: whether to copy the tags of the latest version.
-    keeps_tags: bool,
-    /// Whether to create a new version even if an earlier, non-latest one is identical.
-    becomes_latest: bool,
-}
-
-/// The names and texts of a schema's transitive references, dependencies first.
-type Resolved = Vec<(String, String)>;
+use crate::state::{State, Version};
+use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject};
+use keld_schemas::Schema;
+use serde_json::{Value, json};
 
 impl RequestContext<'_> {
-    pub(super) fn sent(&self) -> Result<SchemaRequest, RegistryError> {
-        let body = self.body()?;
-        let invalid = |message: &str| RegistryError::new(RegistryErrorKind::InvalidSchema, message);
-        let text = match given(&body, "schema") {
-            None => String::new(),
-            Some(Value::String(text)) => text.clone(),
-            Some(_) => return Err(invalid("`schema` must be a text")),
-        };
-        let format = given(&body, "schemaType").map(|name| {
-            let known = name.as_str().and_then(Format::parse);
-            known.ok_or_else(|| invalid(&format!("{name} is none of AVRO, JSON and PROTOBUF")))
-        });
-        let references = Reference::read_all(body.get("references"));
-        let references = references.ok_or_else(|| {
-            invalid("`references` must be an array of objects with name, subject and version")
-        })?;
-        let number = |name: &str| {
-            let number = given(&body, name).and_then(Value::as_i64);
-            number.and_then(|number| i32::try_from(number).ok()).filter(|number| *number > 0)
-        };
-        let object = |name: &str, reason: RegistryErrorKind| match given(&body, name) {
-            None => Ok(None),
-            Some(Value::Object(members)) if members.values().all(Value::is_null) => Ok(None),
-            Some(value @ Value::Object(_)) => Ok(Some(without_nulls(value))),
-            Some(_) => Err(RegistryError::new(reason, format!("`{name}` must be an object"))),
-        };
-        let rule_set = object("ruleSet", RegistryErrorKind::InvalidRules)?;
-        rule_set.iter().try_for_each(check_rules)?;
-        Ok(SchemaRequest {
-            text,
-            format: format.transpose()?,
-            references,
-            metadata: object("metadata", RegistryErrorKind::InvalidSchema)?,
-            rule_set,
-            id: number("id"),
-            version: number("version"),
-            tags: tag_changes(&body, "schemaTagsToAdd", "schemaTagsToRemove")?,
-            keeps_tags: given(&body, "propagateSchemaTags") == Some(&Value::Bool(true)),
-            becomes_latest: false,
-        })
-    }
-
-    /// Resolves references to their texts. A reference to the latest version is pinned to its
-    /// current number.
-    fn resolve(
-        &self,
-        references: &[Reference],
-        context: &str,
-        is_new: bool,
-    ) -> Result<(Vec<Reference>, Resolved), RegistryError> {
-        let mut resolved = Vec::new();
-        let mut seen = BTreeSet::new();
-        let mut kept = Vec::with_capacity(references.len());
-        for reference in references {
-            let version = self.resolve_one(reference, context, is_new, &mut seen, &mut resolved)?;
-            kept.push(Reference { version, ..reference.clone() });
-        }
-        Ok((kept, resolved))
-    }
-
-    fn resolve_one(
-        &self,
-        reference: &Reference,
-        context: &str,
-        is_new: bool,
-        seen: &mut BTreeSet<(String, String)>,
-        resolved: &mut Resolved,
-    ) -> Result<i32, RegistryError> {
-        let Reference { name, subject, version } = reference;
-        let refused = |why: &str| {
-            let message = format!("{name} refers to {subject} version {version}, {why}");
-            RegistryError::new(RegistryErrorKind::InvalidSchema, message)
-        };
-        let subject = in_context(subject, context);
-        let versions = self.state.versions(&subject).into_iter().flatten();
-        let mut usable = versions.filter(|(_, found)| !is_new || !found.is_deleted);
-        let found = match *version {
-            -1 => usable.next_back(),
-            wanted => usable.find(|(number, _)| **number == wanted),
-        };
-        let (number, found) = found.ok_or_else(|| refused("which is not there"))?;
-        if !seen.insert((name.clone(), subject.key())) {
-            return Ok(*number);
-        }
-        if seen.len() > REFERENCES_MAX {
-            return Err(refused(&format!("and there are more than {REFERENCES_MAX} references")));
-        }
-        for inner in &found.content.references {
-            self.resolve_one(inner, subject.context(), false, seen, resolved)?;
-        }
-        resolved.push((name.clone(), found.content.text.clone()));
-        Ok(*number)
-    }
-
-    /// Parses a registered schema with its references.
-    pub(super) fn parse_stored(
-        &self,
-        content: &Content,
-        context: &str,
-    ) -> Result<Schema, RegistryError> {
-        let (_, resolved) = self.resolve(&content.references, context, false)?;
-        let schema = Schema::parse_stored(content.format, &content.text, &texts(&resolved));
-        schema.map_err(|error| {
-            RegistryError::new(RegistryErrorKind::InvalidSchema, error.to_string())
-        })
-    }
-
-    /// Parses the request's schema and builds the content to store.
-    pub(super) fn parse_sent(
-        &self,
-        sent: &SchemaRequest,
-        subject: &Subject,
-        normalize: bool,
-    ) -> Result<(Schema, Content), RegistryError> {
-        let format = sent.format.unwrap_or_default();
-        let (mut references, resolved) = self.resolve(&sent.references, subject.context(), true)?;
-        let mut schema = Schema::parse(format, &sent.text, &texts(&resolved)).map_err(|error| {
-            RegistryError::new(
-                RegistryErrorKind::InvalidSchema,
-                format!("this is no {format} schema: {error}"),
-            )
-        })?;
-        if sent.keeps_tags {
-            let mut versions = self.state.versions(subject).into_iter().flatten();
-            let last = versions.rfind(|(_, version)| !version.is_deleted);
-            let tags = last.map(|(_, last)| self.tags_of(&last.content, subject.context()));
-            let kept = tags.transpose()?.unwrap_or_default();
-            let kept: Vec<TagChange> =
-                kept.into_iter().map(|of| TagChange { is_added: true, of }).collect();
-            // Tags of removed records and fields are dropped.
-            schema.change_tags(&kept);
-        }
-        change_tags(&mut schema, &sent.tags)?;
-        let text = if normalize {
-            references.sort();
-            references.dedup();
-            schema.normalized()
-        } else {
-            schema.canonical()
-        };
-        let content = Content {
-            format,
-            text,
-            references,
-            metadata: sent.metadata.clone(),
-            rule_set: sent.rule_set.clone(),
-        };
-        Ok((schema, content))
-    }
-
-    /// Finds the version under which a subject already has the request's schema.
-    pub(super) fn look_up(&self, subject: &Subject) -> Result<RequestOutcome, RegistryError> {
-        let sent = self.sent()?;
-        let (subject, versions) = self.find(subject)?;
-        let normalize = self.is_normalizing(&EffectiveConfig::of(self.state, &subject));
-        let (_, content) = self.parse_sent(&sent, &subject, normalize)?;
-        let found = versions.iter().rev().find(|(_, version)| {
-            (!version.is_deleted || self.flag("deleted")) && is_same(&version.content, &content)
-        });
-        let message = || format!("{subject} has no such schema");
-        let (number, version) =
-            found.ok_or_else(|| RegistryError::new(RegistryErrorKind::NoSchema, message()))?;
-        self.shown(&subject, *number, version)
-    }
-
-    pub(super) fn is_normalizing(&self, settings: &EffectiveConfig) -> bool {
-        self.text("normalize").map_or(settings.normalize, |text| text.eq_ignore_ascii_case("true"))
-    }
-
     pub(super) fn register(&self, subject: &Subject) -> Result<RequestOutcome, RegistryError> {
-        self.register_sent(subject, self.sent()?)
+        let mut request = self.schema_request()?;
+        let latest = self.live_versions(subject).pop().map(|(_, version)| &*version.content);
+        let latest = latest.filter(|_| !self.mode_of(subject).is_import());
+        let inherited = latest.map(Contract::of).unwrap_or_default();
+        // A request without a schema changes the metadata or rules of the latest version.
+        if request.text.trim().is_empty() {
+            let message = format!(
+                "Empty schema: the request has none, and subject '{subject}' has no version to copy"
+            );
+            let latest = latest
+                .ok_or_else(|| RegistryError::new(RegistryErrorKind::InvalidSchema, message))?;
+            request.text.clone_from(&latest.text);
+            request.format = latest.format;
+            request.references.clone_from(&latest.references);
+            request.contract = request.contract.or(inherited.clone());
+        }
+        self.register_request(subject, &request, inherited)
     }
 
     /// Registers a version again with changed tags, metadata or rules.
@@ -218,88 +45,144 @@ impl RequestContext<'_> {
         version: &str,
     ) -> Result<RequestOutcome, RegistryError> {
         let (subject, _, found) = self.find_version(subject, version)?;
-        let Content { format, text, references, metadata, rule_set } = &*found.content;
-        let body = self.body()?;
-        let sent = self.sent()?;
-        let next = given(&body, "newVersion").and_then(Value::as_i64);
-        let merged = given(&body, "rulesToMerge").cloned();
-        merged.iter().try_for_each(check_rules)?;
-        let rules = [sent.rule_set.or_else(|| rule_set.clone()), merged];
-        let rules = rules.into_iter().flatten().reduce(merge);
-        let sent = SchemaRequest {
-            text: text.clone(),
-            format: Some(*format),
-            references: references.clone(),
-            metadata: sent.metadata.or_else(|| metadata.clone()),
-            rule_set: without_rules(rules, given(&body, "rulesToRemove"))?,
+        let body: TagsBody = self.body(RegistryErrorKind::BadRequest)?;
+        if body.rule_set.is_some()
+            && (body.rules_to_merge.is_some() || body.rules_to_remove.is_some())
+        {
+            return Err(invalid_rules("send either ruleSet, or rulesToMerge and rulesToRemove"));
+        }
+        let sent = Contract::new(body.metadata.map(Value::Object), body.rule_set);
+        let merged = Contract::new(None, body.rules_to_merge);
+        let sent_rules = sent.rule_set.clone().or_else(|| merged.rule_set.clone());
+        let mut contract = sent.or(Contract::of(&found.content)).merged(merged);
+        if let Some(names) = &body.rules_to_remove {
+            contract.rule_set = contract.rule_set.and_then(|rules| without_rules(rules, names));
+        }
+        let request = SchemaRequest {
+            text: found.content.text.clone(),
+            format: found.content.format,
+            references: found.content.references.clone(),
+            contract,
+            sent_rules,
+            sent_version_property: None,
             id: None,
-            version: next.and_then(|next| i32::try_from(next).ok()).filter(|next| *next > 0),
-            tags: tag_changes(&body, "tagsToAdd", "tagsToRemove")?,
-            keeps_tags: false,
-            becomes_latest: true,
+            version: body
+                .new_version
+                .filter(|new| *new > 0)
+                .map_or(VersionRequest::Latest, VersionRequest::Number),
+            tags: tag_changes(body.tags_to_add, body.tags_to_remove),
+            propagates_tags: false,
         };
-        self.register_sent(&subject, sent)
+        self.register_request(&subject, &request, Contract::default())
     }
 
-    fn register_sent(
+    /// Registers a schema. A new version takes the parts of `inherited` that the request lacks.
+    fn register_request(
         &self,
         subject: &Subject,
-        mut sent: SchemaRequest,
+        request: &SchemaRequest,
+        inherited: Contract,
     ) -> Result<RequestOutcome, RegistryError> {
-        let is_import = self.may_write(subject, sent.id.is_some())?;
-        let settings = EffectiveConfig::of(self.state, subject);
-        let none = std::collections::BTreeMap::new();
-        let versions = self.state.versions(subject).unwrap_or(&none);
-        let live: Vec<(i32, &Version)> = versions
-            .iter()
-            .filter(|(_, version)| !version.is_deleted)
-            .map(|(number, version)| (*number, version))
-            .collect();
-        self.fill_in(&mut sent, live.last().map(|(_, version)| &*version.content), &settings)?;
-        let (schema, mut content) =
-            self.parse_sent(&sent, subject, self.is_normalizing(&settings))?;
-        let next = versions.keys().next_back().map_or(1, |last| last.saturating_add(1));
-        let mut same = live.iter().rev().find(|(_, version)| *version.content == content);
-        let last = live.last().map(|(number, _)| *number);
-        if sent.becomes_latest && same.is_some_and(|(number, _)| Some(*number) != last) {
-            // The content equals an earlier version, so add the version number to make it distinct.
-            let number = json!({ "properties": { "confluent:version": next.to_string() } });
-            content.metadata = content.metadata.into_iter().chain([number]).reduce(merge);
-            same = None;
+        if subject.context() == GLOBAL_CONTEXT {
+            return Err(RegistryError::invalid_subject(
+                &subject.key(),
+                "the global context holds only configs and modes",
+            ));
         }
-        if let Some((number, version)) = same
-            && sent.id.is_none_or(|id| id == version.id)
+        let is_import = self.mode_of(subject).is_import();
+        let config = if is_import {
+            EffectiveConfig::for_import()
+        } else {
+            EffectiveConfig::of(self.state, subject)
+        };
+        let parsed = self.parse_request(request, subject, &config, is_import)?;
+        let live = self.live_versions(subject);
+        let latest = live.last().map(|(number, _)| *number);
+        let mut candidates = live.clone();
+        candidates.retain(|(number, version)| {
+            request.id.is_none_or(|id| id == version.id)
+                && match request.version {
+                    VersionRequest::Any => true,
+                    VersionRequest::Latest => Some(*number) == latest,
+                    VersionRequest::Number(wanted) => *number == wanted,
+                }
+        });
+        let as_sent = config.with_defaults(request.contract.clone());
+        let mut contract = config.with_defaults(request.contract.clone().or(inherited));
+        // An existing version is returned in any mode, so that producers start while it is read-only.
+        let same = self.versions_with_schema(&parsed, subject, &candidates);
+        if let Some((number, version)) =
+            [&as_sent, &contract].into_iter().find_map(|contract| request.select(&same, contract))
         {
-            return Ok(RequestOutcome::read(registered(*number, version)));
+            return Ok(RequestOutcome::read(self.registered(subject, number, version)?));
         }
-        if !is_import && !self.flag("force") {
-            let earlier: Vec<(i32, &Version)> = live
-                .iter()
-                .copied()
-                .filter(|(_, one)| settings.compares(&content, &one.content))
-                .collect();
-            let findings = self.compare(&schema, subject, &earlier, &settings);
-            if !findings.is_empty() {
+        self.check_may_register(subject, request.id.is_some())?;
+        request.sent_rules.iter().try_for_each(check_rules)?;
+        parsed.validate(request, &config)?;
+        let versions = self.state.versions(subject).and_then(|all| all.keys().next_back());
+        let next = versions.map_or(1, |last| last.saturating_add(1));
+        let is_numbered = request.version != VersionRequest::Any
+            || !request.tags.is_empty()
+            || contract.version().is_some();
+        if is_numbered && !is_import {
+            contract = contract.with_version(next);
+        }
+        let content = self.content_to_store(&parsed, contract, subject);
+        if !self.flag("force") {
+            let earlier = config.group_of(&content, live);
+            let problems =
+                self.incompatibilities(&parsed.schema, &content, subject, &earlier, &config);
+            if !problems.is_empty() {
                 let message = format!(
-                    "the schema may not follow those of {subject} at the level {}: {}",
-                    settings.level.name(),
-                    findings.iter().map(describe).collect::<Vec<_>>().join("; ")
+                    "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}] (compatibility level {})",
+                    problems.join("; "),
+                    config.level.name()
                 );
                 return Err(RegistryError::new(RegistryErrorKind::Incompatible, message));
             }
         }
-        let number = match sent.version {
-            Some(number) if is_import => number,
-            Some(number) if number != next => {
-                let message = format!("the next version of {subject} is {next}, not {number}");
-                return Err(RegistryError::new(RegistryErrorKind::InvalidVersion, message));
+        let number = match request.version {
+            VersionRequest::Number(number) if is_import => number,
+            VersionRequest::Number(number) if number != next => {
+                let message = format!(
+                    "Version is not one more than previous version: the next version of subject '{subject}' is {next}, not {number}"
+                );
+                return Err(RegistryError::new(RegistryErrorKind::InvalidSchema, message));
             }
             _ => next,
         };
-        let id = self.id_for(subject, &content, sent.id)?;
-        let version = Version::new(id, content);
-        let records = self.records(subject, number, &version);
-        Ok(RequestOutcome::write(records, registered(number, &version)))
+        let version = Version::new(self.id_for(subject, &content, request.id)?, content);
+        let response = self.registered(subject, number, &version)?;
+        Ok(RequestOutcome::write(self.records(subject, number, &version), response))
+    }
+
+    fn content_to_store(
+        &self,
+        parsed: &ParsedRequest,
+        contract: Contract,
+        subject: &Subject,
+    ) -> Content {
+        let Contract { metadata, rule_set } = contract;
+        let content = Content { metadata, rule_set, ..parsed.content.clone() };
+        // A schema that an earlier release stored in its normal form keeps its ID in every subject.
+        if let (Schema::Avro(schema), true) = (&parsed.schema, parsed.is_normalized) {
+            let legacy = Content { text: schema.legacy_normalized(), ..content.clone() };
+            if self.state.id_of(subject.context(), legacy.guid()).is_some() {
+                return legacy;
+            }
+        }
+        content
+    }
+
+    fn registered(
+        &self,
+        subject: &Subject,
+        number: i32,
+        version: &Version,
+    ) -> Result<SchemaResponse, RegistryError> {
+        let mut response = SchemaResponse::of_registration(number, version);
+        response.schema = self.formatted(&version.content, subject.context())?;
+        Ok(response)
     }
 
     /// The records for a new version, including a context record and tombstones where needed.
@@ -321,33 +204,6 @@ impl RequestContext<'_> {
         records
     }
 
-    /// Fills fields that the request omits from the latest version and the configured defaults.
-    fn fill_in(
-        &self,
-        sent: &mut SchemaRequest,
-        last: Option<&Content>,
-        settings: &EffectiveConfig,
-    ) -> Result<(), RegistryError> {
-        if sent.text.trim().is_empty() {
-            let last = last.ok_or_else(|| {
-                let message = "the request has no schema, and there is no earlier version of it";
-                RegistryError::new(RegistryErrorKind::InvalidSchema, message)
-            })?;
-            sent.text.clone_from(&last.text);
-            sent.format = Some(last.format);
-            sent.references.clone_from(&last.references);
-        }
-        // A tag or rule update has already specified what to keep.
-        let last = last.filter(|_| !sent.becomes_latest);
-        let earlier =
-            |pick: fn(&Content) -> &Option<Value>| last.and_then(|last| pick(last).clone());
-        let metadata = sent.metadata.take().or_else(|| earlier(|last| &last.metadata));
-        let rule_set = sent.rule_set.take().or_else(|| earlier(|last| &last.rule_set));
-        sent.metadata = settings.with_defaults("Metadata", metadata);
-        sent.rule_set = settings.with_defaults("RuleSet", rule_set);
-        Ok(())
-    }
-
     /// The ID for a schema: the requested one, its existing one, or the context's next one.
     fn id_for(
         &self,
@@ -362,49 +218,18 @@ impl RequestContext<'_> {
             return self.state.id_of(context, guid).or_else(next).ok_or_else(|| {
                 RegistryError::new(
                     RegistryErrorKind::Store,
-                    format!("the context {context} has no ids left"),
+                    format!("context {context} has no schema IDs left"),
                 )
             });
         };
         match self.state.content(context, wanted) {
             Some(known) if known.guid() != guid => {
-                let message = format!("id {wanted} already means another schema in {context}");
+                let message = format!(
+                    "Overwrite new schema with id {wanted} is not permitted: in context {context}, that ID belongs to another schema"
+                );
                 Err(RegistryError::new(RegistryErrorKind::NotPermitted, message))
             }
             _ => Ok(wanted),
         }
-    }
-}
-
-/// The registration response. It omits the schema text, so that clients keep the form they sent.
-fn registered(number: i32, version: &Version) -> Value {
-    json!({ "id": version.id, "version": number, "guid": version.content.guid().to_string() })
-}
-
-/// Whether a version matches a lookup. Metadata and rules are compared only if the request has
-/// them.
-fn is_same(known: &Content, request: &Content) -> bool {
-    known.format == request.format
-        && known.text == request.text
-        && known.references == request.references
-        && (request.metadata.is_none() || request.metadata == known.metadata)
-        && (request.rule_set.is_none() || request.rule_set == known.rule_set)
-}
-
-fn texts(resolved: &Resolved) -> Vec<keld_schemas::Reference<'_>> {
-    resolved.iter().map(|(name, text)| keld_schemas::Reference { name, text }).collect()
-}
-
-/// Removes null fields, which clients send for unset values.
-fn without_nulls(value: &Value) -> Value {
-    match value {
-        Value::Object(members) => {
-            let left = members.iter().filter(|(_, value)| !value.is_null());
-            let left: Map<String, Value> =
-                left.map(|(name, value)| (name.clone(), without_nulls(value))).collect();
-            Value::Object(left)
-        }
-        Value::Array(values) => Value::Array(values.iter().map(without_nulls).collect()),
-        other => other.clone(),
     }
 }

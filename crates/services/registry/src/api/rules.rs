@@ -1,46 +1,113 @@
 //! Data contract rules. Clients execute them, and the registry validates only their structure.
 
 use crate::error::{RegistryError, RegistryErrorKind};
-use serde_json::{Map, Value};
+use serde::Deserialize;
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The rule lists of a rule set.
 const LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
 
-/// The enum-valued fields of a rule and their allowed values.
-const WORDS: [(&str, &[&str]); 2] = [
-    ("kind", &["TRANSFORM", "CONDITION"]),
-    ("mode", &["UPGRADE", "DOWNGRADE", "UPDOWN", "WRITE", "READ", "WRITEREAD"]),
-];
+/// The maximum length of a rule name, in characters.
+const NAME_LENGTH_MAX: usize = 256;
 
-fn refused(message: String) -> RegistryError {
-    RegistryError::new(RegistryErrorKind::InvalidRules, message)
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", expecting = "an object")]
+struct RuleSet {
+    migration_rules: Option<Vec<Rule>>,
+    domain_rules: Option<Vec<Rule>>,
+    encoding_rules: Option<Vec<Rule>>,
 }
 
-/// Rejects a malformed rule set.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", expecting = "a rule object")]
+struct Rule {
+    name: String,
+    #[serde(rename = "kind")]
+    _kind: Option<RuleKind>,
+    mode: Option<RuleMode>,
+    #[serde(rename = "type")]
+    _executor: String,
+    #[serde(rename = "tags")]
+    _tags: Option<Vec<String>>,
+    on_success: Option<String>,
+    on_failure: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+enum RuleKind {
+    Transform,
+    Condition,
+}
+
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+enum RuleMode {
+    Upgrade,
+    Downgrade,
+    UpDown,
+    Write,
+    Read,
+    #[default]
+    WriteRead,
+}
+
+impl Rule {
+    fn problem(&self, is_migration: bool) -> Option<String> {
+        let mode = self.mode.unwrap_or_default();
+        let is_name = self.name.starts_with(|first: char| first.is_alphabetic() || first == '_')
+            && self.name.chars().all(|next| next.is_alphanumeric() || matches!(next, '_' | '-'))
+            && self.name.chars().count() <= NAME_LENGTH_MAX;
+        let has_two_actions = [&self.on_success, &self.on_failure]
+            .into_iter()
+            .flatten()
+            .any(|action| action.contains(','));
+        if !is_name {
+            Some(format!(
+                "needs a name of up to {NAME_LENGTH_MAX} letters, digits, _ and -, starting with a letter or _"
+            ))
+        } else if is_migration
+            != matches!(mode, RuleMode::Upgrade | RuleMode::Downgrade | RuleMode::UpDown)
+        {
+            let modes = if is_migration {
+                "UPGRADE, DOWNGRADE or UPDOWN"
+            } else {
+                "WRITE, READ or WRITEREAD"
+            };
+            Some(format!("needs the mode {modes} in this list"))
+        } else if has_two_actions && !matches!(mode, RuleMode::UpDown | RuleMode::WriteRead) {
+            Some("can have two actions only in the mode WRITEREAD or UPDOWN".to_owned())
+        } else {
+            None
+        }
+    }
+}
+
+pub(super) fn invalid_rules(reason: impl std::fmt::Display) -> RegistryError {
+    RegistryError::new(RegistryErrorKind::InvalidRules, format!("Invalid rule set: {reason}"))
+}
+
+/// Rejects a rule set that clients could not execute.
 pub(super) fn check_rules(rule_set: &Value) -> Result<(), RegistryError> {
-    let sets = rule_set.as_object();
-    let sets = sets.ok_or_else(|| refused("a rule set must be an object".to_owned()))?;
-    for list in LISTS {
-        let Some(rules) = sets.get(list).filter(|rules| !rules.is_null()) else { continue };
-        let rules = rules.as_array();
-        let rules = rules.ok_or_else(|| refused(format!("`{list}` must be an array of rules")))?;
-        let mut names = BTreeSet::new();
-        for rule in rules {
-            let name = rule.get("name").and_then(Value::as_str).filter(|name| !name.is_empty());
-            let name = name.ok_or_else(|| refused(format!("a rule of `{list}` has no name")))?;
-            if !names.insert(name) {
-                return Err(refused(format!("`{list}` has two rules called {name}")));
-            }
-            for (member, words) in WORDS {
-                let given = rule.get(member).filter(|given| !given.is_null());
-                if given
-                    .is_some_and(|given| !given.as_str().is_some_and(|one| words.contains(&one)))
-                {
-                    let message =
-                        format!("{member} of the rule {name} is none of {}", words.join(", "));
-                    return Err(refused(message));
-                }
+    if !rule_set.is_object() {
+        return Err(invalid_rules("expected an object"));
+    }
+    let RuleSet { migration_rules, domain_rules, encoding_rules } =
+        RuleSet::deserialize(rule_set).map_err(invalid_rules)?;
+    let mut names = BTreeSet::new();
+    for (rules, is_migration) in
+        [(migration_rules, true), (domain_rules, false), (encoding_rules, false)]
+    {
+        for rule in rules.into_iter().flatten() {
+            let is_duplicate = !names.insert(rule.name.clone());
+            let problem = if is_duplicate {
+                Some("is defined twice".to_owned())
+            } else {
+                rule.problem(is_migration)
+            };
+            if let Some(problem) = problem {
+                return Err(invalid_rules(format!("rule '{}' {problem}", rule.name)));
             }
         }
     }
@@ -48,26 +115,23 @@ pub(super) fn check_rules(rule_set: &Value) -> Result<(), RegistryError> {
 }
 
 /// Removes the named rules from a rule set. Returns `None` if it becomes empty.
-pub(super) fn without_rules(
-    rule_set: Option<Value>,
-    names: Option<&Value>,
-) -> Result<Option<Value>, RegistryError> {
-    let Some(names) = names else { return Ok(rule_set) };
-    let read = |names: &Value| -> Option<BTreeSet<String>> {
-        names.as_array()?.iter().map(|name| Some(name.as_str()?.to_owned())).collect()
-    };
-    let names = read(names)
-        .ok_or_else(|| refused("`rulesToRemove` must be an array of names".to_owned()))?;
-    let Some(Value::Object(mut sets)) = rule_set else { return Ok(rule_set) };
+pub(super) fn without_rules(rule_set: Value, names: &[String]) -> Option<Value> {
+    let Value::Object(mut lists) = rule_set else { return Some(rule_set) };
     for list in LISTS {
-        let Some(Value::Array(rules)) = sets.get_mut(list) else { continue };
-        let is_named = |rule: &Value| {
-            rule.get("name").and_then(Value::as_str).is_some_and(|name| names.contains(name))
-        };
-        rules.retain(|rule| !is_named(rule));
+        let Some(Value::Array(rules)) = lists.get_mut(list) else { continue };
+        rules.retain(|rule| !names.iter().any(|name| rule["name"] == *name));
         if rules.is_empty() {
-            sets.remove(list);
+            lists.remove(list);
         }
     }
-    Ok(Some(sets).filter(|sets: &Map<String, Value>| !sets.is_empty()).map(Value::Object))
+    (!lists.is_empty()).then_some(Value::Object(lists))
+}
+
+/// Whether the rule set has a rule of the executor type `kind`, such as `CEL`.
+pub(super) fn has_rule_type(rule_set: &Value, kind: &str) -> bool {
+    LISTS
+        .iter()
+        .filter_map(|list| rule_set[list].as_array())
+        .flatten()
+        .any(|rule| rule["type"] == kind)
 }

@@ -1,84 +1,58 @@
 //! Schema tags in API requests and responses.
 
-use super::{RequestContext, given};
+use super::RequestContext;
+use super::requests::{EntityType, SchemaEntity, SchemaTags};
 use crate::content::Content;
-use crate::error::{RegistryError, RegistryErrorKind};
-use keld_schemas::{Schema, SchemaError, TagChange, Tagged};
-use serde_json::{Map, Value, json};
+use crate::error::RegistryError;
+use keld_schemas::{Schema, TagChange, Tagged};
 
-/// Parses the tag changes in the request fields `added` and `removed`.
+/// Converts the tags that a request adds and removes.
 pub(super) fn tag_changes(
-    body: &Map<String, Value>,
-    added: &str,
-    removed: &str,
-) -> Result<Vec<TagChange>, RegistryError> {
-    let mut changes = Vec::new();
-    for (name, is_added) in [(added, true), (removed, false)] {
-        let Some(all) = given(body, name) else { continue };
-        let read = |all: &Value| {
-            let all = all.as_array()?.iter();
-            all.map(|one| Some(TagChange { is_added, of: tagged(one)? }))
-                .collect::<Option<Vec<_>>>()
-        };
-        changes.extend(read(all).ok_or_else(|| {
-            let message = format!(
-                "`{name}` must be an array of objects with tags and a schemaEntity: its entityPath, and the entityType sr_record or sr_field"
-            );
-            RegistryError::new(RegistryErrorKind::BadRequest, message)
-        })?);
-    }
-    Ok(changes)
-}
-
-fn tagged(value: &Value) -> Option<Tagged> {
-    let entity = value.get("schemaEntity")?;
-    let is_field = match entity.get("entityType")?.as_str()? {
-        "sr_field" => true,
-        "sr_record" => false,
-        _ => return None,
-    };
-    let tags = value.get("tags")?.as_array()?.iter();
-    Some(Tagged {
-        path: entity.get("entityPath")?.as_str()?.to_owned(),
-        is_field,
-        tags: tags.map(|tag| Some(tag.as_str()?.to_owned())).collect::<Option<_>>()?,
-    })
-}
-
-fn tagged_json(tagged: &Tagged) -> Value {
-    let kind = if tagged.is_field { "sr_field" } else { "sr_record" };
-    json!({
-        "schemaEntity": { "entityPath": tagged.path, "entityType": kind }, "tags": tagged.tags
-    })
+    added: Option<Vec<SchemaTags>>,
+    removed: Option<Vec<SchemaTags>>,
+) -> Vec<TagChange> {
+    let changes = [(added, true), (removed, false)].into_iter().flat_map(|(all, is_added)| {
+        all.into_iter().flatten().map(move |SchemaTags { schema_entity, tags }| {
+            let is_field = schema_entity.entity_type == EntityType::Field;
+            TagChange { is_added, of: Tagged { path: schema_entity.entity_path, is_field, tags } }
+        })
+    });
+    changes.collect()
 }
 
 /// Applies tag changes to a schema. Fails if a path does not exist.
 pub(super) fn change_tags(schema: &mut Schema, changes: &[TagChange]) -> Result<(), RegistryError> {
+    if changes.is_empty() {
+        return Ok(());
+    }
     let missing = schema.change_tags(changes);
     let Some(TagChange { of: Tagged { path, is_field, .. }, .. }) = missing.first() else {
         return Ok(());
     };
-    let what = if *is_field { "field" } else { "record" };
-    let message = format!("tags cannot be changed: {path}: the schema has no such {what}");
-    Err(RegistryError::new(RegistryErrorKind::InvalidSchema, message))
+    let kind = if *is_field { "field" } else { "record" };
+    Err(RegistryError::invalid_schema(format!("cannot change tags: there is no {kind} {path}")))
 }
 
 impl RequestContext<'_> {
-    /// Adds `schemaTags` to a response if the query has `findTags`.
-    pub(super) fn add_tags(
+    /// The records and fields that have one of the tags in `findTags`. `*` and `true` select all.
+    pub(super) fn found_tags(
         &self,
-        members: &mut Map<String, Value>,
         content: &Content,
         context: &str,
-    ) -> Result<(), RegistryError> {
-        if self.flag("findTags") {
-            let tags = self.tags_of(content, context)?;
-            if !tags.is_empty() {
-                let tags = tags.iter().map(tagged_json).collect();
-                members.insert("schemaTags".to_owned(), Value::Array(tags));
-            }
+    ) -> Result<Vec<SchemaTags>, RegistryError> {
+        let wanted: Vec<&str> = self.values("findTags").filter(|tag| *tag != "false").collect();
+        if wanted.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let is_all = wanted.contains(&"*") || self.flag("findTags");
+        let found = self.tags_of(content, context)?.into_iter();
+        let found =
+            found.filter(|one| is_all || one.tags.iter().any(|tag| wanted.contains(&tag.as_str())));
+        let found = found.map(|Tagged { path, is_field, tags }| {
+            let entity_type = if is_field { EntityType::Field } else { EntityType::Record };
+            SchemaTags { schema_entity: SchemaEntity { entity_path: path, entity_type }, tags }
+        });
+        Ok(found.collect())
     }
 
     pub(super) fn tags_of(
@@ -86,9 +60,6 @@ impl RequestContext<'_> {
         content: &Content,
         context: &str,
     ) -> Result<Vec<Tagged>, RegistryError> {
-        let refused = |error: SchemaError| {
-            RegistryError::new(RegistryErrorKind::InvalidSchema, error.to_string())
-        };
-        self.parse_stored(content, context)?.tags().map_err(refused)
+        self.parse_stored(content, context)?.tags().map_err(RegistryError::invalid_schema)
     }
 }

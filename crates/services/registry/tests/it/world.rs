@@ -26,7 +26,8 @@ impl World {
         let offset = self.next;
         self.next += 1;
         let (key, value) = &record;
-        let applied = self.state.apply(offset, Some(key), value.as_deref());
+        let applied =
+            self.state.apply_timed(offset, Some(1000 + offset), Some(key), value.as_deref());
         self.log.insert(offset, record);
         match applied {
             Ok(applied) => Ok(format!("{applied:?}")),
@@ -51,7 +52,7 @@ pub(crate) fn replayed(log: &BTreeMap<i64, Record>) -> State {
     let mut state = State::default();
     for (offset, (key, value)) in log {
         // Unreadable records are skipped after a restart too.
-        let _ = state.apply(*offset, Some(key), value.as_deref());
+        let _ = state.apply_timed(*offset, Some(1000 + offset), Some(key), value.as_deref());
     }
     state
 }

@@ -54,7 +54,7 @@ fn the_command_line_reads_and_writes_every_format() {
     succeeds(&node, "schema mode READONLY", "");
     assert_eq!(shown(&node, "schema mode")["mode"], "READONLY");
     let refused = keld(&node, &["schema", "delete", "json-value"], "").expect_err("read only");
-    assert!(refused.contains("READONLY"), "{refused}");
+    assert!(refused.contains("json-value is in read-only mode"), "{refused}");
     succeeds(&node, "schema mode READWRITE", "");
     assert_eq!(shown(&node, "schema delete avro-value 1"), 1);
     assert_eq!(shown(&node, "schema delete json-value"), json!([1]));
@@ -80,10 +80,9 @@ fn what_cannot_be_kept_is_refused_and_leaves_nothing() {
         let schema = json!({ "type": "fixed", "name": "F", "size": 1, "doc": "x".repeat(bytes) });
         json!({ "schema": schema.to_string() })
     };
-    // One schema exceeds the topic's size limit, and the other is larger still.
-    for bytes in [2 << 20, 5 << 20] {
-        assert_eq!(ask("POST", "/subjects/s/versions", &long(bytes)), (422, 42209));
-    }
+    // One schema exceeds the topic's size limit, and the other that of a request body.
+    assert_eq!(ask("POST", "/subjects/s/versions", &long(2 << 20)), (422, 42209));
+    assert_eq!(ask("POST", "/subjects/s/versions", &long(5 << 20)), (413, 413));
     let deep = format!("{}\"int\"{}", r#"{"type":"array","items":"#.repeat(9000), "}".repeat(9000));
     assert_eq!(ask("POST", "/subjects/s/versions", &json!({ "schema": deep })), (422, 42201));
     assert_eq!(ask("GET", "/subjects/s/versions", &Value::Null), (404, 40401));
