@@ -45,7 +45,8 @@ impl RequestContext<'_> {
     ) -> Result<(), RegistryError> {
         let key = subject.key();
         self.check_referrers(subject, versions, |name, number, found| {
-            !(name == key && versions.contains(&number)) && (is_permanent || !found.is_deleted)
+            let is_deleted_too = name == key && versions.contains(&number);
+            !is_deleted_too && (is_permanent || !found.is_deleted)
         })
     }
 
