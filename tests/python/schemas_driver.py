@@ -1,11 +1,16 @@
 """Serializers of confluent-kafka with a schema registry: values to bytes and back (tests/README.md)."""
 
+import base64
+
 from common import serve, tohex, unhex
 
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.schema_registry.confluent import meta_pb2
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
+from confluent_kafka.schema_registry.rule_registry import RuleRegistry
+from confluent_kafka.schema_registry.serde import FieldRuleExecutor
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
 from google.protobuf.descriptor_pool import DescriptorPool
@@ -27,6 +32,31 @@ def order_class():
 
 
 Order = order_class()
+
+
+def member_class(descriptors):
+    """The class of club.Member, from the base64 descriptors of its import and its own file."""
+    pool = DescriptorPool()
+    for file in [*meta_pb2.DESCRIPTOR.dependencies, meta_pb2.DESCRIPTOR]:
+        pool.AddSerializedFile(file.serialized_pb)
+    for name, descriptor in zip(["address.proto", "member.proto"], descriptors):
+        file = FileDescriptorProto.FromString(base64.b64decode(descriptor))
+        file.name = name
+        pool.Add(file)
+    return GetMessageClass(pool.FindMessageTypeByName("club.Member"))
+
+
+class Mask(FieldRuleExecutor):
+    """Executes rules of the type MASK: replaces each tagged field with asterisks."""
+
+    def type(self):
+        return "MASK"
+
+    def new_transform(self, ctx):
+        return lambda ctx, field, value: "***"
+
+
+RuleRegistry.register_rule_executor(Mask())
 
 
 class Driver:
@@ -58,6 +88,25 @@ class Driver:
             deserializer = ProtobufDeserializer(Order, settings, self.client)
         value = deserializer(unhex(bytes), self._context(topic))
         return MessageToDict(value) if format == "protobuf" else value
+
+    def confluent_write(self, topic, format, descriptors, register, value):
+        client = SchemaRegistryClient({"url": self.registry})
+        conf = {"auto.register.schemas": register, "use.latest.version": not register}
+        if format == "avro":
+            serializer = AvroSerializer(client, None, conf=conf)
+        elif format == "json":
+            serializer = JSONSerializer(None, client, conf=conf)
+        else:
+            member = member_class(descriptors)
+            serializer = ProtobufSerializer(member, client, conf)
+            value = ParseDict(value, member())
+        return tohex(serializer(value, self._context(topic)))
+
+    def confluent_read(self, topic, format, descriptors, bytes):
+        if format != "protobuf":
+            return self.read(topic, format, bytes)
+        deserializer = ProtobufDeserializer(member_class(descriptors), {}, self.client)
+        return MessageToDict(deserializer(unhex(bytes), self._context(topic)))
 
     def by_header(self, topic, schema, value):
         """Writes with the schema's guid in a header, and reads as somebody who has not seen it yet."""

@@ -51,6 +51,7 @@ func describe() protoreflect.MessageDescriptor {
 
 type driver struct {
 	client *sr.Client
+	url    string
 }
 
 type command struct {
@@ -61,11 +62,14 @@ type command struct {
 	Schema   string          `json:"schema"`
 	Value    json.RawMessage `json:"value"`
 	Bytes    string          `json:"bytes"`
+
+	Descriptors []string `json:"descriptors"`
+	Register    bool     `json:"register"`
 }
 
 func (d *driver) connect(c command) (any, error) {
 	client, err := sr.NewClient(sr.URLs(c.Registry))
-	d.client = client
+	d.client, d.url = client, c.Registry
 	return nil, err
 }
 
@@ -166,6 +170,10 @@ func (d *driver) answer(line []byte) (result any, err error) {
 		return d.write(c)
 	case "read":
 		return d.read(c)
+	case "confluent_write":
+		return d.confluentWrite(c)
+	case "confluent_read":
+		return d.confluentRead(c)
 	}
 	return nil, fmt.Errorf("unknown command %s", c.Op)
 }

@@ -2,6 +2,7 @@
 //! written by several at once.
 
 mod avro;
+mod contracts;
 mod validation;
 mod verbs;
 
@@ -20,10 +21,10 @@ use std::time::Duration;
 
 const LISTENERS: &str = "keld.registry.listeners";
 
-/// Longer than the registry's own patience.
-const PATIENCE: Duration = Duration::from_secs(40);
+/// Longer than the registry's own request timeout.
+const READ_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Where a node serves its registry, as it said when it had started.
+/// The address of a node's registry, from its startup log.
 pub(crate) fn registry(node: &TestNode) -> String {
     eventually("the node says where its registry is", || {
         let output = node.output();
@@ -32,7 +33,7 @@ pub(crate) fn registry(node: &TestNode) -> String {
     })
 }
 
-/// One call over a connection of its own: status and body.
+/// Sends one request on a new connection, and returns the status and body.
 pub(crate) fn call(
     registry: &str,
     method: &str,
@@ -40,7 +41,7 @@ pub(crate) fn call(
     body: &Value,
 ) -> io::Result<(u16, Value)> {
     let mut stream = TcpStream::connect(registry)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(READ_TIMEOUT))?;
     let body = if body.is_null() { String::new() } else { body.to_string() };
     write!(
         stream,
@@ -63,8 +64,8 @@ pub(crate) fn node_with_registry() -> TestNode {
     TestNode::started(Broker::Keld, options).expect("a node")
 }
 
-/// Whether a library leaves the message's index in Protobuf out, or has the message's name instead.
-fn writes_for_itself(serializer: Serializer) -> bool {
+/// Whether a library omits the Protobuf message indexes, or writes the message name instead.
+fn has_own_protobuf_framing(serializer: Serializer) -> bool {
     matches!(serializer, Serializer::KafkaJs | Serializer::Apicurio)
 }
 
@@ -109,7 +110,7 @@ fn stock_serializers_read_what_each_of_them_writes() {
             let id = i32::try_from(versions["id"].as_i64().expect("an id")).expect("32 bits");
             assert_eq!(plain[0], 0, "{topic}");
             assert_eq!(plain[1..5], id.to_be_bytes(), "{topic}");
-            let has_index = format == "protobuf" && !writes_for_itself(*writer);
+            let has_index = format == "protobuf" && !has_own_protobuf_framing(*writer);
             if has_index {
                 assert_eq!(plain[5], 0, "{topic}");
             }
@@ -117,14 +118,14 @@ fn stock_serializers_read_what_each_of_them_writes() {
         }
         for (writer, topic, bytes) in written {
             for (reader, driver) in all.iter_mut().filter(|(reader, _)| reader.has(format)) {
-                // This one expects none either.
-                let is_alone = writes_for_itself(writer) || *reader == Serializer::KafkaJs;
+                // The KafkaJS deserializer does not expect message indexes either.
+                let is_alone = has_own_protobuf_framing(writer) || *reader == Serializer::KafkaJs;
                 if format == "protobuf" && is_alone && writer != *reader {
                     continue;
                 }
                 let asked = json!({ "topic": topic, "format": format, "bytes": bytes });
                 let mut read = driver.call("read", asked);
-                // In Protobuf's JSON 64 bits are a text; protobuf.js has halves of them.
+                // Protobuf's JSON has 64-bit integers as strings, and protobuf.js as two halves.
                 let id = match &read["id"] {
                     Value::Object(halves) => halves["low"].clone(),
                     Value::String(text) => json!(text.parse::<i64>().expect("a number")),
@@ -182,14 +183,14 @@ fn a_value_may_name_its_schema_in_a_header() {
     assert_eq!(read["headers"], json!([["__value_schema_id", format!("01{guid}")]]));
 }
 
-/// Schemas that every writer registers at least, so that they meet.
+/// The minimum number of schemas per writer, so that the writers overlap.
 const SCHEMAS: usize = 250;
-/// And at most, however long the leaders take to die.
+/// The maximum, however long the leader failovers take.
 const SCHEMAS_MAX: usize = 10_000;
 const WRITERS: usize = 4;
 const KILLS: usize = 2;
 
-/// Registers schemas until enough are there and no leader is to die any more; their ids.
+/// Registers schemas until there are enough and the last failover is done. Returns their IDs.
 fn register_all(
     registries: &[String],
     writer: usize,
@@ -201,7 +202,7 @@ fn register_all(
         let schema = json!({ "type": "record", "name": format!("R{number}"), "fields": [] });
         let body = json!({ "schema": schema.to_string() });
         let path = format!("/subjects/s{number}/versions");
-        // As clients do: the next registry where one does not answer.
+        // Like a client, try the next registry if one does not respond.
         let id = eventually("a registry answers", || {
             for place in 0..registries.len() {
                 let registry = &registries[(writer + place) % registries.len()];
@@ -258,7 +259,7 @@ fn no_id_is_given_twice_while_writers_race_and_leaders_die() {
     assert_eq!(distinct.len(), ids.len(), "no id twice");
     for id in (1..=3).filter(|id| *id != dead) {
         let at = registry(cluster.node(id));
-        // What is not there yet is waited for; lists are as they are.
+        // A lookup of an unknown ID makes the registry catch up. A list does not.
         let last = ids.values().max().expect("ids");
         let path = format!("/schemas/ids/{last}");
         assert_eq!(call(&at, "GET", &path, &Value::Null).expect("an answer").0, 200);
