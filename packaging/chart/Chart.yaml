@@ -1,6 +1,6 @@
 apiVersion: v2
 name: keld
-description: An event streaming platform that speaks Apache Kafka's protocol
+description: A Kafka-compatible event streaming platform
 type: application
 version: 0.1.0
 appVersion: "0.1.0"

@@ -65,5 +65,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: a }
             exp_annotations:
-              summary: 7 partitions that a leads have replicas out of sync
-              do: "`keld cluster health` says which broker is behind, and `keld why` since when"
+              summary: "under-replicated partitions led by a: 7"
+              do: "`keld cluster health` shows which broker lags, and `keld why TOPIC` shows since when"

@@ -8,40 +8,40 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          do: "start it, or look into its log; `keld cluster health` at another node says what misses it"
+          summary: "{{ $labels.instance }} is down"
+          do: "check its log and restart it; `keld cluster health` against another node shows the affected partitions"
       - alert: KeldPartitionsOffline
         expr: keld_offline_partitions > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} cannot be used"
-          do: "`keld cluster health` names them and what brings them back"
+          summary: "offline partitions on {{ $labels.instance }}: {{ $value }}"
+          do: "`keld cluster health` lists the partitions and how to recover them"
       - alert: KeldDirectoryOffline
         expr: keld_directory_online == 0
         labels: { severity: critical }
         annotations:
           summary: "log directory {{ $labels.directory }} of {{ $labels.instance }} failed"
-          do: "repair the disk and restart the node, or move its replicas away: `keld cluster drain`"
+          do: "repair the disk and restart the node, or reassign its replicas with `keld cluster drain`"
       - alert: KeldRecordsCut
         expr: increase(keld_unclean_truncations_total[15m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} cut records that it held for committed"
-          do: "a leader without all records was elected: see `unclean.leader.election.enable`"
+          summary: "{{ $labels.instance }} truncated committed records"
+          do: "an out-of-sync replica became leader: check `unclean.leader.election.enable`"
       - alert: KeldReplicasOutOfSync
         expr: keld_under_replicated_partitions > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} partitions that {{ $labels.instance }} leads have replicas out of sync"
-          do: "`keld cluster health` says which broker is behind, and `keld why` since when"
+          summary: "under-replicated partitions led by {{ $labels.instance }}: {{ $value }}"
+          do: "`keld cluster health` shows which broker lags, and `keld why TOPIC` shows since when"
       - alert: KeldDiskNearlyFull
         expr: keld_directory_usable_bytes / keld_directory_total_bytes < 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "the volume of {{ $labels.directory }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} left"
+          summary: "the volume of {{ $labels.directory }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space"
           do: "`keld topic usage` shows the largest topics: shorten their retention, or add space"
       - alert: KeldDiskFullSoon
         expr: >-
@@ -58,25 +58,25 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "one of 100 writes to {{ $labels.instance }} takes longer than {{ $value | humanizeDuration }}"
-          do: "`keld why TOPIC` says what they wait for"
+          summary: "p99 produce latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          do: "`keld why TOPIC` shows where the requests spend their time"
       - alert: KeldMemoryShort
         expr: keld_request_memory_bytes / keld_request_memory_max_bytes > 0.9
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "requests and answers hold {{ $value | humanizePercentage }} of the memory that {{ $labels.instance }} has for them"
-          do: "slow readers or very large requests: `queued.max.request.bytes` bounds it"
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its request memory"
+          do: "look for slow consumers or very large requests, or raise `queued.max.request.bytes`"
       - alert: KeldMirrorBehind
         expr: keld_mirror_lag_seconds > 300
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "a mirror on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its source"
-          do: "`keld link list` says what is wrong"
+          do: "`keld link list` shows the link's state and errors"
       - alert: KeldAuditIncomplete
         expr: increase(keld_audit_dropped_total[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "the audit log of {{ $labels.instance }} lacks events ({{ $labels.place }})"
-          do: "its file or topic is too slow, or cannot be written to: the node's log says why"
+          summary: "the audit log of {{ $labels.instance }} dropped events ({{ $labels.place }})"
+          do: "the audit file or topic is slow or not writable: check the node's log"

@@ -49,8 +49,8 @@ pub(crate) fn start(node: &Node, env: &Env) {
                 env.spawn.spawn("audit topic", Box::pin(write_topic(client, log)));
             }
             None => tracing::warn!(
-                "keld.audit.topic.enable has no effect on a node without the broker role: brokers tell \
-                 of what their clients ask of controllers"
+                "keld.audit.topic.enable has no effect without the broker role: brokers audit the \
+                 requests that they forward to controllers"
             ),
         }
     }
@@ -63,7 +63,7 @@ pub(crate) async fn flush(node: &Node, env: &Env) {
     tokio::select! {
         () = log.settled() => {}
         () = env.clock.sleep_until(deadline) => {
-            tracing::warn!("the end of the audit log is not written everywhere");
+            tracing::warn!("timed out flushing the audit log; the last events may be lost");
         }
     }
 }
@@ -91,10 +91,10 @@ async fn write_file(env: Env, log: Arc<AuditLog>, file: PathBuf) {
                 continue;
             }
             Some(Err(error)) => error,
-            None => io::Error::other("the task that writes it has failed"),
+            None => io::Error::other("the writer task failed"),
         };
         if !is_broken {
-            tracing::error!(file = %file.display(), %error, "the audit log cannot be written");
+            tracing::error!(file = %file.display(), %error, "cannot write the audit log");
         }
         is_broken = true;
         log.lose(AuditDestination::File, &batch, |_| true);
@@ -117,7 +117,7 @@ async fn write_topic(client: Client, log: Arc<AuditLog>) {
             continue;
         };
         if !is_broken {
-            tracing::error!(topic = TOPIC, error, "the audit log cannot be written");
+            tracing::error!(topic = TOPIC, error, "cannot write the audit log");
         }
         is_broken = true;
         log.lose(AuditDestination::Topic, &batch, |place| {
@@ -153,7 +153,7 @@ async fn create_topic(client: &Client, topic: &TopicName) -> Result<(), ClientEr
         Some(Err(error)) if error.code != ErrorCode::TOPIC_ALREADY_EXISTS => {
             Err(ClientError::Api { what: format!("creating topic {topic}"), error })
         }
-        _it_is_there => Ok(()),
+        _exists => Ok(()),
     }
 }
 

@@ -5,13 +5,23 @@ use clap::{Arg, Command};
 use crate::{completions, container, demo, dev, manual, start};
 
 pub(crate) fn all() -> Command {
-    let file =
-        || Arg::new("config").short('c').long("config").value_hint(clap::ValueHint::FilePath);
+    let file = || {
+        Arg::new("config")
+            .value_name("FILE")
+            .help("The node's server.properties")
+            .short('c')
+            .long("config")
+            .value_hint(clap::ValueHint::FilePath)
+    };
     let storage = Command::new("storage")
-        .about("Format a node's directories, draw ids")
-        .subcommand(Command::new("random-uuid"))
-        .subcommand(Command::new("info").arg(file()))
-        .subcommand(Command::new("format").arg(file()));
+        .about("Format a node's log directories and generate IDs")
+        .subcommand(Command::new("random-uuid").about("Print a random cluster ID"))
+        .subcommand(Command::new("info").about("Describe the log directories").arg(file()))
+        .subcommand(
+            Command::new("format")
+                .about("Format the log directories; `keld storage --help` lists all flags")
+                .arg(file()),
+        );
     let own = [
         start::command().name("start"),
         container::command().name("container"),
@@ -21,7 +31,7 @@ pub(crate) fn all() -> Command {
         manual::command().name("man"),
         storage,
     ];
-    let about = "An event streaming platform that speaks Apache Kafka's protocol";
+    let about = "A Kafka-compatible event streaming platform";
     keld_cli::command().name("keld").about(about).subcommands(own)
 }
 
@@ -32,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shell_gets_every_verb() {
+    fn completions_cover_commands_and_flags() {
         all().debug_assert();
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let mut script = Vec::new();
@@ -45,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_help_names_everything() {
+    fn the_top_level_help_lists_every_command() {
         for (verb, _) in keld_cli::verbs() {
             assert!(crate::HELP.contains(&format!("\n  {verb} ")), "{verb}");
         }

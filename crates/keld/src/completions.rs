@@ -11,7 +11,7 @@ use crate::output;
 #[derive(Debug, Parser)]
 #[command(
     name = "keld completions",
-    after_help = "Examples:\n  source <(keld completions bash)          # now; in ~/.bashrc for always\n  keld completions zsh > ~/.zfunc/_keld    # with fpath+=~/.zfunc before compinit\n  keld completions fish > ~/.config/fish/completions/keld.fish"
+    after_help = "Examples:\n  source <(keld completions bash)          # add to ~/.bashrc to keep it\n  keld completions zsh > ~/.zfunc/_keld    # with fpath+=~/.zfunc before compinit\n  keld completions fish > ~/.config/fish/completions/keld.fish"
 )]
 struct Arguments {
     /// The shell.

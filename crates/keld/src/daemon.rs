@@ -36,7 +36,9 @@ fn open(name: &str) -> anyhow::Result<File> {
     let path = log_directory.join(name);
     fs::create_dir_all(&log_directory)
         .and_then(|()| OpenOptions::new().create(true).append(true).open(&path))
-        .with_context(|| format!("cannot write {}: set LOG_DIR to another folder", path.display()))
+        .with_context(|| {
+            format!("cannot write {}: set LOG_DIR to another directory", path.display())
+        })
 }
 
 /// Starts the node in the background with the same arguments, and returns.
@@ -44,7 +46,7 @@ pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<Exi
     let (output, mut nodes) = (open(OUTPUT)?, open(PID_FILE)?);
     let others =
         words.iter().skip(1).filter(|word| !["-daemon", "--daemon"].contains(&word.as_str()));
-    let child = Command::new(env::current_exe().context("where this program is")?)
+    let child = Command::new(env::current_exe().context("cannot locate the keld executable")?)
         .arg("start")
         .args(others)
         .stdin(Stdio::null())
@@ -56,7 +58,7 @@ pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<Exi
         .context("cannot start the node")?;
     writeln!(nodes, "{} {}", child.id(), config.node_id)?;
     print_status(format_args!(
-        "node {} is process {}; what it prints is in {}",
+        "node {} is process {}; its output is in {}",
         config.node_id,
         child.id(),
         log_directory().join(OUTPUT).display()
@@ -68,7 +70,7 @@ pub(crate) fn start(words: &[String], config: &NodeConfig) -> anyhow::Result<Exi
 #[derive(Debug, Parser)]
 #[command(name = "kafka-server-stop")]
 struct Stop {
-    /// Only the node with this id.
+    /// Stop only the node with this ID.
     #[arg(long, value_name = "ID")]
     node_id: Option<i32>,
 }

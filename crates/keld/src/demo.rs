@@ -53,10 +53,10 @@ const PACING: Duration = Duration::from_secs(4);
 #[derive(Debug, Parser)]
 #[command(
     name = "keld demo",
-    after_help = "Examples:\n  keld demo /var/log/syslog\n  keld demo --shop      # orders, searches and clicks become a shop's figures\n  keld demo --keep      # leaves the node running for your own clients"
+    after_help = "Examples:\n  keld demo /var/log/syslog\n  keld demo --shop      # live statistics from a simulated web shop\n  keld demo --keep      # leaves the node running for your own clients"
 )]
 struct Arguments {
-    /// A text file whose lines become events [default: the readable logs below /var/log].
+    /// A text file whose lines become events [default: the readable logs in /var/log].
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
     /// Use simulated shop events instead: revenue per minute, top searches, abandoned carts.
@@ -93,7 +93,7 @@ impl Drop for DemoDirectory {
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse_from(arguments);
     let path = std::env::temp_dir().join(format!("keld-demo-{}", std::process::id()));
-    let folder = DemoDirectory { path, is_kept: arguments.keep };
+    let directory = DemoDirectory { path, is_kept: arguments.keep };
     let screen = Screen::new();
     let input = match arguments.shop {
         true => {
@@ -103,7 +103,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
         false => input(arguments.file.as_deref(), &screen)?,
     };
     let local = LocalNode {
-        directory: folder.path.clone(),
+        directory: directory.path.clone(),
         port: free_port()?,
         controller_port: free_port()?,
         // Lets the group detect the killed consumer quickly.
@@ -116,7 +116,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let runtime = start::runtime()?;
     let env = runtime.env();
     let keep = arguments.keep;
-    let story = async move {
+    let demo = async move {
         let mut stop = StopSignals::catch()?;
         let outcome = match input {
             Input::Shop(open) => shop::run_demo(&env, &local, open, &mut stop).await?,
@@ -125,21 +125,21 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
                 () = stop.received() => None,
             },
         };
-        let Some((node, is_whole)) = outcome else { return anyhow::Ok(None) };
+        let Some((node, is_complete)) = outcome else { return anyhow::Ok(None) };
         if keep {
             keep_running(&local, &mut stop).await;
         }
         node.stop().await;
-        anyhow::Ok(Some(is_whole))
+        anyhow::Ok(Some(is_complete))
     };
-    let outcome = runtime.block_on(story).context("the demo's main task panicked");
+    let outcome = runtime.block_on(demo).context("the demo's main task panicked");
     // Stop all remaining tasks before their directory is removed.
     drop(runtime);
-    drop(folder);
+    drop(directory);
     match outcome?? {
         Some(true) => Ok(ExitCode::SUCCESS),
         Some(false) => Ok(ExitCode::FAILURE),
-        None => anyhow::bail!("stopped before the end; nothing is left of it"),
+        None => anyhow::bail!("the demo was interrupted"),
     }
 }
 
@@ -159,7 +159,7 @@ fn input(file: Option<&Path>, screen: &Screen) -> anyhow::Result<Input> {
         None => input::system_logs(Path::new("/var/log")),
     };
     if files.is_empty() {
-        screen.line("No readable log files below /var/log: using Keld's own log instead.");
+        screen.line("No readable log files in /var/log: using Keld's own log instead.");
         return Ok(Input::OwnLog(logging::capture()));
     }
     logging::start("error", false);
@@ -176,7 +176,7 @@ async fn run_demo(
     let began = env.clock.monotonic();
     let node = local.start(env).await?.node;
     let ready = env.clock.monotonic() - began;
-    screen.line(&format!("A node is up on {} after {} ms", local.address(), ready.as_millis()));
+    screen.line(&format!("Started a node on {} in {} ms", local.address(), ready.as_millis()));
     let client = connect(env, local).await?;
     create_topics(&client, Criticality::ALL.map(Criticality::topic)).await?;
     let sources = match input {
@@ -195,13 +195,13 @@ async fn run_demo(
     let mut group = Group::start(env, &client, &tally)?;
     let over = if screen.is_live() { PACING } else { Duration::ZERO };
     let drawing = screen.draw(&tally, env);
-    screen.step("The first half is written; two consumers share the partitions");
+    screen.step("Producing the first half; two consumers share the partitions");
     publisher.publish(env, &sources, first, over).await?;
     group.caught_up(STALL_TIMEOUT).await?;
     let shares = group.shares();
-    screen.line(&format!("Partitions of consumer A: {}, of consumer B: {}", shares.0, shares.1));
+    screen.line(&format!("Assigned partitions: consumer A {}, consumer B {}", shares.0, shares.1));
 
-    screen.step("Consumer B is killed, without a goodbye; the group gives its part to A");
+    screen.step("Killing consumer B; the group rebalances its partitions to A");
     let killed = env.clock.monotonic();
     group.kill_b();
     let taken = async {
@@ -213,34 +213,34 @@ async fn run_demo(
     group.caught_up(STALL_TIMEOUT).await?;
     let shares = group.shares();
     screen.line(&format!(
-        "Consumer A has all {} partitions {:.1} s later and is at the end",
+        "Consumer A took over all {} partitions in {:.1} s and has no lag",
         shares.0,
         rebalanced.as_secs_f64()
     ));
     group.stop().await?;
 
-    screen.step("The node is restarted on the same data");
+    screen.step("Restarting the node on the same data");
     let began_restart = env.clock.monotonic();
     node.stop().await;
     drop((node, client));
     let node = local.start(env).await?.node;
     let restarted = env.clock.monotonic() - began_restart;
-    screen.line(&format!("Stopped and up again in {} ms", restarted.as_millis()));
+    screen.line(&format!("Restarted in {} ms", restarted.as_millis()));
     let client = connect(env, local).await?;
-    screen.step("Everything is read again from the start");
+    screen.step("Consuming all topics again from the beginning");
     reread(&client, &tally, STALL_TIMEOUT).await?;
     let took = env.clock.monotonic() - began;
     let report = Report { took, ready, rebalanced, restarted };
     drop(drawing);
-    let is_whole = screen.table(&tally, &report);
-    Ok((node, is_whole))
+    let is_complete = screen.table(&tally, &report);
+    Ok((node, is_complete))
 }
 
 async fn keep_running(local: &LocalNode, stop: &mut StopSignals) {
     let address = local.address();
     print_status(format_args!(
-        "\nThe node goes on, on {address}. Try:\n  keld topic list -b {address}\n\
-         Ctrl-C stops it; the data stays in\n{}",
+        "\nThe node is still running on {address}. Try:\n  keld topic list -b {address}\n\
+         Ctrl-C stops it; data is kept in\n{}",
         local.directory.display()
     ));
     stop.received().await;

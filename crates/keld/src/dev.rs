@@ -20,7 +20,7 @@ use crate::{logging, start};
 #[derive(Debug, Parser)]
 #[command(
     name = "keld dev",
-    after_help = "Examples:\n  keld dev --port 9192 --data /tmp/events\n  keld dev --nodes 3      # on ports 9092, 9093, 9094, a process each"
+    after_help = "Examples:\n  keld dev --port 9192 --data /tmp/events\n  keld dev --nodes 3      # on ports 9092, 9093, 9094, one process each"
 )]
 struct Arguments {
     /// The client port of the first node; 0 picks free ports.
@@ -29,13 +29,13 @@ struct Arguments {
     /// Number of nodes. Each is a process with both roles, on the next port.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX))]
     nodes: u16,
-    /// Where the data is kept [default: keld/dev, or keld/dev-NODES, in your data directory].
-    #[arg(long, value_name = "FOLDER")]
+    /// The data directory [default: keld/dev or keld/dev-NODES in $XDG_DATA_HOME].
+    #[arg(long, value_name = "DIRECTORY")]
     data: Option<PathBuf>,
-    /// Sets one option of server.properties; may be repeated.
+    /// Set a server.properties option (repeatable).
     #[arg(long = "override", value_name = "NAME=VALUE")]
     overrides: Vec<String>,
-    /// Least severe level to log.
+    /// Minimum log level: error, warn, info, debug or trace.
     #[arg(long, default_value = "warn")]
     log_level: String,
 }
@@ -50,13 +50,15 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     logging::start(&arguments.log_level, false);
     let mut options = Vec::new();
     for text in &arguments.overrides {
-        let (name, value) = text.split_once('=').context("write --override as name=value")?;
+        let (name, value) = text
+            .split_once('=')
+            .with_context(|| format!("--override {text}: expected NAME=VALUE"))?;
         options.push((name.to_owned(), value.to_owned()));
     }
     let data = arguments.data.as_deref().unwrap_or(Path::new(""));
     ensure!(
         !data.as_os_str().as_encoded_bytes().contains(&b','),
-        "{}: log.dirs has commas between directories, so none may be in the name of one",
+        "--data {}: the path must not contain a comma, which separates entries in log.dirs",
         data.display()
     );
     let runtime = start::runtime()?;
@@ -65,15 +67,16 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
         let directory = arguments.data.unwrap_or_else(|| data_directory("dev"));
         ensure!(
             !holds_cluster(&directory),
-            "{} holds the data of several nodes: ask for --nodes, or name another folder with --data",
+            "{} contains the data of several nodes: pass --nodes, or choose another directory \
+             with --data",
             directory.display()
         );
         let port = if arguments.port == 0 { free_port()? } else { arguments.port };
         let node = LocalNode { directory, port, controller_port: free_port()?, options };
         runtime.block_on(serve(node, env))
     } else {
-        let folder = format!("dev-{}", arguments.nodes);
-        let directory = arguments.data.unwrap_or_else(|| data_directory(&folder));
+        let name = format!("dev-{}", arguments.nodes);
+        let directory = arguments.data.unwrap_or_else(|| data_directory(&name));
         // First, so that --override wins.
         options.insert(0, ("keld.log.level".to_owned(), arguments.log_level));
         let cluster = LocalCluster::new(directory, arguments.port, arguments.nodes, options)?;
@@ -110,6 +113,6 @@ async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
         () = roles::stop(&node, &pipes, &env) => {}
         () = stop.insisted(&*env.clock) => anyhow::bail!("stopped without a clean shutdown"),
     }
-    print_status(format_args!("Stopped; the data stays in {}", local.directory.display()));
+    print_status(format_args!("Stopped; data is kept in {}", local.directory.display()));
     Ok(())
 }

@@ -115,7 +115,8 @@ async fn client_metrics(State(node): State<Arc<Node>>, Path(instance): Path<Stri
             ([(header::CONTENT_TYPE, "application/x-protobuf")], metrics).into_response()
         }
         None => {
-            let text = format!("no push of client instance {instance}; see /client-metrics\n");
+            let text =
+                format!("client instance {instance} has pushed no metrics; see /client-metrics\n");
             (StatusCode::NOT_FOUND, text).into_response()
         }
     }

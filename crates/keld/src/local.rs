@@ -33,8 +33,7 @@ impl LocalNode {
     /// Formats the directory if it is new, and starts the node.
     pub(crate) async fn start(&self, env: &Env) -> anyhow::Result<Roles> {
         let properties = self.properties();
-        let config = NodeConfig::from_properties(&properties)
-            .context("the built-in configuration with the given options")?;
+        let config = NodeConfig::from_properties(&properties).context("invalid --override")?;
         fs::create_dir_all(&self.directory)
             .with_context(|| format!("cannot create {}", self.directory.display()))?;
         if !self.directory.join("meta.properties").exists() {

@@ -95,7 +95,7 @@ impl LocalCluster {
     ) -> anyhow::Result<Self> {
         ensure!(
             !directory.join("meta.properties").exists(),
-            "{} holds the data of a single node: name another folder with --data",
+            "{} contains the data of a single node: choose another directory with --data",
             directory.display()
         );
         let beyond = NodeDirectory(directory.join(format!("node-{}", nodes + 1)));
@@ -103,14 +103,17 @@ impl LocalCluster {
         let is_new = !holds_cluster(&directory);
         ensure!(
             is_new || last.data().exists() && !beyond.data().exists(),
-            "{} holds the data of another number of nodes: ask for that number, or name another folder with --data",
+            "{} was created for another number of nodes: pass that number to --nodes, or choose \
+             another directory with --data",
             directory.display()
         );
         let mut all_ports = Vec::new();
         for id in 1..=nodes {
             let port = match port {
                 0 => free_port()?,
-                first => first.checked_add(id - 1).context("the ports end at 65535")?,
+                first => first
+                    .checked_add(id - 1)
+                    .context("--port is too high: the last node's port would exceed 65535")?,
             };
             all_ports.push(NodePorts { id, port, controller_port: free_port()? });
         }
@@ -147,8 +150,8 @@ impl LocalCluster {
                 bail!("stopped without a clean shutdown");
             }
         }
-        ensure!(is_any_left, "every node has ended; their last words are in {}", self.output());
-        print_status(format_args!("Stopped; the data stays in {}", self.directory.display()));
+        ensure!(is_any_left, "all nodes have exited; see their logs in {}", self.output());
+        print_status(format_args!("Stopped; data is kept in {}", self.directory.display()));
         Ok(())
     }
 
@@ -171,8 +174,7 @@ impl LocalCluster {
             if !properties.contains(OPTION_REGISTRY) {
                 properties.set(OPTION_REGISTRY, format!("127.0.0.1:{}", free_port()?));
             }
-            let config = NodeConfig::from_properties(&properties)
-                .context("the built-in configuration with the given options")?;
+            let config = NodeConfig::from_properties(&properties).context("invalid --override")?;
             fs::write(home.properties(), file(&properties))
                 .with_context(|| format!("cannot write {}", home.properties().display()))?;
             format_for(env, &config, cluster_id.clone(), Vec::new())?;
@@ -217,7 +219,7 @@ impl LocalCluster {
             for process in &mut *processes {
                 if let Some(status) = process.poll_exit()? {
                     bail!(
-                        "node {} ended ({status}) before the cluster was there:\n{}",
+                        "node {} exited ({status}) before the cluster formed:\n{}",
                         process.ports.id,
                         process.home.last_lines()
                     );
@@ -226,7 +228,7 @@ impl LocalCluster {
             let waited = env.clock.monotonic() - began;
             ensure!(
                 waited < START_TIMEOUT,
-                "the nodes form no cluster within {} s; their logs are {}",
+                "the nodes did not form a cluster within {} s; see their logs in {}",
                 START_TIMEOUT.as_secs(),
                 self.output()
             );
@@ -254,13 +256,13 @@ impl LocalCluster {
         let all = all.join(",");
         if let Some(first) = processes.first().filter(|process| !process.registry.is_empty()) {
             print_status(format_args!(
-                "  schema registry of every node, as http://{}",
+                "  every node serves the Schema Registry, node 1 on http://{}",
                 first.registry
             ));
         }
         print_status(format_args!("\nProduce:  echo hello | keld produce -b {all} greetings"));
-        print_status(format_args!("Look:     keld cluster health -b {all}"));
-        print_status(format_args!("Break:    kill -9 the process of a node, and look again"));
+        print_status(format_args!("Check:    keld cluster health -b {all}"));
+        print_status(format_args!("Failover: kill -9 a node's process, and check again"));
         print_status(format_args!("Or point any Kafka client at {all}. Ctrl-C stops."));
     }
 }
@@ -271,7 +273,7 @@ impl NodeProcess {
         if self.ended.is_some() {
             return Ok(None);
         }
-        self.ended = self.child.try_wait().context("cannot look at a node's process")?;
+        self.ended = self.child.try_wait().context("cannot get the status of a node's process")?;
         Ok(self.ended)
     }
 
@@ -288,7 +290,7 @@ async fn watch(env: &Env, processes: &mut [NodeProcess]) {
         for process in &mut *processes {
             if let Ok(Some(status)) = process.poll_exit() {
                 print_status(format_args!(
-                    "Node {} ended ({status}); start it again by: keld start {}",
+                    "Node {} exited ({status}); restart it with: keld start {}",
                     process.ports.id,
                     process.home.properties().display()
                 ));
@@ -311,7 +313,7 @@ async fn stop_all(env: &Env, processes: &mut [NodeProcess]) {
     {
         if env.clock.monotonic() >= deadline {
             for process in processes.iter_mut().filter(|process| process.ended.is_none()) {
-                tracing::warn!("node {} does not stop and is killed", process.ports.id);
+                tracing::warn!("node {} did not stop in time and is killed", process.ports.id);
                 process.kill();
             }
             return;
@@ -323,7 +325,7 @@ async fn stop_all(env: &Env, processes: &mut [NodeProcess]) {
 fn spawn(home: &NodeDirectory) -> anyhow::Result<Child> {
     let output = File::create(home.output())
         .with_context(|| format!("cannot write {}", home.output().display()))?;
-    Command::new(std::env::current_exe().context("where this program is")?)
+    Command::new(std::env::current_exe().context("cannot locate the keld executable")?)
         .args(["start", "--stop-with-input"])
         .arg(home.properties())
         .stdin(Stdio::piped())
@@ -342,7 +344,8 @@ fn address(ports: &NodePorts) -> Address {
 /// Formats `properties` as a properties file.
 fn file(properties: &Properties) -> String {
     let line = |(name, value): (&str, &str)| format!("{name}={}\n", value.replace('\\', "\\\\"));
-    let mut text = "# Written by `keld dev --nodes`, anew at each start.\n".to_owned();
+    let mut text =
+        "# Generated by `keld dev --nodes`, which overwrites it at each start.\n".to_owned();
     text.extend(properties.iter().map(line));
     text
 }
@@ -364,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn data_of_another_number_of_nodes_is_left_alone() {
+    fn data_of_a_different_cluster_size_is_refused() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let new = |nodes| LocalCluster::new(dir.path().to_owned(), 0, nodes, Vec::new());
         assert!(new(3).is_ok());
@@ -383,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_follow_each_other() {
+    fn ports_are_consecutive() {
         let cluster = LocalCluster::new("/nowhere".into(), 9092, 3, Vec::new()).expect("valid");
         let ports: Vec<u16> = cluster.all_ports.iter().map(|ports| ports.port).collect();
         assert_eq!(ports, [9092, 9093, 9094]);

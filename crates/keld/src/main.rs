@@ -38,7 +38,7 @@ use output::print_result;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const HELP: &str = "\
-Keld: an event streaming platform that speaks Apache Kafka's protocol
+Keld: a Kafka-compatible event streaming platform
 
 Usage: keld <COMMAND>; see keld help <COMMAND>
 
@@ -46,10 +46,10 @@ Run a node:
   dev          run a local broker, or several (--nodes), with no configuration
   start        run a node from its server.properties
   container    run a node from KAFKA_* environment variables
-  storage      format a node's log directories, generate ids
+  storage      format a node's log directories, generate IDs
   demo         run a demo on this machine's log files
 
-Use a cluster, of Keld or of Apache Kafka:
+Work with a Keld or Apache Kafka cluster:
   topic        create, list, describe, alter and delete topics
   produce      produce records from standard input or a file
   consume      consume or search records
@@ -72,7 +72,7 @@ Use a cluster, of Keld or of Apache Kafka:
   completions  print shell completions for bash, zsh or fish
   man          generate man pages
 
-Kafka's scripts, by name or as the first word, take their own flags:
+Kafka's scripts, with Kafka's flags (run as keld SCRIPT, or through a symlink):
   kafka-topics, kafka-console-producer, kafka-console-consumer, kafka-consumer-groups,
   kafka-configs, kafka-get-offsets, kafka-dump-log, kafka-reassign-partitions,
   kafka-leader-election, kafka-metadata-quorum, kafka-features, kafka-cluster, kafka-log-dirs,
@@ -114,7 +114,7 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
     // A lossy conversion could name a different file.
     let text = |word: &OsString| {
         let word = word.clone().into_string();
-        word.map_err(|word| anyhow::anyhow!("argument {} is not UTF-8", word.display()))
+        word.map_err(|word| anyhow::anyhow!("argument {} is not valid UTF-8", word.display()))
     };
     let mut arguments = words.iter().map(text).collect::<anyhow::Result<Vec<String>>>()?;
     let program = arguments.first().map(Path::new).and_then(Path::file_stem);

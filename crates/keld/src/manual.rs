@@ -1,4 +1,4 @@
-//! `keld man FOLDER`: generates man pages.
+//! `keld man DIRECTORY`: generates man pages.
 
 use std::fs;
 use std::path::PathBuf;
@@ -18,8 +18,8 @@ use crate::{daemon, output, start, storage};
 )]
 struct Arguments {
     /// The output directory: `man1` below a directory that `manpath` lists.
-    #[arg(value_name = "FOLDER")]
-    folder: PathBuf,
+    #[arg(value_name = "DIRECTORY")]
+    directory: PathBuf,
 }
 
 /// The command's definition, for completions and man pages.
@@ -29,14 +29,15 @@ pub(crate) fn command() -> clap::Command {
 
 /// Writes the pages for the command tree `whole` and for Kafka's scripts.
 pub(crate) fn run(words: &[String], whole: &clap::Command) -> anyhow::Result<ExitCode> {
-    let folder = Arguments::parse_from(words).folder;
-    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    let directory = Arguments::parse_from(words).directory;
+    fs::create_dir_all(&directory)
+        .with_context(|| format!("cannot create {}", directory.display()))?;
     let pages = pages(whole);
     for page in &pages {
-        let path = folder.join(format!("{}.1", page.name));
+        let path = directory.join(format!("{}.1", page.name));
         fs::write(&path, &page.text).with_context(|| format!("cannot write {}", path.display()))?;
     }
-    output::print_result(format_args!("wrote {} pages to {}\n", pages.len(), folder.display()))?;
+    output::print_result(format_args!("wrote {} pages to {}\n", pages.len(), directory.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -46,6 +47,10 @@ fn pages(whole: &clap::Command) -> Vec<ManualPage> {
     pages.extend(manual_of(&start::command().name("kafka-server-start")));
     pages.extend(manual_of(&daemon::command().name("kafka-server-stop")));
     let storage = storage::HELP;
-    pages.push(manual_of_text("kafka-storage", "Formats a node's directories, draws ids", storage));
+    pages.push(manual_of_text(
+        "kafka-storage",
+        "Formats a node's log directories and generates IDs",
+        storage,
+    ));
     pages
 }

@@ -25,7 +25,7 @@ pub(crate) fn report(state: State) {
         State::Stopping => "STOPPING=1",
     };
     if let Err(error) = send(&socket, line) {
-        tracing::warn!(%error, "the supervisor cannot be told: {line}");
+        tracing::warn!(%error, "cannot send {line} to systemd's NOTIFY_SOCKET");
     }
 }
 
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_in_folders_and_without_one_are_told() {
+    fn notifies_path_and_abstract_sockets() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("notify");
         let name = format!("keld-notify-{}", std::process::id());

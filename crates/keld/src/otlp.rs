@@ -116,9 +116,9 @@ impl Exporter {
             format!("# HELP keld_otlp_{name} {help}\n# TYPE keld_otlp_{name} counter\n{lines}")
         };
         [
-            family("sent", "Requests that the collector of OpenTelemetry took.", |it| &it.sent),
-            family("failed", "Requests that it did not take.", |it| &it.failed),
-            family("dropped", "Metrics and spans that it lacks.", |it| &it.dropped),
+            family("sent", "OTLP export requests that the collector accepted.", |it| &it.sent),
+            family("failed", "OTLP export requests that failed.", |it| &it.failed),
+            family("dropped", "Metric exports and spans that were dropped.", |it| &it.dropped),
         ]
         .concat()
     }
@@ -133,10 +133,10 @@ impl Sender {
     ) -> anyhow::Result<Self> {
         let (own, url, tls) = (env.clone(), signal.url.clone(), settings.tls.clone());
         let made = env.block("certificates", move || Endpoint::new(&own, &url, &tls)).await;
-        let endpoint = made.context("reading certificates failed")?;
+        let endpoint = made.context("cannot load the certificates for the OTLP endpoint")?;
         Ok(Self {
             env: env.clone(),
-            endpoint: endpoint.context("the collector of OpenTelemetry")?,
+            endpoint: endpoint.context("invalid OTLP endpoint")?,
             head: signal.head.clone(),
             timeout: settings.timeout,
             what,
@@ -160,7 +160,7 @@ impl Sender {
         let reason = match self.endpoint.ask(request).await {
             Ok(answer) if (200..300).contains(&answer.status) => {
                 if self.failures.take().is_some() {
-                    tracing::info!("the collector of OpenTelemetry takes {} again", self.what);
+                    tracing::info!("OTLP export of {} recovered", self.what);
                 }
                 counts.sent.fetch_add(1, Ordering::Relaxed);
                 return ExportOutcome::Accepted;
@@ -175,11 +175,7 @@ impl Sender {
         counts.failed.fetch_add(1, Ordering::Relaxed);
         let (may_retry, error) = reason;
         if self.failures.is_none() {
-            tracing::warn!(
-                error,
-                "the collector of OpenTelemetry does not take {}: trying again",
-                self.what
-            );
+            tracing::warn!(error, "OTLP export of {} failed; retrying", self.what);
         }
         let pause = self.failures.get_or_insert_default().failed(Duration::ZERO);
         self.wait(pause).await;

@@ -22,8 +22,7 @@ impl Workers {
     /// call.
     pub(crate) fn metrics(&self, now: Monotonic) -> String {
         let Some(idle) = self.idle(now) else { return String::new() };
-        let help =
-            "Part of the time since the last scrape in which workers had nothing to do, 0 to 1";
+        let help = "Idle ratio of the worker threads since the last scrape, from 0 to 1";
         IDLE_NAMES
             .map(|name| format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {idle}\n"))
             .concat()
@@ -61,27 +60,27 @@ pub(crate) fn process_metrics() -> String {
     };
     let files = fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as f64);
     let metrics = [
-        ("process_cpu_seconds_total", "", "counter", "Processor time", cpu_seconds()),
-        ("process_open_fds", "", "gauge", "Open files and connections", files),
+        ("process_cpu_seconds_total", "", "counter", "User and system CPU time", cpu_seconds()),
+        ("process_open_fds", "", "gauge", "Open file descriptors", files),
         (
             "jvm_memory_used_bytes",
             "{area=\"heap\"}",
             "gauge",
-            "Memory of the process, which has no Java machine",
+            "Resident memory of the process (Keld has no JVM)",
             field("VmRSS:").map(|kib| kib * 1024.0),
         ),
         (
             "kafka_server_kafkaserver_linux_disk_read_bytes",
             "",
             "gauge",
-            "Bytes that the process had read from disks",
+            "Bytes that the process has read from disk",
             field("read_bytes:"),
         ),
         (
             "kafka_server_kafkaserver_linux_disk_write_bytes",
             "",
             "gauge",
-            "Bytes that it had written to them",
+            "Bytes that the process has written to disk",
             field("write_bytes:"),
         ),
         ("jvm_threads_current", "", "gauge", "Threads", field("Threads:")),

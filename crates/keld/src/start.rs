@@ -34,7 +34,7 @@ struct Arguments {
     /// The node's properties file, with Kafka's option names (docs/config.md).
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Replaces one option of the file; may be repeated.
+    /// Override an option of the file (repeatable).
     #[arg(long = "override", value_name = "NAME=VALUE", value_parser = name_and_value)]
     overrides: Vec<(String, String)>,
     /// Allows starting without `listeners`, which accepts unauthenticated clients on every
@@ -53,7 +53,7 @@ struct Arguments {
 fn name_and_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("write it as name=value".to_owned()),
+        _ => Err("expected NAME=VALUE".to_owned()),
     }
 }
 
@@ -67,8 +67,9 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     let long = |word: &String| if word == "-daemon" { "--daemon".to_owned() } else { word.clone() };
     let arguments = Arguments::parse_from(words.iter().map(long));
     let file = || arguments.file.display().to_string();
-    let bytes = fs::read(&arguments.file)
-        .with_context(|| format!("cannot read {}: name a readable server.properties", file()))?;
+    let bytes = fs::read(&arguments.file).with_context(|| {
+        format!("cannot read {}: pass the path of a server.properties file", file())
+    })?;
     let mut properties = Properties::read(bytes).with_context(file)?;
     for (name, value) in &arguments.overrides {
         properties.set(name, value);
@@ -77,9 +78,9 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     let config = NodeConfig::from_properties(&properties).with_context(file)?;
     ensure!(
         arguments.insecure || !config.protection.is_open_unasked,
-        "{}: without `listeners` the node would let in everybody on every interface: set \
-         listeners=PLAINTEXT://127.0.0.1:9092, protect it (docs/security.md), or start it with \
-         --insecure",
+        "{}: `listeners` is not set, so the node would accept unauthenticated clients on every \
+         interface: set listeners=PLAINTEXT://127.0.0.1:9092, configure authentication \
+         (docs/security.md), or pass --insecure",
         file()
     );
     if arguments.daemon {
@@ -169,7 +170,7 @@ async fn serve(
     tokio::select! {
         () = roles::stop(&node, &pipes, &env) => tracing::info!("stopped"),
         () = signals.insisted(&*clock) => {
-            tracing::warn!("asked to stop twice: stopping without a clean shutdown");
+            tracing::warn!("received a second stop signal: stopping without a clean shutdown");
         }
     }
     Ok(())

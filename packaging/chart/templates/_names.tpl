@@ -46,7 +46,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 
 {{- /* How a node is reached from elsewhere; Kubernetes puts its number in. */ -}}
 {{- define "keld.external" -}}
-{{- $host := required "listeners.external.host: say how nodes are reached, {index} is a node's number" .external.host -}}
+{{- $host := required "listeners.external.host: set the host name that clients use; {index} is replaced by the pod's ordinal" .external.host -}}
 {{- $host | replace "{index}" (printf "%s$(POD_INDEX)" .set.prefix) -}}
 {{- if eq .external.type "NodePort" -}}
 :{{ include "keld.prefix" . }}$(POD_INDEX)

@@ -37,7 +37,7 @@ spec:
       port: 9093
 {{- if $external.enabled }}
 {{- if and (eq $external.type "NodePort") (gt (int .Values.brokers) 10) }}
-{{- fail "listeners.external.type: ten brokers have ports of nodes; take LoadBalancer for more" }}
+{{- fail "listeners.external.type: NodePort supports at most ten brokers; use LoadBalancer for more" }}
 {{- end }}
 {{- $sets := list (dict "name" $name "prefix" "" "replicas" (int .Values.nodes)) -}}
 {{- $sets = append $sets (dict "name" (printf "%s-broker" $name) "prefix" "10" "replicas" (int .Values.brokers)) -}}

@@ -222,9 +222,10 @@ fn stand_alone(given: &mut Properties) -> anyhow::Result<()> {
     let copies = given.get("offsets.topic.replication.factor").map(str::trim);
     ensure!(
         !given.contains("zookeeper.connect") || copies == Some("1"),
-        "KAFKA_ZOOKEEPER_CONNECT has no effect: nodes keep the metadata themselves. For a cluster of \
-         several nodes set KAFKA_NODE_ID, KAFKA_PROCESS_ROLES and KAFKA_CONTROLLER_QUORUM_VOTERS; a \
-         single one starts with KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"
+        "KAFKA_ZOOKEEPER_CONNECT is not supported: Keld uses KRaft instead of ZooKeeper. For a \
+         multi-node cluster set KAFKA_NODE_ID, KAFKA_PROCESS_ROLES and \
+         KAFKA_CONTROLLER_QUORUM_VOTERS. For a single node set \
+         KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1"
     );
     let id = given.get("node.id").or(given.get("broker.id")).unwrap_or("1").trim().to_owned();
     if !given.contains("listeners") && !given.contains("advertised.listeners") {

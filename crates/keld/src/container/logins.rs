@@ -86,7 +86,7 @@ pub(super) fn apply(
         } else if variables.get(&format!("{name}_FILE")).is_some() {
             settings.report.warn(name, &format!("is overridden by {name}_FILE"));
         } else if !overridden.is_empty() {
-            let reason = format!("is not used where a login is set: {}", overridden.join(", "));
+            let reason = format!("is overridden by these JAAS options: {}", overridden.join(", "));
             settings.report.warn(name, &reason);
         }
     }
@@ -133,7 +133,8 @@ impl Users {
         let (names, passwords) = (split(&names), split(&passwords));
         ensure!(
             names.len() == passwords.len(),
-            "KAFKA_CLIENT_USERS has {} names and KAFKA_CLIENT_PASSWORDS {} passwords",
+            "KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS must have the same number of entries, \
+             but have {} and {}",
             names.len(),
             passwords.len()
         );
@@ -144,7 +145,7 @@ impl Users {
             match (name, password) {
                 (Some(name), Some(password)) => Ok(Some(User { name, password })),
                 (None, None) => Ok(None),
-                _half => anyhow::bail!("KAFKA_{kind}_USER and KAFKA_{kind}_PASSWORD go together"),
+                _half => anyhow::bail!("set both KAFKA_{kind}_USER and KAFKA_{kind}_PASSWORD"),
             }
         };
         Ok(Self {
@@ -380,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn users_are_let_in_where_a_login_is_asked_for() {
+    fn users_are_added_to_every_sasl_listener() {
         let variables: BTreeMap<String, String> = [
             ("KAFKA_CLIENT_USERS", "anna,bob"),
             ("KAFKA_CLIENT_PASSWORDS", "a\"1;b\\2"),
@@ -398,13 +399,13 @@ mod tests {
         let plain = login(&given, "client.plain");
         assert_eq!(plain.password_of("anna"), Some("a\"1"));
         assert_eq!(plain.password_of("bob"), Some("b\\2"));
-        assert_eq!(plain.credentials(), None, "nobody connects from there");
+        assert_eq!(plain.credentials(), None, "nodes do not connect to this listener");
         assert_eq!(login(&given, "inner.scram-sha-512").credentials(), Some(("node", "n")));
         assert!(!given.contains("listener.name.controller.plain.sasl.jaas.config"));
     }
 
     #[test]
-    fn a_login_file_of_java_is_read() {
+    fn a_jaas_file_configures_the_listeners() {
         fn read(path: &Path) -> io::Result<Vec<u8>> {
             assert_eq!(path, Path::new("/etc/kafka/secrets/jaas.conf"));
             Ok(b"/* it's { old */ // users\nKafkaServer {\n  org.apache.kafka.common.security.plain.PlainLoginModule \

@@ -24,7 +24,7 @@ const LISTENER_OPTIONS: [&str; 7] = [
     "listeners",
 ];
 
-/// Prefixes of security options that cannot affect who is let in: JVM tuning, retry timing, and
+/// Prefixes of security options that cannot affect access control: JVM tuning, retry timing, and
 /// credentials for components that Keld does not have.
 const HARMLESS: [&str; 16] = [
     "confluent.license.",
@@ -158,10 +158,10 @@ fn unused(option: &str, value: &str, config: &NodeConfig) -> Option<Unused> {
     };
     let is_per_mechanism = ["sasl.jaas.config", "connections.max.reauth.ms"].contains(&tail);
     if definition(Scope::Broker, tail).is_none() {
-        return Some(anywhere("is not known: check the names of the listener and the mechanism"));
+        return Some(anywhere("is unknown: check the names of the listener and the mechanism"));
     }
     if mechanism.is_some() && !is_per_mechanism && is_honoured(tail) {
-        return Some(anywhere(&format!("has no effect: write listener.name.{name}.{tail}")));
+        return Some(anywhere(&format!("has no effect: set listener.name.{name}.{tail}")));
     }
     if mechanism.is_none() && tail == "sasl.jaas.config" {
         return Some(anywhere("has no effect without a mechanism after the listener's name"));

@@ -39,7 +39,7 @@ impl Settings {
             Some(_) => {
                 let origin = self.origins.get(option);
                 let origin = origin.map_or("the properties file", |origin| &origin.variable);
-                // A different keystore or password fails visibly. These decide who is let in.
+                // A different keystore or password fails visibly. These control access.
                 let is_fatal = option.ends_with("ssl.client.auth")
                     || option == "ssl.truststore.location"
                     || option == "ssl.truststore.certificates";

@@ -45,12 +45,12 @@ impl Criticality {
         }
     }
 
-    /// The durability that the class's producer waits for, as shown in the demo.
+    /// When the broker acknowledges an event of this class. It matches the classes of pipes.
     pub(crate) const fn durability(self) -> &'static str {
         match self {
-            Self::Critical => "on the disk",
-            Self::Normal => "in memory",
-            Self::Debug => "after 50 ms",
+            Self::Critical => "on disk",
+            Self::Normal => "on disk",
+            Self::Debug => "appended",
         }
     }
 }
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_as_critical_as_the_word_that_decides() {
+    fn the_level_keyword_selects_the_class() {
         for (line, criticality, because, source) in [
             ("web sshd[33]: Failed password", Criticality::Critical, Some("Failed"), "sshd"),
             (

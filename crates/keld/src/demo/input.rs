@@ -36,9 +36,9 @@ impl Source {
 /// Reads the file that the user named. An empty file is an error.
 pub(crate) fn named(path: &Path) -> anyhow::Result<Vec<Source>> {
     let source = read(path, BYTES_MAX)
-        .with_context(|| format!("cannot read {}: name a readable text file", path.display()))?;
+        .with_context(|| format!("cannot read {}: pass a readable text file", path.display()))?;
     if source.lines().next().is_none() {
-        bail!("{} has no lines: name a file with at least one", path.display());
+        bail!("{} has no lines: pass a file that is not empty", path.display());
     }
     Ok(vec![source])
 }
@@ -100,7 +100,7 @@ fn read(path: &Path, bytes_max: u64) -> std::io::Result<Source> {
     }
     let Text { text, guessed_lines } = Text::decode(bytes).map_err(std::io::Error::other)?;
     if text.contains('\0') {
-        return Err(std::io::Error::other("it has bytes that no text has"));
+        return Err(std::io::Error::other("it is a binary file"));
     }
     Ok(Source { path: path.to_owned(), text, cut, guessed: guessed_lines.len() })
 }
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_holds_no_lines() {
+    fn empty_files_are_refused() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("empty");
         for nothing in ["", "\n \n\t\r\n"] {
@@ -167,12 +167,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused() {
+    fn binary_files_are_refused() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let path = dir.path().join("syslog.2.gz");
         for (bytes, reason) in [
             (&b"\x1f\x8b\x08\0\0"[..], "compressed by gzip"),
-            (b"\x7fELF\x02\x01\x01\0\0\0\0\n\0", "bytes that no text has"),
+            (b"\x7fELF\x02\x01\x01\0\0\0\0\n\0", "a binary file"),
         ] {
             fs::write(&path, bytes).expect("write");
             let error = format!("{:#}", named(&path).expect_err("no text"));

@@ -53,7 +53,7 @@ pub(crate) fn producers(client: &Client) -> anyhow::Result<[Producer; 3]> {
     };
     Ok([
         with(RequiredAcks::AllInSync, true, 0)?,
-        with(RequiredAcks::Leader, false, 5)?,
+        with(RequiredAcks::AllInSync, true, 5)?,
         with(RequiredAcks::Leader, false, 50)?,
     ])
 }

@@ -141,7 +141,7 @@ impl Group {
     pub(crate) async fn stop(self) -> anyhow::Result<()> {
         self.stop.cancel();
         for reader in std::iter::once(self.a).chain(self.b) {
-            reader.task.await.context("a consumer's task ended badly")?;
+            reader.task.await.context("a consumer task failed")?;
         }
         Ok(())
     }
@@ -187,7 +187,7 @@ pub(crate) async fn reread(
         .collect();
     let mut total = 0;
     for (partition, end) in admin.list_offsets(&ends, Default::default()).await? {
-        let end = end.with_context(|| format!("the end of {partition}"))?;
+        let end = end.with_context(|| format!("cannot get the end offset of {partition}"))?;
         total += u64::try_from(end.offset.get()).unwrap_or(0);
     }
     let config = ConsumerConfig {
@@ -206,7 +206,7 @@ pub(crate) async fn reread(
             deadline = clock.monotonic() + timeout;
         } else if clock.monotonic() > deadline {
             bail!(
-                "read {} of {total} events, and no more in {} s",
+                "consumed {} of {total} events, then none for {} s",
                 tally.read_again_events(),
                 timeout.as_secs()
             );

@@ -22,7 +22,7 @@ const REFRESH: Duration = Duration::from_millis(100);
 const BAR_WIDTH: usize = 24;
 
 /// The demo's steps, in order.
-const STEPS: [&str; 4] = ["two consumers", "kill one", "restart the node", "read it all again"];
+const STEPS: [&str; 4] = ["two consumers", "kill one", "restart the node", "consume again"];
 
 /// The durations shown in the summary.
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +94,7 @@ impl Screen {
         let lines: u64 = sources.iter().map(|source| source.lines().count() as u64).sum();
         let from = match sources {
             [one] => one.path.display().to_string(),
-            several => format!("{} files below /var/log", several.len()),
+            several => format!("{} files in /var/log", several.len()),
         };
         self.update(|view| view.source = format!("{} lines of {from}", HumanCount(lines)));
         if self.is_live() {
@@ -111,17 +111,17 @@ impl Screen {
             if source.guessed > 0 {
                 let guessed = source.guessed;
                 print_status(format_args!(
-                    "    {guessed} of them not in UTF-8, read as Windows-1252"
+                    "    lines that are not UTF-8, read as Windows-1252: {guessed}"
                 ));
             }
             if source.cut {
-                print_status("    the rest of it is left out");
+                print_status("    the rest of the file is skipped");
             }
         }
         if sources.len() > 8 {
-            print_status(format_args!("  and {} more files", sources.len() - 8));
+            print_status(format_args!("  and {} more", sources.len() - 8));
         }
-        print_status("Where a line goes is decided by a word in it:");
+        print_status("A keyword in each line selects its topic:");
         for level in Criticality::ALL {
             print_status(format_args!("  {:<16} {}", level.topic(), level.words()));
         }
@@ -153,28 +153,28 @@ impl Screen {
         let columns = terminal_size::terminal_size_of(std::io::stdout()).map(|(width, _)| width.0);
         print_status(format_args!("\n{}", table(&rows, columns)));
         print_status(format_args!(
-            "Started in {} ms; the other consumer took over within {:.1} s (its session\n\
-             may be silent for 1 s); restarted in {} ms; {} events came twice by the\n\
-             take-over, none was lost. All of it took {:.1} s.",
+            "Startup: {} ms. Rebalance: {:.1} s, with a session timeout of 1 s.\n\
+             Restart: {} ms. Events redelivered after the rebalance: {}.\n\
+             Total time: {:.1} s.",
             report.ready.as_millis(),
             report.rebalanced.as_secs_f64(),
             report.restarted.as_millis(),
             HumanCount(tally.redelivered.load(Ordering::SeqCst)),
             report.took.as_secs_f64(),
         ));
-        let is_whole = rows.iter().all(|(_, counts)| is_equal(counts));
-        if !is_whole {
+        let is_complete = rows.iter().all(|(_, counts)| is_equal(counts));
+        if !is_complete {
             print_status(
-                "Something was lost or changed. This is a bug: please report it with this output.",
+                "Events were lost or changed. This is a bug: please report it with this output.",
             );
         }
-        is_whole
+        is_complete
     }
 }
 
 /// Renders one frame.
 fn frame(view: &ViewText, tally: &Tally) -> Vec<String> {
-    let mut lines = vec![format!("Keld demo: {} become events", view.source), String::new()];
+    let mut lines = vec![format!("Keld demo: streaming {}", view.source), String::new()];
     let steps = STEPS.iter().enumerate().map(|(at, name)| match at + 1 == view.step {
         true => format!("[{} {name}]", at + 1),
         false => format!(" {} {name} ", at + 1),
@@ -182,7 +182,7 @@ fn frame(view: &ViewText, tally: &Tally) -> Vec<String> {
     lines.push(steps.collect::<Vec<_>>().join(" "));
     lines.push(format!("   {}", view.latest));
     lines.push(String::new());
-    let heads = ["topic", "for lines with the word", "safe", "written", "read"];
+    let heads = ["topic", "keywords", "acked when", "produced", "consumed"];
     let [topic, words, safe, written, read] = heads;
     lines.push(format!("{topic:<16} {words:<25} {safe:<14} {written:>10} {read:>10}"));
     for level in Criticality::ALL {
@@ -201,16 +201,16 @@ fn frame(view: &ViewText, tally: &Tally) -> Vec<String> {
         tally.members.iter().map(|member| member.partitions.load(Ordering::SeqCst)).sum();
     for (name, member) in ["A", "B"].into_iter().zip(&tally.members) {
         let partitions = member.partitions.load(Ordering::SeqCst);
-        let read = HumanCount(member.read.load(Ordering::SeqCst));
+        let read = HumanCount(member.read.load(Ordering::SeqCst)).to_string();
         let state = match member.is_gone.load(Ordering::SeqCst) {
             true => "killed".to_owned(),
             false => format!("{partitions} partitions"),
         };
         let bar = column(&bar(partitions as u64, all as u64, BAR_WIDTH), BAR_WIDTH);
-        lines.push(format!("consumer {name}  {bar}  {state:<14} {read:>11} events"));
+        lines.push(format!("consumer {name}  {bar}  {state:<14} {read:>11} consumed"));
     }
     lines.push(String::new());
-    lines.push("as they are read, with the word that decides".to_owned());
+    lines.push("latest events, with consumer, class and keyword".to_owned());
     for RecentEvent { level, member, because, text } in tally.latest() {
         let name = if member == 0 { "A" } else { "B" };
         let because = if because.is_empty() { "-".to_owned() } else { because };
@@ -233,12 +233,12 @@ fn table(rows: &[(Criticality, Row)], columns: Option<u16>) -> Table {
         table.set_content_arrangement(ContentArrangement::Dynamic).set_width(columns);
     }
     table.set_header([
-        "topic,\nits events safe",
-        "events in",
-        "out\n(group)",
-        "out (after\nrestart)",
+        "topic,\nacked when",
+        "produced",
+        "consumed\n(group)",
+        "after\nrestart",
         "bytes",
-        "in =\nout",
+        "same",
     ]);
     for (level, counts) in rows {
         let [written, group, again] = counts;
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_picture_tells_what_happens_in_24_lines() {
+    fn the_live_view_fits_24_lines() {
         let tally = Tally::default();
         let events = [
             (Criticality::Normal, "", "2026-06-24 12:00:00 status installed libc6:amd64 2.41"),
@@ -323,6 +323,6 @@ mod tests {
         let frame = frame(&view, &tally);
         assert!(frame.len() < HEIGHT, "{}", frame.len());
         assert!(frame.iter().all(|line| line.chars().count() <= WIDTH));
-        assert_eq!(format!("{}\n", frame.join("\n")), include_str!("screens/demo.txt"));
+        expect_test::expect_file!["screens/demo.txt"].assert_eq(&(frame.join("\n") + "\n"));
     }
 }

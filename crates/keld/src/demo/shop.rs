@@ -56,18 +56,18 @@ pub(super) async fn run_demo(
     if !painter.is_live() {
         let seconds = open.as_secs();
         print_status(format_args!(
-            "The shop is open for {seconds} s, and a minute of it takes one."
+            "The shop is open for {seconds} s; one second simulates one minute."
         ));
     }
     let began = env.clock.monotonic();
     let mut due = began;
-    let mut is_asked = false;
-    while due < began + open && !is_asked {
+    let mut is_stopped = false;
+    while due < began + open && !is_stopped {
         shop.tick().await?;
         due += TICK;
         let seconds = (env.clock.monotonic() - began).as_secs_f64();
         painter.draw(&shop.frame(&local.address().to_string(), seconds).lines());
-        is_asked = shop.read_until(env, due, stop).await?;
+        is_stopped = shop.read_until(env, due, stop).await?;
     }
     shop.read_rest(env).await?;
     let seconds = (env.clock.monotonic() - began).as_secs_f64();
@@ -77,8 +77,8 @@ pub(super) async fn run_demo(
     } else {
         print_status(frame.join("\n"));
     }
-    let is_whole = shop.check();
-    Ok(Some((node, is_whole)))
+    let is_complete = shop.check();
+    Ok(Some((node, is_complete)))
 }
 
 struct Shop {
@@ -174,7 +174,7 @@ impl Shop {
             if !records.is_empty() {
                 deadline = now + STALL_TIMEOUT;
             }
-            ensure!(now < deadline, "no more events come, and {all} were sent");
+            ensure!(now < deadline, "timed out before all {all} events were consumed");
             records.iter().for_each(|record| self.statistics.take(record));
         }
         Ok(())
@@ -192,19 +192,17 @@ impl Shop {
     /// Prints and returns whether the consumer's totals match the simulation's.
     fn check(&self) -> bool {
         let (orders, cents) = self.statistics.orders();
-        let is_whole = orders == self.sent[0] && cents == self.cents;
-        let books = frame::money(self.cents);
-        print_status(match is_whole {
-            true => format!(
-                "\nEvery order was counted: {orders} for {books}, as in the site's own books."
-            ),
+        let is_complete = orders == self.sent[0] && cents == self.cents;
+        let revenue = frame::money(self.cents);
+        print_status(match is_complete {
+            true => format!("\nEvery order was counted (orders: {orders}, revenue: {revenue})."),
             false => format!(
-                "\n{} orders for {books} were taken, and {orders} for {} counted.\n\
+                "\nOrders produced: {} ({revenue}). Orders counted: {orders} ({}).\n\
                  This is a bug: please report it with this output.",
                 self.sent[0],
                 frame::money(cents)
             ),
         });
-        is_whole
+        is_complete
     }
 }

@@ -62,8 +62,8 @@ impl Settings {
             if config.endpoint.is_none() && any("PROTOCOL").as_deref() == Some("grpc") {
                 tracing::warn!(
                     url,
-                    "OTEL_EXPORTER_OTLP_PROTOCOL is grpc, which is not spoken here, so nothing is sent: set \
-                    keld.otlp.endpoint to the collector's port for HTTP, usually 4318"
+                    "OTEL_EXPORTER_OTLP_PROTOCOL=grpc is not supported, so nothing is exported: \
+                     set keld.otlp.endpoint to the collector's HTTP port, usually 4318"
                 );
                 return Ok(None);
             }
@@ -80,7 +80,8 @@ impl Settings {
                         .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
                 ensure!(
                     is_name && !value.contains(|letter: char| letter.is_control()),
-                    "keld.otlp.headers, or OTEL_EXPORTER_OTLP_HEADERS: write name=value, comma separated"
+                    "invalid keld.otlp.headers or OTEL_EXPORTER_OTLP_HEADERS: expected \
+                     comma-separated name=value pairs"
                 );
                 head.push_str(&format!("{name}: {value}\r\n"));
             }
@@ -191,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_cannot_begin_others() {
+    fn header_injection_is_rejected() {
         let config = |text: &str| OtlpConfig {
             endpoint: Some("http://a".to_owned()),
             headers: Some(text.into()),

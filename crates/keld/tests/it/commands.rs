@@ -38,7 +38,7 @@ fn produce(dev: &Dev, topic: &str, records: usize) {
         .expect("keld produce starts");
     let lines: String = (0..records).map(|number| format!("{number}\n")).collect();
     child.stdin.take().expect("its input").write_all(lines.as_bytes()).expect("written");
-    assert!(child.wait().expect("its end").success());
+    assert!(child.wait().expect("exit status").success());
 }
 
 fn signal(child: &Child, signal: Signal) {
@@ -54,7 +54,7 @@ fn lag(dev: &Dev, group: &str) -> (Option<i64>, Option<i64>) {
 }
 
 #[test]
-fn what_was_not_written_is_an_error_and_not_committed() {
+fn a_failed_write_to_stdout_is_an_error_and_commits_nothing() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create t");
@@ -66,27 +66,30 @@ fn what_was_not_written_is_an_error_and_not_committed() {
     for (group, line) in [("verb", "consume -t t -o beginning -e -g verb"), ("script", &script)] {
         let full = || OpenOptions::new().write(true).open("/dev/full").expect("a full disk");
         let output = at(&dev, line).stdout(full()).output().expect("keld runs");
-        let told = text(&output.stderr);
-        assert!(!output.status.success() && told.contains("No space left on device"), "{told}");
+        let message = text(&output.stderr);
+        assert!(
+            !output.status.success() && message.contains("No space left on device"),
+            "{message}"
+        );
         assert_eq!(lag(&dev, group), (Some(0), Some(2_000)), "{line}");
 
         let mut child =
             at(&dev, line).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("starts");
         drop(child.stdout.take());
-        assert!(!child.wait().expect("its end").success(), "its reader is gone");
+        assert!(!child.wait().expect("exit status").success(), "stdout is closed");
         assert_eq!(lag(&dev, group), (Some(0), Some(2_000)), "{line}");
     }
     for line in ["topic list", "consume -t t -o beginning -e", "help", "--version"] {
         let full = OpenOptions::new().write(true).open("/dev/full").expect("a full disk");
         let output = at(&dev, line).stdout(full).output().expect("keld runs");
-        let told = text(&output.stderr);
-        assert!(!output.status.success() && told.contains("No space left"), "{line}: {told}");
+        let message = text(&output.stderr);
+        assert!(!output.status.success() && message.contains("No space left"), "{line}: {message}");
     }
     dev.stop();
 }
 
 #[test]
-fn a_consumer_that_is_asked_to_end_commits_and_leaves() {
+fn a_consumer_commits_and_leaves_its_group_on_a_signal() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create t");
@@ -97,7 +100,7 @@ fn a_consumer_that_is_asked_to_end_commits_and_leaves() {
         dev.address
     );
     let verb = "consume -t t -o beginning -g verb -X auto.commit.interval.ms=600000";
-    for (group, line, wish) in [
+    for (group, line, stop_signal) in [
         ("verb", verb, Signal::TERM),
         ("verb", verb, Signal::INT),
         ("script", &*script, Signal::TERM),
@@ -113,8 +116,8 @@ fn a_consumer_that_is_asked_to_end_commits_and_leaves() {
             let (committed, waiting) = lag(&dev, group);
             assert!(committed.is_none() && waiting >= Some(4), "{waiting:?}");
         }
-        signal(&child, wish);
-        assert!(child.wait().expect("its end").success(), "{line}");
+        signal(&child, stop_signal);
+        assert!(child.wait().expect("exit status").success(), "{line}");
         assert_eq!(lag(&dev, group).1, Some(0), "{line}");
         assert_eq!(ok(&dev, &format!("group members {group} --json")), "[]\n");
     }
@@ -122,7 +125,7 @@ fn a_consumer_that_is_asked_to_end_commits_and_leaves() {
 }
 
 #[test]
-fn a_producer_that_is_asked_to_end_writes_what_it_has_read() {
+fn a_producer_flushes_its_records_on_a_signal() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     ok(&dev, "topic create t");
@@ -132,29 +135,29 @@ fn a_producer_that_is_asked_to_end_writes_what_it_has_read() {
     // More than the pipe buffer holds, so the command has read some of it when the write returns.
     input.write_all("0123456789abcde\n".repeat(20_000).as_bytes()).expect("written");
     signal(&child, Signal::TERM);
-    assert!(child.wait().expect("its end").success());
+    assert!(child.wait().expect("exit status").success());
     assert!(ok(&dev, "consume -t t -o beginning -e").lines().count() > 10_000);
     dev.stop();
 }
 
 #[test]
-fn no_broker_is_told_while_it_is_tried_on() {
+fn an_unreachable_broker_is_reported_while_retrying() {
     let mut child = Command::new(KELD)
         .args(["topic", "list", "-b", &format!("127.0.0.1:{}", free_port())])
         .stderr(Stdio::piped())
         .spawn()
         .expect("keld topic starts");
-    let mut told = String::new();
+    let mut message = String::new();
     let mut err = BufReader::new(child.stderr.take().expect("its errors"));
-    err.read_line(&mut told).expect("a line");
-    assert!(told.starts_with("note: ") && told.contains("still trying"), "{told}");
-    assert!(child.try_wait().expect("its state").is_none(), "it tries on");
+    err.read_line(&mut message).expect("a line");
+    assert!(message.starts_with("note: ") && message.contains("still trying"), "{message}");
+    assert!(child.try_wait().expect("its state").is_none(), "it keeps retrying");
     child.kill().expect("killed");
-    child.wait().expect("its end");
+    child.wait().expect("exit status");
 }
 
 #[test]
-fn the_versions_of_a_broker_are_told() {
+fn api_versions_and_features_are_listed() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(dir.path());
     let script = |line: &str| {
@@ -175,16 +178,16 @@ fn the_versions_of_a_broker_are_told() {
 }
 
 /// Writes a node's configuration and formats its data directory.
-fn formatted(folder: &Path) -> (String, String) {
+fn formatted(directory: &Path) -> (String, String) {
     let (port, controller) = (free_port(), free_port());
-    let file = folder.join("server.properties").display().to_string();
+    let file = directory.join("server.properties").display().to_string();
     let lines = [
         "process.roles=broker,controller".to_owned(),
         "node.id=1".to_owned(),
         format!("listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}"),
         "controller.listener.names=CONTROLLER".to_owned(),
         format!("controller.quorum.voters=1@127.0.0.1:{controller}"),
-        format!("log.dirs={}", folder.join("data").display()),
+        format!("log.dirs={}", directory.join("data").display()),
         "keld.http.listeners=".to_owned(),
     ];
     fs::write(&file, lines.join("\n")).expect("written");
@@ -206,14 +209,14 @@ fn two_signals_at_once_are_one_clean_stop() {
     assert!(keld(&["topic", "create", "t", "-b", &address]).status.success());
     signal(&node, Signal::TERM);
     signal(&node, Signal::INT);
-    assert!(node.wait().expect("its end").success());
+    assert!(node.wait().expect("exit status").success());
     assert!(dir.path().join("data/.kafka_cleanshutdown").exists());
 }
 
 /// Kills a process that is not a child on drop, even if the test fails.
-struct Ending(OwnedFd);
+struct KillOnDrop(OwnedFd);
 
-impl Drop for Ending {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // If the test passed, the process has already exited.
         pidfd_send_signal(&self.0, Signal::KILL).ok();
@@ -221,7 +224,7 @@ impl Drop for Ending {
 }
 
 #[test]
-fn a_node_in_the_background_outlives_its_command() {
+fn a_daemon_node_outlives_its_start_command() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let (file, address) = formatted(dir.path());
     let script = |name: &str, arguments: &[&str]| {
@@ -233,12 +236,12 @@ fn a_node_in_the_background_outlives_its_command() {
         command.args(arguments).env("LOG_DIR", dir.path().join("logs")).output().expect("runs")
     };
     let started = script("kafka-server-start.sh", &["-daemon", &file]);
-    let told = text(&started.stdout);
-    assert!(started.status.success(), "{told}{}", text(&started.stderr));
-    let words: Vec<&str> = told.split([' ', ';']).collect();
-    let ["node", "1", "is", "process", id, ..] = words[..] else { panic!("{told}") };
+    let message = text(&started.stdout);
+    assert!(started.status.success(), "{message}{}", text(&started.stderr));
+    let words: Vec<&str> = message.split([' ', ';']).collect();
+    let ["node", "1", "is", "process", id, ..] = words[..] else { panic!("{message}") };
     let id = Pid::from_raw(id.parse().expect("a number")).expect("an id");
-    let process = Ending(pidfd_open(id, PidfdFlags::empty()).expect("it runs"));
+    let process = KillOnDrop(pidfd_open(id, PidfdFlags::empty()).expect("it runs"));
     // Waits for the node.
     assert!(keld(&["topic", "create", "t", "-b", &address]).status.success());
     let output = fs::read_to_string(dir.path().join("logs/kafkaServer.out")).expect("its output");
@@ -246,7 +249,7 @@ fn a_node_in_the_background_outlives_its_command() {
 
     assert!(!script("kafka-server-stop.sh", &["--node-id=2"]).status.success());
     assert!(script("kafka-server-stop.sh", &["--node-id=1"]).status.success());
-    poll(&mut [PollFd::new(&process.0, PollFlags::IN)], None).expect("its end");
+    poll(&mut [PollFd::new(&process.0, PollFlags::IN)], None).expect("exit status");
     assert!(dir.path().join("data/.kafka_cleanshutdown").exists());
     let again = script("kafka-server-stop.sh", &[]);
     assert_eq!(text(&again.stdout), "No kafka server to stop\n");

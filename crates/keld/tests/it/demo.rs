@@ -11,8 +11,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::{KELD, keld, text};
 
 /// Writes a log file with a level on each line, and some blank lines.
-fn log(folder: &Path) -> String {
-    let file = folder.join("service.log");
+fn log(directory: &Path) -> String {
+    let file = directory.join("service.log");
     let mut lines = String::new();
     for number in 0..600 {
         let level = ["INFO", "ERROR", "DEBUG"][number % 3];
@@ -40,44 +40,44 @@ fn the_demo_loses_nothing() {
 }
 
 #[test]
-fn the_demo_refuses_what_it_cannot_read() {
+fn the_demo_refuses_missing_and_binary_files() {
     let output = keld(&["demo", "/nowhere/at-all.log"]);
     assert!(!output.status.success());
     assert!(text(&output.stderr).contains("cannot read /nowhere/at-all.log"));
     let output = keld(&["demo", KELD]);
     assert!(!output.status.success());
-    assert!(text(&output.stderr).contains("bytes that no text has"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("a binary file"), "{}", text(&output.stderr));
 }
 
-/// Starts a demo with its temporary directory in `folder`, and sends Ctrl-C once it prints `said`.
-fn interrupted(folder: &Path, arguments: &[&str], said: &str) -> (bool, String, String) {
+/// Starts a demo with its temporary directory in `directory`, and sends Ctrl-C once it prints `marker`.
+fn interrupted(directory: &Path, arguments: &[&str], marker: &str) -> (bool, String, String) {
     let mut command = Command::new(KELD);
-    command.arg("demo").args(arguments).env("TMPDIR", folder);
+    command.arg("demo").args(arguments).env("TMPDIR", directory);
     let mut child =
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the demo starts");
-    let mut out = BufReader::new(child.stdout.take().expect("its output"));
+    let mut out = BufReader::new(child.stdout.take().expect("stdout"));
     let mut shown = String::new();
-    while !shown.contains(said) {
+    while !shown.contains(marker) {
         assert!(out.read_line(&mut shown).expect("a line") > 0, "it ended: {shown}");
     }
     let id = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("an id");
     kill_process(id, Signal::INT).expect("the signal is sent");
     out.read_to_string(&mut shown).expect("the rest of it");
-    let ended = child.wait_with_output().expect("its end");
+    let ended = child.wait_with_output().expect("exit status");
     (ended.status.success(), shown, text(&ended.stderr))
 }
 
 #[test]
-fn nothing_is_left_of_a_demo_that_is_interrupted() {
+fn an_interrupted_demo_removes_its_data() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let temporary = dir.path().join("tmp");
     fs::create_dir(&temporary).expect("made");
-    let (is_done, _, told) = interrupted(&temporary, &[&log(dir.path())], "two consumers");
-    assert!(!is_done && told.contains("nothing is left of it"), "{told}");
+    let (is_done, _, stderr) = interrupted(&temporary, &[&log(dir.path())], "two consumers");
+    assert!(!is_done && stderr.contains("the demo was interrupted"), "{stderr}");
     let shop = ["--shop", "--seconds", "600"];
-    let (is_done, shown, told) = interrupted(&temporary, &shop, "The shop is open");
-    assert!(is_done, "{shown}\n{told}");
+    let (is_done, shown, stderr) = interrupted(&temporary, &shop, "The shop is open");
+    assert!(is_done, "{shown}\n{stderr}");
     assert!(shown.contains("Every order was counted"), "{shown}");
-    assert!(shown.contains("revenue a minute") && fits(&shown), "{shown}");
-    assert_eq!(fs::read_dir(&temporary).expect("the folder").count(), 0);
+    assert!(shown.contains("revenue per minute") && fits(&shown), "{shown}");
+    assert_eq!(fs::read_dir(&temporary).expect("the directory").count(), 0);
 }

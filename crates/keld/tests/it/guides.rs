@@ -1,7 +1,7 @@
 //! Runs the shell blocks of the quick start and the secure-cluster recipe, changing only the ports,
 //! and checks that they print the output that the pages show.
 
-use crate::operations::typed;
+use crate::operations::run_script;
 use crate::{Dev, free_port};
 
 const QUICK_START: &str = include_str!("../../../../docs/get-started/quick-start.md");
@@ -34,7 +34,7 @@ fn examples(page: &str) -> Vec<Example<'_>> {
 fn run(setup: &str, examples: &[Example<'_>]) {
     let end = format!("\necho '{SEPARATOR}'\n");
     let scripts: String = examples.iter().flat_map(|example| [example.script, &end]).collect();
-    let printed = typed(&format!("exec 2>&1\nset -euo pipefail\n{setup}\n{scripts}"));
+    let printed = run_script(&format!("exec 2>&1\nset -euo pipefail\n{setup}\n{scripts}"));
     assert_eq!(printed.matches(SEPARATOR).count(), examples.len(), "{printed}");
     for (Example { script, output }, printed) in examples.iter().zip(printed.split(SEPARATOR)) {
         for line in output.lines() {

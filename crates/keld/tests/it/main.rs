@@ -1,4 +1,4 @@
-//! The binary as a person uses it: the demo, the development broker, the tools beside it.
+//! Integration tests of the `keld` binary: the demo, the development broker and the CLI.
 
 mod applying;
 mod commands;
@@ -42,7 +42,7 @@ pub(crate) fn free_port() -> u16 {
     keld_env::os::free_port().expect("a free port")
 }
 
-/// A development broker; stopped by its id when dropped.
+/// A `keld dev` process, killed on drop.
 struct Dev {
     child: Child,
     address: String,
@@ -50,7 +50,7 @@ struct Dev {
     out: BufReader<std::process::ChildStdout>,
 }
 
-/// With them rights count, and whoever comes from this machine has all of them.
+/// Options that enable the authorizer, with unauthenticated clients as super users.
 pub(crate) const WITH_RIGHTS: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:ANONYMOUS",
@@ -61,7 +61,7 @@ impl Dev {
         Self::start_with(data, &[])
     }
 
-    /// With options of its own.
+    /// Starts the broker with `options` as overrides.
     fn start_with(data: &Path, options: &[&str]) -> Self {
         let (port, http) = (free_port(), free_port());
         let mut child = Command::new(KELD)
@@ -72,7 +72,7 @@ impl Dev {
             .stdout(Stdio::piped())
             .spawn()
             .expect("keld dev starts");
-        let mut out = BufReader::new(child.stdout.take().expect("its output"));
+        let mut out = BufReader::new(child.stdout.take().expect("stdout"));
         let mut line = String::new();
         out.read_line(&mut line).expect("a line");
         assert!(line.starts_with("Keld is ready on "), "{line}");
@@ -83,7 +83,7 @@ impl Dev {
         self.get_with(path, "")
     }
 
-    /// The status and the body.
+    /// Sends a GET request, and returns the HTTP status and the body.
     fn answer(&self, path: &str) -> (u16, String) {
         let answer = self.get(path);
         let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
@@ -91,7 +91,7 @@ impl Dev {
         (status.expect("a status"), body.to_owned())
     }
 
-    /// With more header lines, each with its end.
+    /// Sends a GET request with extra `headers`, each terminated by CRLF.
     fn get_with(&self, path: &str, headers: &str) -> String {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.http)).expect("connect");
         write!(stream, "GET {path} HTTP/1.1\r\nHost: keld\r\n{headers}Connection: close\r\n\r\n")
@@ -105,15 +105,15 @@ impl Dev {
         let id = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("an id");
         kill_process(id, Signal::TERM).expect("the signal is sent");
         let mut rest = String::new();
-        self.out.read_to_string(&mut rest).expect("the rest of its output");
-        assert!(self.child.wait().expect("its end").success());
+        self.out.read_to_string(&mut rest).expect("the rest of stdout");
+        assert!(self.child.wait().expect("exit status").success());
         rest
     }
 }
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // Ended already, after `stop`; then there is nothing to do.
+        // Both calls fail harmlessly after `stop`.
         self.child.kill().ok();
         self.child.wait().ok();
     }
@@ -128,8 +128,8 @@ fn the_development_broker_serves_clients_and_keeps_its_data() {
         .stdin(Stdio::piped())
         .spawn()
         .expect("keld produce starts");
-    produce.stdin.take().expect("its input").write_all(b"hello\nagain\n").expect("written");
-    assert!(produce.wait().expect("its end").success());
+    produce.stdin.take().expect("stdin").write_all(b"hello\nagain\n").expect("written");
+    assert!(produce.wait().expect("exit status").success());
     assert_eq!(dev.answer("/health/live"), (200, "live\n".to_owned()));
     assert_eq!(dev.answer("/health/ready"), (200, "ready\n".to_owned()));
     let metrics = dev.get("/metrics");
@@ -158,7 +158,7 @@ fn the_development_broker_serves_clients_and_keeps_its_data() {
 }
 
 #[test]
-fn a_link_named_like_a_script_is_that_script() {
+fn a_symlink_named_after_a_script_runs_that_script() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let dev = Dev::start(&dir.path().join("data"));
     let link = dir.path().join("kafka-topics.sh");
@@ -178,7 +178,7 @@ fn a_link_named_like_a_script_is_that_script() {
 }
 
 #[test]
-fn misspelt_commands_and_flags_are_told_the_nearest() {
+fn misspelt_commands_and_flags_get_a_suggestion() {
     let command = keld(&["topci"]);
     assert!(!command.status.success());
     assert!(text(&command.stderr).contains("did you mean `topic`?"), "{}", text(&command.stderr));

@@ -11,7 +11,7 @@ use crate::{KELD, free_port, text};
 const RETRY_TIMEOUT_SECONDS: u32 = 120;
 
 /// Health checks after which the cluster must be healthy.
-const LOOKS_MAX: usize = 300;
+const HEALTH_CHECKS_MAX: usize = 300;
 
 /// The first fenced block below a heading of a page.
 fn block(page: &str, heading: &str) -> String {
@@ -28,9 +28,9 @@ fn free_base() -> u16 {
 }
 
 /// Runs a script in a temporary directory, and returns its standard output.
-pub(crate) fn typed(script: &str) -> String {
+pub(crate) fn run_script(script: &str) -> String {
     let dir = tempfile::tempdir().expect("temporary directory");
-    let bin = Path::new(KELD).parent().expect("a folder");
+    let bin = Path::new(KELD).parent().expect("a directory");
     let path = std::env::join_paths(
         std::iter::once(bin.to_owned())
             .chain(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())),
@@ -51,7 +51,7 @@ pub(crate) fn typed(script: &str) -> String {
 }
 
 #[test]
-fn three_nodes_by_hand_are_a_cluster() {
+fn three_manually_started_nodes_form_a_cluster() {
     let block = block("running.md", "## Start three nodes manually\n");
     assert_eq!(block.lines().count(), 10, "the document promises ten lines");
     let (clients, controllers) = (free_base(), free_base());
@@ -62,13 +62,13 @@ fn three_nodes_by_hand_are_a_cluster() {
         assert!(block.contains(written), "no {written} to replace");
         block.replace(written, wanted)
     });
-    // The topic may be there before the last broker is: then that one joins the ISR later.
+    // If the topic is created before the last broker starts, that broker joins the ISR later.
     let script = format!(
         "set -eu\ntrap 'kill $(jobs -p); wait' EXIT\n{block}\n\
-         for look in $(seq {LOOKS_MAX}); do keld cluster health -b {port} >health && break; done\n\
+         for attempt in $(seq {HEALTH_CHECKS_MAX}); do keld cluster health -b {port} >health && break; done\n\
          cat health\nkeld topic describe orders -b {port} --json\n"
     );
-    let out = typed(&script);
+    let out = run_script(&script);
     assert!(out.contains("created topic orders"), "{out}");
     assert!(out.contains("is healthy\n3 brokers, 1 topic"), "{out}");
     assert!(out.contains("3 quorum voters"), "{out}");
@@ -88,7 +88,7 @@ fn a_disk_that_is_added_gets_new_replicas() {
          sed 's/:9092/:{port}/; s/:9093/:{controller}/' '{}' >server.properties\n\
          echo keld.http.listeners= >>server.properties\n\
          start() {{ keld start server.properties >&2 &\n\
-           for look in $(seq {LOOKS_MAX}); do keld cluster health >&2 && break; done; }}\n\
+           for attempt in $(seq {HEALTH_CHECKS_MAX}); do keld cluster health >&2 && break; done; }}\n\
          keld storage format -t {CLUSTER} -c server.properties >&2\n\
          start; keld produce old <<<kept >&2; kill $!; wait\n\
          sed -i 's/^log.dirs=data$/log.dirs=data,more/' server.properties\n\
@@ -97,5 +97,5 @@ fn a_disk_that_is_added_gets_new_replicas() {
          keld consume old -o beginning -e; keld consume new -o beginning -e; echo */old-0 */new-0\n",
         sample.display()
     );
-    assert_eq!(typed(&script), "kept\nadded\ndata/old-0 more/new-0\n");
+    assert_eq!(run_script(&script), "kept\nadded\ndata/old-0 more/new-0\n");
 }

@@ -1,13 +1,13 @@
-//! The tasks of `docs/cli.md`, each a line of shell, done one after the other on any cluster.
+//! Runs the one-line tasks of `docs/cli.md` in order, against any cluster.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The variable by which `keld cluster health` is asked to be content with any disk: how full that of this
-/// machine is says nothing about Keld.
+/// The variable that sets the free-space threshold of `keld cluster health`. Tests set it to 0, so
+/// that a nearly full disk on the test machine does not fail them.
 pub(crate) const FREE_MIN: &str = "KELD_FREE_MIN";
 
-/// A part of what a task must print, by its name; the others must just succeed.
+/// Text that a task's output must contain, by task name. Other tasks only have to succeed.
 const PRINTED: [(&str, &str); 10] = [
     ("Consume a whole topic", "\n100\n"),
     ("Consume the last ten records", "91\n"),
@@ -21,16 +21,16 @@ const PRINTED: [(&str, &str); 10] = [
     ("Delete topics", "deleted topic copy\n"),
 ];
 
-/// The folder of the binary, before all others.
+/// `PATH` with the binary's directory first.
 fn search_path(binary: &Path) -> std::ffi::OsString {
-    let bin = binary.parent().map(PathBuf::from).expect("a folder");
+    let bin = binary.parent().map(PathBuf::from).expect("a directory");
     let others = std::env::var_os("PATH").unwrap_or_default();
     std::env::join_paths(std::iter::once(bin).chain(std::env::split_paths(&others)))
         .expect("a path")
 }
 
-/// Does them in `folder`, with the cluster at `address` instead of the usual place.
-pub(crate) fn do_all(binary: &Path, folder: &Path, address: &str) {
+/// Runs all tasks in `directory`, against the cluster at `address`.
+pub(crate) fn do_all(binary: &Path, directory: &Path, address: &str) {
     // Relative to this file, because the testkit's suites include it too.
     let document = include_str!("../../../../docs/cli.md");
     let rows = document.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix("` |"));
@@ -45,11 +45,11 @@ pub(crate) fn do_all(binary: &Path, folder: &Path, address: &str) {
     for (task, line) in tasks {
         let output = Command::new("timeout")
             .args(["60", "bash", "-c", &line.replace("localhost:9092", address)])
-            .current_dir(folder)
+            .current_dir(directory)
             .env("PATH", search_path(binary))
             .env("KELD_BOOTSTRAP_SERVERS", address)
             .env(FREE_MIN, "0")
-            .env("XDG_CONFIG_HOME", folder)
+            .env("XDG_CONFIG_HOME", directory)
             .stdin(Stdio::null())
             .output()
             .expect("bash runs");

@@ -106,7 +106,7 @@ fn check_dynamic(options: &BTreeMap<String, String>, per_broker: bool) -> Result
     };
     let names = || options.keys().map(String::as_str);
     refuse(
-        "These configs take effect in server.properties only",
+        "These configs can be set only in server.properties",
         names().filter(|name| *name == "config.providers" || is_provider_option(name)).collect(),
     )?;
     let mode = |name: &str| definition(Scope::Broker, name).map(|row| row.update_mode);

@@ -61,7 +61,7 @@ impl LinkConfig {
                 let known = definitions_of(Scope::Link).map(|row| row.name);
                 let near = nearest(name, known.chain(CLIENT_ONLY_OPTIONS));
                 let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-                return Err(invalid(format!("Unknown option of a link: {name}{near}")));
+                return Err(invalid(format!("Unknown link option: {name}{near}")));
             }
         }
         let parsed = Parsed::new(Scope::Link, options)?;
@@ -135,12 +135,14 @@ pub(crate) fn validate_links(
     per_broker: bool,
 ) -> Result<(), ConfigError> {
     if let (Some(name), true) = (options.keys().next(), per_broker) {
-        return Err(invalid(format!("{name} is for all brokers, not for a single one")));
+        return Err(invalid(format!(
+            "{name} is a cluster-wide option and cannot be set for one broker"
+        )));
     }
     if let Some(name) = options.keys().find(|name| split(name).is_none()) {
         return Err(invalid(format!(
-            "{name} is no option of a link: write {PREFIX}NAME.OPTION, the name with letters, \
-             digits, - and _"
+            "{name} is not a valid link option: use {PREFIX}NAME.OPTION, where NAME consists of \
+             letters, digits, - and _"
         )));
     }
     for (link, options) in links_of(options) {
@@ -218,7 +220,7 @@ mod tests {
         };
         let servers = ("keld.link.w.bootstrap.servers", "a:1");
         for (pairs, per_broker, message) in [
-            (&[servers][..], true, "keld.link.w.bootstrap.servers is for all brokers"),
+            (&[servers][..], true, "keld.link.w.bootstrap.servers is a cluster-wide option"),
             (&[("keld.link.w.topics", "a")], false, "link w: Missing required configuration"),
             (&[servers, ("keld.link.w.topcis", "a")], false, "did you mean topics?"),
             (

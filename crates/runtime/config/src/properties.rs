@@ -33,7 +33,7 @@ pub enum InvalidProperties {
     },
     /// A key or value is not valid UTF-8.
     #[error(
-        "line {line}: {name} is not in UTF-8 but in another encoding: save the file as UTF-8, or \
+        "line {line}: {name} is not valid UTF-8: save the file as UTF-8, or \
          write \\u00e9 for é"
     )]
     Encoding {
@@ -44,7 +44,7 @@ pub enum InvalidProperties {
     },
     /// A key contains an invisible character.
     #[error(
-        "line {line}: the name `{}` has a letter that nobody sees: type the name anew",
+        "line {line}: the name `{}` contains an invisible character: retype it",
         name.escape_debug()
     )]
     Invisible {
@@ -291,7 +291,7 @@ mod tests {
         for file in [&b"a=1\nd=/data/Jos\xe9\n"[..], b"a=1\nd=/data,\\\n  # Jos\xe9"] {
             assert_eq!(
                 read(file),
-                Err("line 2: d is not in UTF-8 but in another encoding: save the file as UTF-8, or \
+                Err("line 2: d is not valid UTF-8: save the file as UTF-8, or \
                      write \\u00e9 for é"
                     .to_owned())
             );
@@ -302,7 +302,7 @@ mod tests {
     fn names_with_letters_that_nobody_sees_are_refused() {
         for text in ["log.dirs\u{a0}=/data", "\u{200b}log.dirs=/data", "log.dirs\0=/data"] {
             let error = Properties::parse(text).expect_err("another name");
-            assert!(error.to_string().contains("a letter that nobody sees"), "{error}");
+            assert!(error.to_string().contains("an invisible character"), "{error}");
         }
     }
 

@@ -16,6 +16,9 @@ const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 /// The option that names the JWT claim holding the user's groups.
 const GROUPS_CLAIM: &str = "keld.oauthbearer.groups.claim.name";
 
+/// The option that lists the enabled TLS versions.
+pub(crate) const TLS_VERSIONS: &str = "ssl.enabled.protocols";
+
 /// A secret string that is redacted in `Debug` output.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Secret(String);
@@ -119,11 +122,24 @@ impl SslOptions {
                 ..StoreOptions::default()
             },
             client_auth,
-            protocols: parsed.list("ssl.enabled.protocols").to_vec(),
+            protocols: without_obsolete(parsed.list(TLS_VERSIONS)),
             cipher_suites: parsed.list("ssl.cipher.suites").to_vec(),
             checks_host_names: names.is_some_and(|algorithm| !algorithm.is_empty()),
         }
     }
+}
+
+/// Drops obsolete protocol versions, as Java does. A list with no other version is kept whole, so
+/// that setting up TLS fails with its name.
+fn without_obsolete(versions: &[String]) -> Vec<String> {
+    let current = versions.iter().filter(|version| !is_obsolete_tls(version));
+    let current: Vec<String> = current.cloned().collect();
+    if current.is_empty() { versions.to_vec() } else { current }
+}
+
+/// Whether `version` is an SSL or TLS version older than TLS 1.2.
+pub(crate) fn is_obsolete_tls(version: &str) -> bool {
+    ["SSLv2", "SSLv2Hello", "SSLv3", "TLSv1", "TLSv1.1"].contains(&version)
 }
 
 /// Options for validating OAUTHBEARER tokens (JWTs).
@@ -259,7 +275,12 @@ impl ListenerSecurityOptions {
             })
             .collect();
         let both = given.iter().chain(own.iter().map(|(name, value)| (&**name, &**value)));
-        Ok(Self { protocol, parsed: parse(both)?, own })
+        // Kafka's documentation puts the mechanism before the token options. That form wins.
+        let token_options = own.iter().filter_map(|(name, value)| {
+            let name = name.strip_prefix("oauthbearer.")?;
+            name.starts_with("sasl.oauthbearer.").then_some((name, &**value))
+        });
+        Ok(Self { protocol, parsed: parse(both.chain(token_options))?, own })
     }
 
     /// Returns a per-mechanism option: `listener.name.<name>.<mechanism>.<option>`.
@@ -302,7 +323,7 @@ impl ListenerSecurityOptions {
                 return Err(ConfigError::Refused {
                     name: (*name).to_owned(),
                     value: class.to_owned(),
-                    reason: "it names Java code, which Keld cannot load; remove it".to_owned(),
+                    reason: "Keld cannot load Java classes; remove it".to_owned(),
                 });
             }
         }
@@ -428,5 +449,30 @@ mod tests {
             error.to_string(),
             "Invalid security protocol `TLS` defined in security.protocol"
         );
+    }
+
+    #[test]
+    fn obsolete_tls_versions_are_dropped_beside_a_current_one() {
+        let versions = |list: &str| {
+            let given: Properties = [(TLS_VERSIONS, list)].into_iter().collect();
+            ConnectionProtection::from_properties(&given).expect("valid").ssl.protocols
+        };
+        assert_eq!(versions("TLSv1.2,TLSv1.1,TLSv1"), ["TLSv1.2"]);
+        assert_eq!(versions("TLSv1.1"), ["TLSv1.1"]);
+        assert_eq!(versions("TLSv1.3,TLS12"), ["TLSv1.3", "TLS12"]);
+    }
+
+    #[test]
+    fn token_options_with_the_mechanism_prefix_take_precedence() {
+        let given: Properties = [
+            ("listener.name.outer.oauthbearer.sasl.oauthbearer.sub.claim.name", "email"),
+            ("listener.name.outer.sasl.oauthbearer.sub.claim.name", "name"),
+        ]
+        .into_iter()
+        .collect();
+        for (listener, claim) in [("OUTER", "email"), ("INNER", "sub")] {
+            let options = ListenerSecurityOptions::new(listener, SecurityProtocol::SaslSsl, &given);
+            assert_eq!(options.expect("valid").sasl().expect("valid").tokens.user_claim, claim);
+        }
     }
 }

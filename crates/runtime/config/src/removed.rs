@@ -7,44 +7,45 @@ use crate::properties::Properties;
 pub fn removed(name: &str) -> Option<&'static str> {
     Some(match name {
         "host.name" | "port" => {
-            "Kafka 3.0 dropped it: write listeners, such as PLAINTEXT://localhost:9092"
+            "it was removed in Kafka 3.0; set listeners, such as PLAINTEXT://localhost:9092"
         }
         "advertised.host.name" | "advertised.port" => {
-            "Kafka 3.0 dropped it: write advertised.listeners, such as PLAINTEXT://example.com:9092"
+            "it was removed in Kafka 3.0; set \
+             advertised.listeners, such as PLAINTEXT://example.com:9092"
         }
         "broker.id.generation.enable" | "reserved.broker.max.id" => {
-            "ids are not drawn any more: write node.id"
+            "broker IDs are no longer generated; set node.id"
         }
         "control.plane.listener.name" => {
-            "controllers have listeners of their own: write controller.listener.names"
+            "KRaft controllers have their own listeners; set controller.listener.names"
         }
         "inter.broker.protocol.version" => {
-            "nodes agree on the cluster's metadata.version, which `kafka-features` shows and raises"
+            "metadata.version replaced it; use `kafka-features` to show or upgrade that"
         }
         "log.message.format.version" | "message.format.version" => {
-            "there is one format for all records since Kafka 4.0"
+            "Kafka 4.0 and later write only record format v2"
         }
         "log.message.timestamp.difference.max.ms" => {
-            "write log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms"
+            "set log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms"
         }
         "message.timestamp.difference.max.ms" => {
-            "write message.timestamp.before.max.ms and message.timestamp.after.max.ms"
+            "set message.timestamp.before.max.ms and message.timestamp.after.max.ms"
         }
         "log.message.downconversion.enable" | "message.downconversion.enable" => {
-            "records are not converted for clients older than Kafka 2.1 any more"
+            "down-conversion was removed in Kafka 4.0"
         }
-        "delegation.token.master.key" => "write delegation.token.secret.key",
-        "offsets.commit.required.acks" => "all replicas in sync acknowledge a commit of offsets",
+        "delegation.token.master.key" => "set delegation.token.secret.key",
+        "offsets.commit.required.acks" => "offset commits always use acks=all",
         "quota.producer.default" | "quota.consumer.default" => {
-            "quotas are set while the cluster runs"
+            "quotas are dynamic; set them with `kafka-configs`"
         }
         "leader.imbalance.per.broker.percentage" => {
-            "any partition away from its preferred leader counts"
+            "KRaft restores preferred leaders without a threshold"
         }
         "auto.include.jmx.reporter" => "metrics are served at keld.http.listeners",
-        _ if name.starts_with("zookeeper.") => "nodes keep the metadata themselves: remove it",
+        _ if name.starts_with("zookeeper.") => "KRaft does not use ZooKeeper; remove it",
         _ if name.starts_with("password.encoder.") || name.starts_with("controlled.shutdown.") => {
-            "Kafka needed it with ZooKeeper only: remove it"
+            "it applies only to ZooKeeper mode; remove it"
         }
         _ => return None,
     })
@@ -65,7 +66,7 @@ pub(crate) fn check_zookeeper(given: &Properties) -> Result<(), ConfigError> {
         name: name.to_owned(),
         value: value.to_owned(),
         reason: format!(
-            "nodes keep the metadata themselves, as in Kafka since 4.0; write in its place \
+            "Keld uses KRaft instead of ZooKeeper, like Kafka 4.0; replace it with \
              process.roles=broker,controller, node.id={id}, \
              controller.quorum.voters={id}@localhost:9093, controller.listener.names=CONTROLLER and \
              listeners=PLAINTEXT://:9092,CONTROLLER://:9093"

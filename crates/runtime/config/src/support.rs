@@ -35,24 +35,22 @@ impl Support {
 /// Maps a reason key in `definitions.tsv` to its text.
 fn reason(key: &str) -> Option<&'static str> {
     Some(match key {
-        "java" => "it names Java code, which Keld cannot load",
-        "threads" => "Keld sizes its threads by the machine",
-        "providers" => "it chooses among Java's providers of cryptography; Keld has one",
-        "renewal" => "a certificate that is renewed may say anything that the clients accept",
-        "kerberos" => "it concerns Kerberos, which Keld does not have",
-        "logins" => "a token to log in with is read from its file for each connection",
-        "decompression" => "what a batch may become when it is decompressed has a bound of its own",
-        "tiered" => "it concerns tiered storage, which this version does not have",
-        "endings" => "who waits for a transaction to end is told when it has",
-        "warmups" => "a task moves when it has to, and no copy is prepared before: as in Kafka 4.4",
-        "joins" => "a controller joins the quorum by `kafka-metadata-quorum add-controller`",
-        "pulls" => "the controller asks nothing of brokers: they fetch what it decides",
-        "reports" => {
-            "a directory that fails is reported at once and with every heartbeat, for as long as it takes"
-        }
-        "connects" => "a connection to another node has as long as the request that it is made for",
-        "sampler" => "it tunes Kafka's metric sampler; Keld's metrics are counters served by HTTP",
-        "waiters" => "Keld wakes waiting requests directly and has no list of stale ones to purge",
+        "java" => "Keld cannot load Java classes",
+        "threads" => "Keld sizes its thread pools automatically",
+        "providers" => "it configures Java's security providers, which Keld does not use",
+        "renewal" => "Keld allows a renewed certificate to have a different DN and SANs",
+        "kerberos" => "Kerberos is not supported",
+        "logins" => "Keld reads the OAuth token from its file for each connection",
+        "decompression" => "Keld has a fixed limit on the decompressed size of a batch",
+        "tiered" => "tiered storage is not supported",
+        "endings" => "Keld resumes the request when the transaction completes, without polling",
+        "warmups" => "warm-up tasks are not assigned, as in Kafka 4.4",
+        "joins" => "add controllers with `kafka-metadata-quorum add-controller`",
+        "pulls" => "KRaft controllers send no requests to brokers",
+        "reports" => "Keld reports a failed log directory in every heartbeat, without a timeout",
+        "connects" => "the request timeout also covers connecting to another node",
+        "sampler" => "it tunes Kafka's metric sampler; Keld serves Prometheus counters instead",
+        "waiters" => "Keld has no purgatory to purge",
         "queue" => {
             "Keld bounds the memory of requests (`queued.max.request.bytes`), not their number"
         }
@@ -61,11 +59,13 @@ fn reason(key: &str) -> Option<&'static str> {
             "all checkpoints are written at `replica.high.watermark.checkpoint.interval.ms`"
         }
         "buffers" => {
-            "the system sizes the receive buffers of sockets: the small ones that Kafka asks for cost more CPU"
+            "the kernel sizes socket receive buffers, because small fixed buffers cost more CPU"
         }
-        "linger" => "what came while the records before were written is written at once, together",
-        "idle_batch" => "the controller writes one batch a change",
-        "clients" => "it is read from a client's own configuration",
+        "linger" => {
+            "Keld batches the records that arrive during the previous write, without lingering"
+        }
+        "idle_batch" => "the controller writes one batch per change",
+        "clients" => "it is a client option",
         _ => return None,
     })
 }

@@ -17,13 +17,13 @@ pub struct Text {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidText {
     /// The magic bytes identify a binary format or an unsupported encoding.
-    #[error("the file is {0}, no plain text")]
+    #[error("expected a text file, but the file is {0}")]
     Other(&'static str),
     /// The contents do not match the byte-order mark.
-    #[error("the file begins with the mark of {0}, and is not in {0} throughout: save it as UTF-8")]
+    #[error("the file has a {0} byte-order mark but is not valid {0}: save it as UTF-8")]
     Broken(&'static str),
     /// A line is not valid UTF-8.
-    #[error("line {line} is not in UTF-8 but in another encoding: save the file as UTF-8")]
+    #[error("line {line} is not valid UTF-8: save the file as UTF-8")]
     Guessed {
         /// The line number, starting at 1.
         line: usize,
@@ -36,7 +36,7 @@ const NON_TEXT_FORMATS: [(&[u8], &str); 8] = [
     (b"\x28\xb5\x2f\xfd", "compressed by zstd"),
     (b"\xfd7zXZ\0", "compressed by xz"),
     (b"BZh", "compressed by bzip2"),
-    (b"PK\x03\x04", "a zip archive or a spreadsheet's workbook"),
+    (b"PK\x03\x04", "a zip archive or a spreadsheet"),
     (b"\xff\xfe\0\0", "in UTF-32"),
     (b"\0\0\xfe\xff", "in UTF-32"),
     (b"%PDF-", "a PDF document"),
@@ -208,15 +208,15 @@ mod tests {
     #[test]
     fn what_is_no_text_is_named() {
         for (bytes, message) in [
-            (&b"\x1f\x8b\x08\0"[..], "the file is compressed by gzip, no plain text"),
+            (&b"\x1f\x8b\x08\0"[..], "expected a text file, but the file is compressed by gzip"),
             (
                 b"PK\x03\x04..",
-                "the file is a zip archive or a spreadsheet's workbook, no plain text",
+                "expected a text file, but the file is a zip archive or a spreadsheet",
             ),
-            (b"\xff\xfe\0\0a\0\0\0", "the file is in UTF-32, no plain text"),
+            (b"\xff\xfe\0\0a\0\0\0", "expected a text file, but the file is in UTF-32"),
             (
                 b"\xff\xfea\0b",
-                "the file begins with the mark of UTF-16, and is not in UTF-16 throughout: save it as UTF-8",
+                "the file has a UTF-16 byte-order mark but is not valid UTF-16: save it as UTF-8",
             ),
         ] {
             let error = Text::decode(bytes.to_vec()).expect_err("no text");

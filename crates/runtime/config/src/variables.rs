@@ -65,9 +65,12 @@ pub(crate) fn advice(variable: &str) -> String {
         _ => CLASSES[0].0,
     };
     let begin = if inner.contains(':') {
-        format!("no provider gives {variable}")
+        format!("no config provider is set for {variable}")
     } else {
-        format!("a properties file knows no {variable}: write the value itself, or ${{env:{name}}}")
+        format!(
+            "{variable} is not expanded in a properties file: use the value itself, \
+             or ${{env:{name}}}"
+        )
     };
     format!(
         "{begin}, which needs config.providers={provider} and \
@@ -114,15 +117,16 @@ fn providers<'a>(
                 name: class_option,
                 value: class.to_owned(),
                 reason: format!(
-                    "it names Java code, which Keld cannot load; these are built in: {}",
+                    "Keld cannot load Java classes; these are built in: {}",
                     CLASSES.map(|(name, _)| name).join(", ")
                 ),
             });
         };
         let pattern_option = option("param.allowlist.pattern");
         let pattern = properties.get(&pattern_option).map(|pattern| {
-            Regex::new(pattern)
-                .map_err(|_| ConfigError::value(&pattern_option, pattern, "no regular expression"))
+            Regex::new(pattern).map_err(|_| {
+                ConfigError::value(&pattern_option, pattern, "not a valid regular expression")
+            })
         });
         let paths_option = option("param.allowed.paths");
         let paths = properties.get(&paths_option).filter(|paths| !paths.trim().is_empty());
@@ -168,9 +172,7 @@ fn fill(
         match known {
             Some((provider, key)) => {
                 let found = provider.get(key, surroundings).map_err(|reason| {
-                    ConfigError::Invalid(format!(
-                        "{option}: nothing to put for {variable}: {reason}"
-                    ))
+                    ConfigError::Invalid(format!("{option}: cannot resolve {variable}: {reason}"))
                 })?;
                 filled.push_str(&found);
             }
@@ -187,12 +189,12 @@ impl Provider {
         let Some((path, name)) = key.split_once(':') else {
             return match self.source {
                 Source::Environment => self.environment(key, surroundings),
-                Source::File => Err("write ${NAME:PATH:KEY}".to_owned()),
-                Source::Directory => Err("write ${NAME:FOLDER:FILE}".to_owned()),
+                Source::File => Err("expected ${NAME:PATH:KEY}".to_owned()),
+                Source::Directory => Err("expected ${NAME:DIRECTORY:FILE}".to_owned()),
             };
         };
         if self.source == Source::Environment {
-            return Err("variables of the environment have no path".to_owned());
+            return Err("the environment provider takes no path".to_owned());
         }
         let path = self.permitted(Path::new(path), surroundings)?;
         if self.source == Source::File {
@@ -202,7 +204,7 @@ impl Provider {
             return value.ok_or_else(|| format!("{} has no {name}", path.display()));
         }
         if name.contains('/') {
-            return Err("name a file of the folder".to_owned());
+            return Err("the file name must not contain `/`".to_owned());
         }
         let path = path.join(name);
         let text = Text::decode(read(&path, surroundings)?).and_then(Text::certain);
@@ -214,7 +216,7 @@ impl Provider {
             return Err("allowlist.pattern does not allow it".to_owned());
         }
         (surroundings.variable)(name)
-            .ok_or_else(|| format!("the environment has no variable {name}"))
+            .ok_or_else(|| format!("environment variable {name} is not set"))
     }
 
     /// Checks `path` against `allowed.paths`.
@@ -282,15 +284,15 @@ mod tests {
     #[test]
     fn what_a_provider_cannot_give_is_an_error_with_its_reason() {
         for (text, reason) in [
-            ("${env:NONE}", "the environment has no variable NONE"),
+            ("${env:NONE}", "environment variable NONE is not set"),
             ("${env:PATH}", "allowlist.pattern does not allow it"),
-            ("${env:a:b}", "variables of the environment have no path"),
+            ("${env:a:b}", "the environment provider takes no path"),
             ("${file:/run/node.properties:x}", "/run/node.properties has no x"),
             ("${file:/run/none:x}", "cannot read /run/none: entity not found"),
             ("${file:/etc/shadow:x}", "allowed.paths does not allow /etc/shadow"),
-            ("${directory:/run:../etc/shadow}", "name a file of the folder"),
+            ("${directory:/run:../etc/shadow}", "the file name must not contain `/`"),
         ] {
-            let expected = format!("x: nothing to put for {text}: {reason}");
+            let expected = format!("x: cannot resolve {text}: {reason}");
             assert_eq!(value("env,file,directory", text), Err(expected));
         }
         let error = value("vault", "1").expect_err("no class");

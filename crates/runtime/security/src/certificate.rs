@@ -1,6 +1,9 @@
 //! Parses the subject, issuer and validity period of X.509 certificates. Does not verify
 //! signatures.
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
+
 use crate::der::{Der, Element, dotted, tag};
 
 /// An X.509 certificate that borrows from its DER encoding.
@@ -146,36 +149,31 @@ fn time_ms(element: Element<'_>) -> Option<i64> {
     }
     let (year, rest) = match element.tag {
         tag::UTC_TIME => {
-            let year: i64 = text.get(..2)?.parse().ok()?;
+            let year: i16 = text.get(..2)?.parse().ok()?;
             (if year < 50 { 2000 + year } else { 1900 + year }, text.get(2..)?)
         }
         tag::GENERALIZED_TIME => (text.get(..4)?.parse().ok()?, text.get(4..)?),
         _ => return None,
     };
-    let part = |at: usize| rest.get(2 * at..2 * at + 2)?.parse::<i64>().ok();
-    let (month, day) = (part(0)?, part(1)?);
-    let seconds = part(2)? * 3600 + part(3)? * 60 + part(4).unwrap_or(0);
-    Some((days_since_1970(year, month, day) * 86_400 + seconds) * 1000)
+    let part = |at: usize| rest.get(2 * at..2 * at + 2)?.parse::<i8>().ok();
+    // A leap second counts as the second before it.
+    let second = part(4).unwrap_or(0).min(59);
+    let time = DateTime::new(year, part(0)?, part(1)?, part(2)?, part(3)?, second, 0).ok()?;
+    // Not through `Timestamp`, whose range ends before 9999-12-31, RFC 5280's "no expiry".
+    i64::try_from(time.duration_since(UNIX_EPOCH).as_millis()).ok()
 }
 
-/// Years are counted from March, so that the leap day is the last day of its year.
-fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let days = 365 * year + year / 4 - year / 100 + year / 400;
-    days + (153 * month + 2) / 5 + day - 1 - 719_468
+const UNIX_EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
+
+/// Converts Unix milliseconds to a UTC date and time, saturating at the years -9999 and 9999.
+pub(crate) fn utc(ms: i64) -> DateTime {
+    UNIX_EPOCH.saturating_add(SignedDuration::from_millis(ms))
 }
 
-/// Converts Unix milliseconds to year, month and day.
+/// Converts Unix milliseconds to the UTC year, month and day.
 pub fn date_of(ms: i64) -> (i64, i64, i64) {
-    let days = ms.div_euclid(86_400_000) + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let is_late = month >= 10;
-    let (year, month) = (year + era * 400, if is_late { month - 9 } else { month + 3 });
-    (year + i64::from(is_late), month, day)
+    let time = utc(ms);
+    (time.year().into(), time.month().into(), time.day().into())
 }
 
 #[cfg(test)]
@@ -205,12 +203,10 @@ mod tests {
     }
 
     #[test]
-    fn dates_come_back() {
-        for days in (-700_000..800_000).step_by(13) {
-            let (year, month, day) = date_of(days * 86_400_000);
-            assert_eq!(days_since_1970(year, month, day), days, "{year}-{month}-{day}");
-        }
+    fn dates_are_in_utc_and_saturate() {
         assert_eq!(date_of(951_825_600_000), (2000, 2, 29));
+        assert_eq!(date_of(-1), (1969, 12, 31));
+        assert_eq!(date_of(i64::MAX), (9999, 12, 31));
     }
 
     #[test]
@@ -219,6 +215,8 @@ mod tests {
         assert_eq!(of(tag::UTC_TIME, "700101000000Z"), Some(0));
         assert_eq!(of(tag::GENERALIZED_TIME, "20000229120000Z"), Some(951_825_600_000));
         assert_eq!(of(tag::UTC_TIME, "491231235959Z"), Some(2_524_607_999_000));
+        assert_eq!(of(tag::GENERALIZED_TIME, "99991231235959Z"), Some(253_402_300_799_000));
         assert_eq!(of(tag::UTC_TIME, "49123123595+Z"), None);
+        assert_eq!(of(tag::UTC_TIME, "490230000000Z"), None);
     }
 }

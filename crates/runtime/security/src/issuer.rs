@@ -2,7 +2,7 @@
 //!
 //! All keys use the P-256 curve, which every client supports. The caller supplies the randomness.
 
-use crate::certificate::date_of;
+use crate::certificate::utc;
 use crate::der::tag;
 use crate::pem;
 use ring::digest;
@@ -31,13 +31,13 @@ mod extension {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum IssueError {
     /// The key is not a PKCS#8 P-256 private key.
-    #[error("it is no private key of the curve P-256")]
+    #[error("the key is not a PKCS#8 P-256 private key")]
     Key,
     /// The system's random number generator failed.
-    #[error("there are no random bytes")]
+    #[error("the system's random number generator failed")]
     Random,
     /// A host is neither a valid DNS name nor an IP address.
-    #[error("`{0}` is neither a host's name nor an address")]
+    #[error("`{0}` is not a valid host name or IP address")]
     Host(String),
 }
 
@@ -253,10 +253,8 @@ fn key_id(public_key: &[u8]) -> Vec<u8> {
 
 /// Encodes a time as `UTCTime` through 2049 and as `GeneralizedTime` afterwards (RFC 5280).
 fn time(ms: i64) -> Vec<u8> {
-    let (year, month, day) = date_of(ms);
-    let seconds = ms.div_euclid(1000).rem_euclid(86_400);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    let rest = format!("{month:02}{day:02}{hour:02}{minute:02}{second:02}Z");
+    let time = utc(ms);
+    let (year, rest) = (time.year(), time.strftime("%m%d%H%M%SZ"));
     if (1950..2050).contains(&year) {
         element(tag::UTC_TIME, &[format!("{:02}{rest}", year % 100).as_bytes()])
     } else {

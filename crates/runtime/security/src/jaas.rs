@@ -113,7 +113,7 @@ fn module(class: &str) -> Result<LoginModule, InvalidJaasConfig> {
         "OAuthBearerLoginModule" => LoginModule::OAuthBearer,
         _other => {
             return Err(InvalidJaasConfig(format!(
-                "{class} names Java code, which Keld cannot load; PlainLoginModule, \
+                "login module {class} is not supported; PlainLoginModule, \
                  ScramLoginModule and OAuthBearerLoginModule are built in"
             )));
         }
@@ -247,7 +247,7 @@ mod tests {
         }
         let error = Login::parse("com.sun.security.auth.module.Krb5LoginModule required;");
         assert!(
-            error.expect_err("Kerberos").to_string().contains("Krb5LoginModule names Java code")
+            error.expect_err("Kerberos").to_string().contains("Krb5LoginModule is not supported")
         );
     }
 }

@@ -65,13 +65,13 @@ impl JsonWebKeySet {
     /// Parses a JWKS document. Unsupported keys are skipped, and it is an error if none is left.
     pub fn parse(text: &str) -> Result<Self, String> {
         let set: Value = serde_json::from_str(text)
-            .map_err(|error| format!("the key set is no JSON: {error}"))?;
+            .map_err(|error| format!("the JWKS is not valid JSON: {error}"))?;
         let keys = set.get("keys").and_then(Value::as_array);
-        let keys = keys.ok_or("the key set has no `keys`")?;
+        let keys = keys.ok_or("the JWKS has no `keys` array")?;
         let known: Vec<ProviderKey> = keys.iter().filter_map(ProviderKey::parse).collect();
         if known.is_empty() {
             return Err(format!(
-                "none of the key set's {} keys can verify a signature",
+                "the JWKS has no supported signing key (keys found: {})",
                 keys.len()
             ));
         }
@@ -99,10 +99,11 @@ impl JsonWebKeySet {
         }
         let (signed, signature) = token.rsplit_once('.').ok_or("the token has no signature")?;
         let (header, claims) = signed.split_once('.').ok_or("the token has no claims")?;
-        let header = json(header).ok_or("the token's header cannot be read")?;
-        let signature = base64::decode_url(signature).ok_or("the signature cannot be read")?;
+        let header = json(header).ok_or("the token's header is malformed")?;
+        let signature =
+            base64::decode_url(signature).ok_or("the token's signature is malformed")?;
         self.check_signature(&header, signed.as_bytes(), &signature)?;
-        let claims = json(claims).ok_or("the token's claims cannot be read")?;
+        let claims = json(claims).ok_or("the token's claims are malformed")?;
         check_claims(&claims, rules, now_ms)
     }
 
@@ -113,9 +114,9 @@ impl JsonWebKeySet {
         signature: &[u8],
     ) -> Result<(), String> {
         let text = |name: &str| header.get(name).and_then(Value::as_str);
-        let algorithm = text("alg").ok_or("the token names no algorithm")?;
+        let algorithm = text("alg").ok_or("the token has no `alg` header")?;
         if header.get("crit").is_some() {
-            return Err("the token demands extensions that are not known here".to_owned());
+            return Err("the token requires unsupported extensions (`crit`)".to_owned());
         }
         let id = text("kid");
         let mut fitting = self.0.iter().filter(|known| {
@@ -126,7 +127,7 @@ impl JsonWebKeySet {
         if verified {
             return Ok(());
         }
-        let id = id.unwrap_or("none named");
+        let id = id.unwrap_or("not set");
         Err(format!("no key verifies the signature (algorithm {algorithm}, key id {id})"))
     }
 }
@@ -146,11 +147,11 @@ fn check_claims(
         let seconds = seconds.as_i64().or_else(|| seconds.as_f64().map(whole))?;
         seconds.checked_mul(1000)
     };
-    let until_ms = time_ms("exp").ok_or("the token has no end (`exp`)")?;
+    let until_ms = time_ms("exp").ok_or("the token has no `exp` claim")?;
     if until_ms.saturating_add(rules.clock_skew_ms) <= now_ms {
         return Err("the token has expired".to_owned());
     }
-    let issued_ms = time_ms("iat").ok_or("the token does not say when it was issued (`iat`)")?;
+    let issued_ms = time_ms("iat").ok_or("the token has no `iat` claim")?;
     let begins_ms = time_ms("nbf").unwrap_or(issued_ms).max(issued_ms);
     if begins_ms.saturating_sub(rules.clock_skew_ms) > now_ms {
         return Err("the token is not valid yet".to_owned());
@@ -169,7 +170,8 @@ fn check_claims(
         return Err(format!("the token is for {audiences:?}, not for {:?}", rules.audiences));
     }
     let user = text(&rules.user_claim).map(str::trim).filter(|user| !user.is_empty());
-    let user = user.ok_or_else(|| format!("the token names no user (`{}`)", rules.user_claim))?;
+    let user = user
+        .ok_or_else(|| format!("the token has no `{}` claim with a user name", rules.user_claim))?;
     Ok(TokenOwner { user: user.to_owned(), groups: groups(claims, &rules.groups_claim), until_ms })
 }
 

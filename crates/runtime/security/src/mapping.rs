@@ -49,7 +49,7 @@ impl MappingRules {
                     Some((pattern, until_slash(parts)?))
                 });
                 let Some((pattern, (replacement, after))) = read else {
-                    let form = ": write DEFAULT or RULE:pattern/replacement/";
+                    let form = ": expected DEFAULT or RULE:pattern/replacement/";
                     return Err(invalid(form.to_owned()));
                 };
                 let pattern = Regex::new(&format!("^(?:{pattern})$"))
@@ -172,8 +172,8 @@ mod tests {
     #[test]
     fn rules_that_cannot_be_read_are_named() {
         for (text, message) in [
-            ("RULE:a", "invalid rule `RULE:a`: write DEFAULT or RULE:pattern/replacement/"),
-            ("default", "invalid rule `default`: write DEFAULT or RULE:pattern/replacement/"),
+            ("RULE:a", "invalid rule `RULE:a`: expected DEFAULT or RULE:pattern/replacement/"),
+            ("default", "invalid rule `default`: expected DEFAULT or RULE:pattern/replacement/"),
             ("RULE:a/b/X", "invalid rule `RULE:a/b/X`, unmatched substring: `X`"),
         ] {
             let error = MappingRules::parse(text).expect_err(text).to_string();

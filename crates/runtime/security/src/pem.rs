@@ -28,10 +28,10 @@ impl std::fmt::Debug for PrivateKey {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidPem {
     /// The text has no PEM block.
-    #[error("there is no -----BEGIN …----- in it: it is no PEM text")]
+    #[error("not in PEM format: no -----BEGIN line found")]
     NoBlock,
     /// The text has no block of the expected type.
-    #[error("it has no {wanted}, but {found}")]
+    #[error("expected a {wanted}, but found {found}")]
     Missing {
         /// The expected block type.
         wanted: &'static str,
@@ -39,7 +39,7 @@ pub enum InvalidPem {
         found: String,
     },
     /// A block is truncated or corrupt.
-    #[error("its block {number}, {label}, {reason}")]
+    #[error("PEM block {number} ({label}) {reason}")]
     Damaged {
         /// The block's position, starting at 1.
         number: usize,
@@ -49,10 +49,10 @@ pub enum InvalidPem {
         reason: &'static str,
     },
     /// The text has more than one private key.
-    #[error("it has {0} private keys where one is expected")]
+    #[error("expected one private key, but found {0}")]
     ManyKeys(usize),
     /// The key cannot be decrypted.
-    #[error("its private key {0}")]
+    #[error("the private key {0}")]
     Encrypted(#[from] pkcs8::DecryptError),
 }
 
@@ -134,17 +134,18 @@ fn blocks(text: &str) -> Result<Vec<Block>, InvalidPem> {
         let (label, after) = after.split_once("-----").unwrap_or((after, ""));
         let label = label.split_whitespace().collect::<Vec<_>>().join(" ");
         let damaged = |reason| InvalidPem::Damaged { number, label: label.clone(), reason };
-        let (body, after) =
-            after.split_once("-----END ").ok_or_else(|| damaged("has no end: the text is cut"))?;
+        let (body, after) = after
+            .split_once("-----END ")
+            .ok_or_else(|| damaged("is truncated: it has no -----END line"))?;
         if body.contains("Proc-Type") {
             return Err(damaged(
-                "is encrypted in OpenSSL's old form: convert it with `openssl pkcs8 -topk8`",
+                "uses OpenSSL's legacy encryption: convert it with `openssl pkcs8 -topk8`",
             ));
         }
         // Lines with a colon are headers.
         let lines = body.lines().filter(|line| !line.contains(':'));
         let letters: String = lines.flat_map(str::split_whitespace).collect();
-        let der = base64::decode(&letters).ok_or_else(|| damaged("is no Base64"))?;
+        let der = base64::decode(&letters).ok_or_else(|| damaged("is not valid Base64"))?;
         blocks.push(Block { label: label.clone(), der });
         rest = after;
     }
@@ -174,7 +175,7 @@ mod tests {
         assert!(matches!(private_key(ENCRYPTED, Some("secret")), Ok(PrivateKey::Pkcs8(_))));
         let wrong = "its private key cannot be decrypted: the password is wrong";
         assert_eq!(error(Some("Secret")), wrong);
-        assert_eq!(error(None), "its private key is encrypted: its password is missing");
+        assert_eq!(error(None), "its private key is encrypted, but no password is set");
     }
 
     #[test]
@@ -188,13 +189,13 @@ mod tests {
     #[test]
     fn what_is_wrong_is_named() {
         let error = |text: &str| certificates(text).expect_err(text).to_string();
-        assert_eq!(error("x"), "there is no -----BEGIN …----- in it: it is no PEM text");
+        assert_eq!(error("x"), "not in PEM format: no -----BEGIN line found");
         let key = "-----BEGIN RSA PRIVATE KEY-----\nBQ==\n-----END RSA PRIVATE KEY-----";
         assert_eq!(error(key), "it has no certificate, but RSA PRIVATE KEY");
         let cut = BLOCKS.get(..60).expect("a part");
-        assert_eq!(error(cut), "its block 1, CERTIFICATE, has no end: the text is cut");
+        assert_eq!(error(cut), "its block 1, CERTIFICATE, is truncated: it has no -----END line");
         let damaged = BLOCKS.replace("BA==", "B");
-        assert_eq!(error(&damaged), "its block 1, CERTIFICATE, is no Base64");
+        assert_eq!(error(&damaged), "its block 1, CERTIFICATE, is not valid Base64");
         let twice = format!("{BLOCKS}\n{BLOCKS}");
         assert_eq!(private_key(&twice, None), Err(InvalidPem::ManyKeys(2)));
     }

@@ -20,14 +20,15 @@ const AES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 1];
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecryptError {
     /// No password was given.
-    #[error("is encrypted: its password is missing")]
+    #[error("is encrypted, but no password is set")]
     NoPassword,
     /// The MAC, padding or decrypted key is invalid, which indicates a wrong password.
     #[error("cannot be decrypted: the password is wrong")]
     WrongPassword,
     /// The encryption scheme is not supported.
     #[error(
-        "is encrypted by an old method ({0}): convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc`, \
+        "uses an unsupported encryption algorithm \
+         ({0}): convert it with `openssl pkcs8 -topk8 -v2 aes-256-cbc`, \
          or a PKCS12 file with `openssl pkcs12 -legacy -nodes`"
     )]
     Method(String),

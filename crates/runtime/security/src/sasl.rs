@@ -8,7 +8,7 @@ mod oauthbearer;
 mod plain;
 pub mod scram;
 
-pub use client::{ClientCredentials, ClientExchange};
+pub use client::{ClientCredentials, ClientExchange, ClientExchangeError};
 
 use crate::jwt::TokenOwner;
 use scram::{ScramCredential, ScramHash};
@@ -158,7 +158,7 @@ impl Exchange {
             State::Plain => plain::check(message, accounts),
             State::Scram(exchange) => exchange.step(message, accounts),
             State::OAuthBearer(exchange) => exchange.step(message, accounts),
-            State::Over => Err(Denied::hidden("the exchange is over")),
+            State::Over => Err(Denied::hidden("unexpected SASL message after the exchange ended")),
         };
         if !matches!(step, Ok(Step::Go(_))) {
             self.0 = State::Over;

@@ -48,11 +48,9 @@ impl Frame<'_> {
     pub(super) fn lines(&self) -> Vec<String> {
         let now = clock(self.now_ms.div_euclid(MINUTE_MS));
         let mut lines = vec![
-            format!(
-                "Keld demo: a shop's events become its figures; a minute takes a second   {now}"
-            ),
+            format!("Keld demo: live shop statistics; one second simulates one minute   {now}"),
             String::new(),
-            "revenue a minute".to_owned(),
+            "revenue per minute".to_owned(),
         ];
         let minutes = self.statistics.minutes(self.now_ms, MINUTES);
         let most = minutes.iter().map(|(_, cents)| *cents).max().unwrap_or_default();
@@ -61,11 +59,11 @@ impl Frame<'_> {
             lines.push(format!("{}  {bar}  {:>18}", clock(minute), money(cents)));
         }
         lines.push(String::new());
-        lines.push(format!("{:<38}carts left behind", "top searches"));
+        lines.push(format!("{:<38}abandoned carts", "top searches"));
         let (carts, worth) = self.statistics.abandoned_carts(self.now_ms);
         let left = [
             format!("{} carts, worth {}", HumanCount(carts), money(worth)),
-            "untouched for three minutes, not paid".to_owned(),
+            "unpaid and idle for three minutes".to_owned(),
         ];
         let searches = self.statistics.top_searches(SEARCHES);
         for at in 0..SEARCHES {
@@ -74,7 +72,8 @@ impl Frame<'_> {
             lines.push(format!("{:<38}{beside}", search.unwrap_or_default()));
         }
         lines.push(String::new());
-        let [topic, safe, sent, read, rate] = ["topic", "safe", "written", "read", "a second"];
+        let [topic, safe, sent, read, rate] =
+            ["topic", "acked when", "produced", "consumed", "events/s"];
         lines.push(format!("{topic:<24}{safe:<24}{sent:>10}{read:>10}{rate:>10}"));
         for ((name, level), written) in TOPICS.iter().zip(Criticality::ALL).zip(self.written) {
             let TopicCounts { sent, read, per_second } = written;
@@ -88,7 +87,7 @@ impl Frame<'_> {
                 count(per_second)
             ));
         }
-        lines.push(format!("on {}", self.address));
+        lines.push(format!("broker {}", self.address));
         lines.iter().map(|line| column(line, WIDTH).trim_end().to_owned()).collect()
     }
 }
@@ -131,6 +130,6 @@ mod tests {
         let lines =
             Frame { address, now_ms: site.now_ms(), statistics: &statistics, written }.lines();
         assert!(lines.len() < HEIGHT, "{}", lines.len());
-        assert_eq!(format!("{}\n", lines.join("\n")), include_str!("../screens/shop.txt"));
+        expect_test::expect_file!["../screens/shop.txt"].assert_eq(&(lines.join("\n") + "\n"));
     }
 }

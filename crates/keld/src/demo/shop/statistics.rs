@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn carts_are_left_behind_unless_they_are_paid() {
+    fn unpaid_carts_become_abandoned() {
         let mut statistics = Statistics::default();
         let add = |cart: u64| json!({ "cart": cart, "action": "add", "cents": 500 });
         statistics.count(2, &add(1), 0);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_is_the_same_day_and_its_books_add_up() {
+    fn the_simulation_is_deterministic_and_its_totals_match() {
         let day = |seed| -> Vec<Event> {
             let mut site = Site::new(seed, 0);
             (0..200).flat_map(|_| site.tick(6_000)).collect()

@@ -14,6 +14,7 @@ commands:
   format                 Format the log directories on this node.
       -c, --config CONFIG
       -t, --cluster-id CLUSTER_ID
+      -S, --add-scram 'SCRAM-SHA-512=[name=USER,password=PASSWORD]'
       -g, --ignore-formatted
       -r, --release-version RELEASE_VERSION
       -f, --feature FEATURE=LEVEL

@@ -89,7 +89,7 @@ fn a_static_quorum_has_no_voters_snapshot() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_in_kafkas_words() {
+fn invalid_arguments_get_kafkas_messages() {
     let cases = [
         (
             DYNAMIC,
@@ -169,7 +169,7 @@ fn create(process: &Process, path: &str) {
 }
 
 #[test]
-fn a_new_disk_that_stands_first_gets_no_metadata_of_its_own() {
+fn a_new_first_directory_gets_no_second_metadata_log() {
     for (quorum, flags) in [(STATIC, "-g"), (DYNAMIC, "-g --standalone")] {
         let (_simulation, process) = process(quorum);
         assert_eq!(format(&process, flags).0, 0);
@@ -183,7 +183,7 @@ fn a_new_disk_that_stands_first_gets_no_metadata_of_its_own() {
 }
 
 #[test]
-fn nothing_is_formatted_in_the_place_of_metadata_that_is_missing() {
+fn a_missing_metadata_log_stops_formatting() {
     for (quorum, flags) in [(STATIC, "-g"), (DYNAMIC, "-g --standalone")] {
         let (_simulation, process) = process(quorum);
         assert_eq!(format(&process, flags).0, 0);
@@ -223,7 +223,7 @@ fn older_releases_bring_their_features() {
 }
 
 #[test]
-fn ids_are_drawn_and_odd_flags_refused() {
+fn generates_ids_and_rejects_invalid_flags() {
     let (_simulation, process) = process(STATIC);
     let (code, out, _) = tool(&process, "random-uuid");
     assert_eq!((code, out.trim().len()), (0, 22));
@@ -238,7 +238,7 @@ fn ids_are_drawn_and_odd_flags_refused() {
 }
 
 #[test]
-fn another_node_id_than_the_stored_one_is_told_what_to_do() {
+fn a_node_id_mismatch_names_the_fix() {
     let (_simulation, process) = process(STATIC);
     assert_eq!(format(&process, "").0, 0);
     let disk = process.disk();

@@ -33,9 +33,7 @@ impl AuthorizationConfig {
             return Err(ConfigError::Refused {
                 name: AUTHORIZER.to_owned(),
                 value: class.to_owned(),
-                reason: format!(
-                    "it names Java code, which Keld cannot load; {STANDARD} is built in"
-                ),
+                reason: format!("Keld cannot load Java classes; {STANDARD} is built in"),
             });
         }
         let users = parsed.text(SUPER_USERS).split(';').map(str::trim);
@@ -64,7 +62,7 @@ pub(super) fn advice(given: &Properties) -> Option<Warning> {
     (!is_set(AUTHORIZER)).then(|| Warning {
         name: name.to_owned(),
         message: format!(
-            "has no effect: everybody may do everything without {AUTHORIZER}={STANDARD}"
+            "has no effect: all operations are allowed unless you set {AUTHORIZER}={STANDARD}"
         ),
     })
 }

@@ -56,19 +56,19 @@ fn suspicious_path_reason(text: &str) -> Option<&'static str> {
     let mut letters = text.chars();
     let (first, second) = (letters.next()?, letters.next());
     Some(if text.contains(is_invisible) {
-        "it has a letter that nobody sees: type it anew"
+        "the path contains an invisible character: retype it"
     } else if matches!(first, '"' | '\'' | '“' | '”' | '„' | '‘' | '’') {
-        "the quotes would be a part of the name: remove them"
+        "the quotes would become part of the path: remove them"
     } else if first == '~' {
-        "only a shell puts a home in the place of `~`: write the whole path"
+        "`~` is not expanded in a properties file: use the full path"
     } else if text.split('/').any(is_variable) {
-        "only a shell puts values in the place of `$NAME`: write the whole path"
+        "`$NAME` is not expanded in a properties file: use the full path"
     } else if first.is_ascii_alphabetic() && second == Some(':') {
-        "Windows has drives, this system does not: write a path that begins with `/`"
+        "Windows drive letters are not supported: use a path that starts with `/`"
     } else if text.contains("://") || text.starts_with("file:") {
-        "it is no URL: write a path that begins with `/`"
+        "URLs are not supported: use a path that starts with `/`"
     } else if text.contains(" #") {
-        "a comment needs a line of its own"
+        "a comment must be on its own line"
     } else {
         return None;
     })

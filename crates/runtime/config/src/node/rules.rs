@@ -13,7 +13,7 @@ use crate::definition::Scope;
 use crate::error::ConfigError;
 use crate::parsed::{Parsed, normal_form};
 use crate::properties::Properties;
-use crate::protection::{is_built_in, is_protection};
+use crate::protection::{TLS_VERSIONS, is_built_in, is_obsolete_tls, is_protection};
 use crate::removed::removed;
 use crate::suggest::meant;
 use crate::support::{Support, Warning};
@@ -56,10 +56,10 @@ pub(super) fn check_support(given: &Properties) -> Result<Vec<Warning>, ConfigEr
                     && (LISTENER_SOCKET_OPTIONS.contains(&base) || is_protection(row.name)) => {}
             Support::Honoured if base != name => warnings.push(Warning {
                 name: name.to_owned(),
-                message:
-                    "has no effect: single listeners have only ssl.*, sasl.*, max.connections, \
-                          max.connection.creation.rate and keld.tcp.congestion.control"
-                        .to_owned(),
+                message: "has no effect: only ssl.*, sasl.*, max.connections, \
+                     max.connection.creation.rate and keld.tcp.congestion.control can be set per \
+                     listener"
+                    .to_owned(),
             }),
             Support::Honoured => {}
             _ if is_default || is_built_in(value) => {}
@@ -82,13 +82,13 @@ pub(super) fn check_support(given: &Properties) -> Result<Vec<Warning>, ConfigEr
 
 fn unknown(name: &str, value: &str) -> Warning {
     let message = if name.starts_with("rsm.config.") || name.starts_with("rlmm.config.") {
-        "has no effect: it concerns tiered storage, which this version does not have".to_owned()
+        "has no effect: tiered storage is not supported".to_owned()
     } else if let Some(instead) = removed(name) {
         format!("has no effect: {instead}")
     } else {
         match meant(Scope::Broker, name, value) {
-            Some(meant) => format!("is not known; did you mean {meant}?"),
-            None => "is not known and has no effect".to_owned(),
+            Some(meant) => format!("is unknown; did you mean {meant}?"),
+            None => "is unknown and has no effect".to_owned(),
         }
     };
     Warning { name: name.to_owned(), message }
@@ -100,7 +100,7 @@ fn check_log_dirs(given: &Properties, name: &str, value: &str) -> Result<(), Con
     let is_given = names.iter().any(|name| given.contains(name));
     match meant(Scope::Broker, name, value) {
         Some(near) if !is_given && names.contains(&near.as_str()) => Err(ConfigError::Invalid(
-            format!("{name}={value}: {name} is not known; did you mean {near}?"),
+            format!("{name}={value}: {name} is unknown; did you mean {near}?"),
         )),
         _ => Ok(()),
     }
@@ -151,7 +151,7 @@ fn check_assignors(parsed: &Parsed) -> Result<(), ConfigError> {
         Some(unknown) => Err(ConfigError::Refused {
             name: option.to_owned(),
             value: unknown.clone(),
-            reason: format!("it names Java code, which Keld cannot load; {built_in} built in"),
+            reason: format!("Keld cannot load Java classes; {built_in} built in"),
         }),
     };
     let mut assignors = parsed.list(CONSUMER_ASSIGNORS).iter();
@@ -173,9 +173,7 @@ fn check_replica_selector(parsed: &Parsed) -> Result<(), ConfigError> {
     Err(ConfigError::Refused {
         name: REPLICA_SELECTOR.to_owned(),
         value: selector.to_owned(),
-        reason: format!(
-            "it names Java code, which Keld cannot load; {RACK_AWARE_SELECTOR} is built in"
-        ),
+        reason: format!("Keld cannot load Java classes; {RACK_AWARE_SELECTOR} is built in"),
     })
 }
 
@@ -290,38 +288,46 @@ pub(super) fn advice(parsed: &Parsed, given: &Properties, roles: ProcessRoles) -
             "broker.heartbeat.interval.ms",
             format!(
                 "({interval} ms) must be less than or equal to half of the \
-                 broker.session.timeout.ms ({timeout} ms), or the broker loses its lease between \
-                 two heartbeats"
+                 broker.session.timeout.ms ({timeout} ms), or one missed heartbeat can get the \
+                 broker fenced"
             ),
         );
     }
     if roles.broker && !roles.controller {
         for name in ["create.topic.policy.class.name", "alter.config.policy.class.name"] {
             if given.contains(name) {
-                warn(name, "belongs to nodes with the controller role".to_owned());
+                warn(name, "applies only to nodes with the controller role".to_owned());
             }
         }
     }
     if given.contains("group.coordinator.rebalance.protocols") {
         warn(
             "group.coordinator.rebalance.protocols",
-            "is deprecated: which protocols are offered follows the feature levels".to_owned(),
+            "is deprecated: feature levels determine which group protocols are enabled".to_owned(),
         );
     }
     if given.contains("sasl.jaas.config") {
         let place = "listener.name.<name>.<mechanism>.sasl.jaas.config";
-        warn("sasl.jaas.config", format!("has no effect on listeners: write {place}"));
+        warn("sasl.jaas.config", format!("has no effect on listeners: set {place}"));
     }
     if parsed.get("log.dirs").is_some() && given.contains("log.dir") {
         warn("log.dir", "is ignored because log.dirs is set".to_owned());
     }
     if parsed.get("log.dirs").is_none() && !given.contains("log.dir") {
         let place = parsed.list("log.dir").join(",");
-        warn("log.dirs", format!("is not set: the data goes to {place}, which may be emptied"));
+        warn(
+            "log.dirs",
+            format!("is not set: data is stored in {place}, which the system may clear"),
+        );
     }
     for (name, value) in given.iter() {
         if let Some(message) = stray_syntax_warning(name, value) {
             warn(name, message.to_owned());
+        }
+        if listener_base_name(name).unwrap_or(name) == TLS_VERSIONS {
+            for version in value.split(',').map(str::trim).filter(|it| is_obsolete_tls(it)) {
+                warn(name, format!("lists {version}, which is obsolete and stays disabled"));
+            }
         }
     }
     advice
@@ -337,9 +343,9 @@ fn stray_syntax_warning(name: &str, value: &str) -> Option<&'static str> {
     let value = value.trim();
     let is_quoted = |quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote);
     if is_quoted('"') || is_quoted('\'') {
-        return Some("has its quotes as a part of the value: remove them");
+        return Some("has quotes, which become part of the value: remove them");
     }
-    value.contains(" #").then_some(
-        "has the text behind # as a part of the value: a comment needs a line of its own",
-    )
+    value
+        .contains(" #")
+        .then_some("has a # comment, which becomes part of the value: put it on its own line")
 }

@@ -139,7 +139,9 @@ impl SocketConfig {
         let hosts = self.max_connections_per_ip_overrides.keys();
         hosts.filter(|host| host.parse::<IpAddr>().is_err()).map(|host| Warning {
             name: "max.connections.per.ip.overrides".to_owned(),
-            message: format!("has no effect for {host}: give its address, names are not looked up"),
+            message: format!(
+                "has no effect for {host}: host names are not resolved, so use its IP address"
+            ),
         })
     }
 
@@ -636,8 +638,8 @@ impl HttpConfig {
         let warning = |listener: &HttpListener| Warning {
             name: name.to_owned(),
             message: format!(
-                "has {}, which answers everybody who reaches it: write https:// and \
-                 ssl.client.auth=required, or an address of this machine only",
+                "has {}, which accepts connections from other hosts without a client certificate: \
+                 use https:// with ssl.client.auth=required, or a loopback address",
                 listener.at
             ),
         };

@@ -69,11 +69,11 @@ impl NodeSecurityConfig {
             let client_auth = own.and_then(|own| own.ssl.as_ref()).map(|ssl| ssl.client_auth);
             let has_login = own.is_some_and(|own| own.sasl.is_some());
             let message = if !has_login && client_auth != Some(ClientAuth::Required) {
-                "which lets in everybody who reaches it, to read, write and delete: give it SASL, or \
-                 SSL with ssl.client.auth=required, or let it listen on 127.0.0.1"
+                "which accepts unauthenticated clients from other hosts: use SASL, use SSL with \
+                 ssl.client.auth=required, or bind it to 127.0.0.1"
             } else if listener.protocol == SecurityProtocol::SaslPlaintext {
-                "where clients log in without encryption: whoever sees the network can read what \
-                 they send, passwords of PLAIN included; SASL_SSL protects them"
+                "which authenticates clients without encryption, exposing records and PLAIN \
+                 passwords on the network: use SASL_SSL"
             } else {
                 continue;
             };

@@ -216,9 +216,9 @@ fn names_without_effect_and_unknown_ones_are_warned_about() {
     assert_eq!(
         warnings,
         [
-            "foo.bar.baz.qux: is not known and has no effect",
-            "log.dir.s: is not known; did you mean log.dirs?",
-            "num.io.threads: has no effect: Keld sizes its threads by the machine",
+            "foo.bar.baz.qux: is unknown and has no effect",
+            "log.dir.s: is unknown; did you mean log.dirs?",
+            "num.io.threads: has no effect: Keld sizes its thread pools automatically",
         ]
     );
 }
@@ -270,16 +270,20 @@ fn outer(protocol: &str, host: &str) -> String {
 
 #[test]
 fn a_listener_that_is_open_beyond_this_machine_starts_with_a_warning_that_names_the_risk() {
-    const EVERYBODY: Option<&str> = Some("lets in everybody who reaches it");
+    const UNAUTHENTICATED: Option<&str> = Some("accepts unauthenticated clients");
     const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
     for (protocol, more, risk) in [
-        ("PLAINTEXT", "", EVERYBODY),
-        ("PLAINTEXT", "ssl.client.auth=required", EVERYBODY),
-        ("SSL", "", EVERYBODY),
-        ("SSL", "ssl.client.auth=requested", EVERYBODY),
-        ("SSL", "ssl.client.auth=required\nlistener.name.outer.ssl.client.auth=none", EVERYBODY),
+        ("PLAINTEXT", "", UNAUTHENTICATED),
+        ("PLAINTEXT", "ssl.client.auth=required", UNAUTHENTICATED),
+        ("SSL", "", UNAUTHENTICATED),
+        ("SSL", "ssl.client.auth=requested", UNAUTHENTICATED),
+        (
+            "SSL",
+            "ssl.client.auth=required\nlistener.name.outer.ssl.client.auth=none",
+            UNAUTHENTICATED,
+        ),
         ("SSL", "ssl.client.auth=required", None),
-        ("SASL_PLAINTEXT", PLAIN, Some("can read what they send, passwords of PLAIN included")),
+        ("SASL_PLAINTEXT", PLAIN, Some("exposing records and PLAIN passwords on the network")),
         ("SASL_SSL", PLAIN, None),
     ] {
         for host in ["", "0.0.0.0", "[::]", "node", "localhost", "127.0.0.1", "[::1]"] {
@@ -300,7 +304,7 @@ fn a_listener_that_is_open_beyond_this_machine_starts_with_a_warning_that_names_
 fn http_that_is_open_beyond_this_machine_starts_with_a_warning_that_names_the_risk() {
     const REQUIRED: &str = "listener.name.https.ssl.client.auth=required";
     for name in ["keld.http.listeners", "keld.registry.listeners", "keld.connect.listeners"] {
-        let risk = format!("{name} has 0.0.0.0:80, which answers everybody who reaches it");
+        let risk = format!("{name} has 0.0.0.0:80, which accepts connections from other hosts");
         for (at, more, is_open) in [
             ("http://0.0.0.0:80", "", true),
             ("http://0.0.0.0:80", REQUIRED, true),
@@ -360,8 +364,8 @@ fn consumers_are_sent_to_their_rack_by_the_name_of_kafkas_class() {
     assert!(!selects("") && !selects("replica.selector.class="));
     assert_eq!(
         refusal("replica.selector.class=com.example.Nearest"),
-        "replica.selector.class=com.example.Nearest is not supported by Keld: it names Java code, \
-         which Keld cannot load; org.apache.kafka.common.replica.RackAwareReplicaSelector is built in"
+        "replica.selector.class=com.example.Nearest is not supported by Keld: Keld cannot load \
+         Java classes; org.apache.kafka.common.replica.RackAwareReplicaSelector is built in"
     );
 }
 
@@ -385,8 +389,8 @@ fn consumer_groups_have_the_assignors_that_are_built_in() {
     assert_eq!(consumer(by_class).assignors, ["range", "uniform"]);
     assert_eq!(
         refusal("group.consumer.assignors=uniform,com.example.Own"),
-        "group.consumer.assignors=com.example.Own is not supported by Keld: it names Java code, \
-         which Keld cannot load; uniform and range are built in"
+        "group.consumer.assignors=com.example.Own is not supported by Keld: Keld cannot load Java \
+         classes; uniform and range are built in"
     );
     let allows = |policy: &str| {
         let consumer = consumer(&format!("group.consumer.migration.policy={policy}"));
@@ -422,15 +426,18 @@ fn throttles_have_a_rate_and_a_window_each() {
 #[test]
 fn what_only_a_shell_or_windows_reads_is_not_made_a_folder() {
     for (folder, reason) in [
-        ("${KAFKA_HOME}/logs", "a properties file knows no ${KAFKA_HOME}: write the value itself"),
-        ("${env:DATA}", "no provider gives ${env:DATA}, which needs config.providers=env and"),
-        ("$HOME/logs", "only a shell puts values in the place of `$NAME`"),
-        ("~/logs", "only a shell puts a home in the place of `~`"),
-        ("\"/quoted\"", "the quotes would be a part of the name"),
-        ("C:\\\\kafka\\\\logs", "Windows has drives"),
-        ("file:///data", "it is no URL"),
-        ("/data # the large disk", "a comment needs a line of its own"),
-        ("\u{200b}/data", "it has a letter that nobody sees"),
+        ("${KAFKA_HOME}/logs", "${KAFKA_HOME} is not expanded in a properties file: use the value"),
+        (
+            "${env:DATA}",
+            "no config provider is set for ${env:DATA}, which needs config.providers=env and",
+        ),
+        ("$HOME/logs", "`$NAME` is not expanded"),
+        ("~/logs", "`~` is not expanded"),
+        ("\"/quoted\"", "the quotes would become part of the path"),
+        ("C:\\\\kafka\\\\logs", "Windows drive letters are not supported"),
+        ("file:///data", "URLs are not supported"),
+        ("/data # the large disk", "a comment must be on its own line"),
+        ("\u{200b}/data", "the path contains an invisible character"),
     ] {
         for option in ["log.dirs", "metadata.log.dir", "log.dirs=/data/a\ncordoned.log.dirs"] {
             let message = refusal(&format!("{option}={folder}"));
@@ -450,9 +457,9 @@ fn quotes_and_comments_in_other_values_are_warned_about() {
     };
     assert_eq!(
         warnings("broker.rack=\"b\""),
-        ["broker.rack has its quotes as a part of the value: remove them"]
+        ["broker.rack has quotes, which become part of the value: remove them"]
     );
-    assert!(warnings("broker.rack=b # or c")[0].contains("a comment needs a line of its own"));
+    assert!(warnings("broker.rack=b # or c")[0].contains("put it on its own line"));
     assert_eq!(
         refusal("broker.rack=${RACK}").split(':').next(),
         Some("Invalid value ${RACK} for configuration broker.rack")
@@ -465,12 +472,12 @@ fn data_does_not_go_to_the_default_folder_because_of_a_misspelling() {
     let read = |text: &str| NodeConfig::from_properties(&Properties::parse(text).expect("syntax"));
     assert_eq!(
         read(&without).expect_err("refused").to_string(),
-        "log.drs=/data/a, /data/b: log.drs is not known; did you mean log.dirs?"
+        "log.drs=/data/a, /data/b: log.drs is unknown; did you mean log.dirs?"
     );
     let config = read(&without.replace("log.drs", "#")).expect("valid");
     assert_eq!(
         config.warnings[0].message,
-        "is not set: the data goes to /tmp/kafka-logs, which may be emptied"
+        "is not set: data is stored in /tmp/kafka-logs, which the system may clear"
     );
 }
 
@@ -487,7 +494,7 @@ fn a_file_of_zookeepers_time_is_told_what_to_write_instead() {
     let warnings: Vec<String> =
         config.expect("valid").warnings.into_iter().map(|warning| warning.message).collect();
     for (warning, instead) in
-        warnings.iter().zip(["write listeners", "write listeners", "write node.id", "remove it"])
+        warnings.iter().zip(["set listeners", "set listeners", "set node.id", "remove it"])
     {
         assert!(warning.starts_with("has no effect: ") && warning.contains(instead), "{warning}");
     }
@@ -500,6 +507,6 @@ fn a_topics_name_of_an_option_gets_the_brokers() {
     let messages: Vec<&str> = config.warnings.iter().map(|warning| &*warning.message).collect();
     assert_eq!(
         messages,
-        ["is not known; did you mean log.retention.ms?", "is not known; did you mean log.roll.ms?"]
+        ["is unknown; did you mean log.retention.ms?", "is unknown; did you mean log.roll.ms?"]
     );
 }

@@ -148,10 +148,10 @@ pub enum Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotLoaded => f.write_str("this node does not know the ACLs yet"),
+            Self::NotLoaded => f.write_str("this node has not loaded the ACLs yet"),
             Self::Denied(PatternType::Literal, name) => write!(f, "an ACL on {name} denies it"),
             Self::Denied(PatternType::Prefixed, name) => {
-                write!(f, "an ACL on names that begin with {name} denies it")
+                write!(f, "an ACL on the prefix {name} denies it")
             }
             Self::NotAllowed => f.write_str("no ACL allows it"),
         }
@@ -171,8 +171,8 @@ impl CompiledAcls {
     pub fn new(config: &AuthorizerConfig, acls: &[Acl]) -> Self {
         let mut named: BTreeSet<Principal> =
             acls.iter().filter_map(|acl| parse_principal(&acl.principal)).collect();
-        let everybody = Principal::new("User", WILDCARD);
-        named.remove(&everybody);
+        let wildcard_user = Principal::new("User", WILDCARD);
+        named.remove(&wildcard_user);
         named.extend(config.super_users.iter().cloned());
         let numbers = (1..).map(PrincipalId);
         let mut principals: Vec<(Principal, PrincipalId)> = named
@@ -183,9 +183,9 @@ impl CompiledAcls {
                 (principal, if is_super { PrincipalId::SUPER_USER } else { number })
             })
             .collect();
-        if !config.super_users.contains(&everybody) {
-            let place = principals.partition_point(|(known, _)| *known < everybody);
-            principals.insert(place, (everybody.clone(), PrincipalId::WILDCARD_USER));
+        if !config.super_users.contains(&wildcard_user) {
+            let place = principals.partition_point(|(known, _)| *known < wildcard_user);
+            principals.insert(place, (wildcard_user.clone(), PrincipalId::WILDCARD_USER));
         }
         let mut rules = Self {
             is_loaded: true,
@@ -196,12 +196,12 @@ impl CompiledAcls {
         };
         for resource_type in ResourceType::WORDS {
             let matching = acls.iter().filter(|acl| acl.resource_type == *resource_type);
-            rules.resources[*resource_type as usize] = rules.compile(matching, &everybody);
+            rules.resources[*resource_type as usize] = rules.compile(matching, &wildcard_user);
         }
         let bindings = acls.iter().filter_map(|acl| {
             let role = rules.number(ROLE, acl.role()?);
             let member = parse_principal(&acl.principal)?;
-            let member = match member == everybody {
+            let member = match member == wildcard_user {
                 true => PrincipalId::WILDCARD_USER,
                 false => rules.number(member.kind(), member.name()),
             };
@@ -219,7 +219,7 @@ impl CompiledAcls {
     fn compile<'a>(
         &self,
         acls: impl Iterator<Item = &'a Acl>,
-        everybody: &Principal,
+        wildcard_user: &Principal,
     ) -> ResourceAcls {
         let (mut literal, mut prefixed) = (ByName::new(), ByName::new());
         for acl in acls {
@@ -231,7 +231,7 @@ impl CompiledAcls {
             // An ACL with an invalid principal or host still covers the resource, so
             // `allow.everyone.if.no.acl.found` does not apply to it.
             let asker = parse_principal(&acl.principal).map(|principal| {
-                if principal == *everybody {
+                if principal == *wildcard_user {
                     PrincipalId::WILDCARD_USER
                 } else {
                     self.number(principal.kind(), principal.name())

@@ -239,7 +239,7 @@ fn a_refusal_names_the_entry_that_denies() {
         let asked = Action { operation: Op::Read, resource_type: ResourceType::Topic, name };
         rules.refusal(&asker, host.parse().unwrap(), asked).to_string()
     };
-    assert_eq!(why("10.3.4.5", "orders"), "an ACL on names that begin with or denies it");
+    assert_eq!(why("10.3.4.5", "orders"), "an ACL on the prefix or denies it");
     assert_eq!(why("11.3.4.5", "orders"), "no ACL allows it");
     assert_eq!(why("10.3.4.5", "bills"), "no ACL allows it");
 }

@@ -95,14 +95,14 @@ fn a_token_that_says_anything_else_is_refused() {
     let now = NOW_MS / 1000;
     for (name, value, message) in [
         ("exp", json!(now - 30), "the token has expired"),
-        ("exp", Value::Null, "the token has no end (`exp`)"),
-        ("iat", Value::Null, "the token does not say when it was issued (`iat`)"),
+        ("exp", Value::Null, "the token has no `exp` claim"),
+        ("iat", Value::Null, "the token has no `iat` claim"),
         ("iat", json!(now + 31), "the token is not valid yet"),
         ("nbf", json!(now + 31), "the token is not valid yet"),
         ("iss", json!("https://other"), "the token's issuer is \"https://other\""),
         ("aud", json!("x"), "the token is for [\"x\"]"),
         ("aud", Value::Null, "the token is for []"),
-        ("sub", json!(" "), "the token names no user (`sub`)"),
+        ("sub", json!(" "), "the token has no `sub` claim with a user name"),
     ] {
         let mut claims = claims();
         claims[name] = value;

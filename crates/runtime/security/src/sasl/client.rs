@@ -9,6 +9,32 @@ use std::num::NonZeroU32;
 /// A server that asks for more SCRAM iterations is rejected, to bound CPU time (CVE-2026-10143).
 const ITERATIONS_MAX: u32 = 200_000;
 
+/// The reason a client aborts a SASL exchange.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ClientExchangeError {
+    /// The server-first message does not parse.
+    #[error("the server's first SCRAM message is malformed")]
+    Malformed,
+    /// The server's nonce does not start with the client's, or adds nothing to it.
+    #[error("the server's SCRAM nonce does not extend the client's")]
+    Nonce,
+    /// The server's iteration count would cost too much CPU time.
+    #[error("the server requires {0} SCRAM iterations, more than the limit of {ITERATIONS_MAX}")]
+    TooManyIterations(NonZeroU32),
+    /// The server did not prove that it has the user's credential.
+    #[error("the server's SCRAM signature is invalid, so its identity cannot be verified")]
+    ServerSignature,
+    /// The server sent a message that the mechanism does not allow at this point.
+    #[error("the server sent an unexpected SASL message")]
+    UnexpectedMessage,
+}
+
+impl From<ClientExchangeError> for String {
+    fn from(error: ClientExchangeError) -> Self {
+        error.to_string()
+    }
+}
+
 /// A client's SASL mechanism and credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub enum ClientCredentials {
@@ -99,7 +125,7 @@ impl ClientExchange {
     }
 
     /// Processes a server message and returns the next message to send, if any.
-    pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub fn answer(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, ClientExchangeError> {
         match std::mem::replace(&mut self.state, State::Over) {
             State::One if message.is_empty() => Ok(None),
             // The token was rejected, and the server waits for an acknowledgement (RFC 7628).
@@ -115,10 +141,9 @@ impl ClientExchange {
                 if given.is_some_and(|given| super::constant_time_eq(&given, &signature)) {
                     return Ok(None);
                 }
-                Err("the server does not know the password either: it is not who it says"
-                    .to_owned())
+                Err(ClientExchangeError::ServerSignature)
             }
-            State::Over => Err("the server goes on after the end".to_owned()),
+            State::Over => Err(ClientExchangeError::UnexpectedMessage),
         }
     }
 
@@ -127,24 +152,29 @@ impl ClientExchange {
         matches!(self.state, State::Over)
     }
 
-    fn prove(&mut self, bare: &str, own_nonce: &str, message: &[u8]) -> Result<Vec<u8>, String> {
+    fn prove(
+        &mut self,
+        bare: &str,
+        own_nonce: &str,
+        message: &[u8],
+    ) -> Result<Vec<u8>, ClientExchangeError> {
         let ClientCredentials::Scram { hash, password, .. } = &self.login else {
-            return Err("not an exchange of SCRAM".to_owned());
+            return Err(ClientExchangeError::UnexpectedMessage);
         };
         let text = std::str::from_utf8(message).unwrap_or_default();
         let mut parts = text.split(',');
         let mut part = |name: &str| parts.next().and_then(|part| part.strip_prefix(name));
         let (nonce, salt, iterations) = (part("r="), part("s="), part("i="));
-        let invalid = || "the server's first message of SCRAM cannot be read".to_owned();
+        let invalid = || ClientExchangeError::Malformed;
         let nonce = nonce.ok_or_else(invalid)?;
         if !nonce.starts_with(own_nonce) || nonce.len() == own_nonce.len() {
-            return Err("the server does not go on with the client's nonce".to_owned());
+            return Err(ClientExchangeError::Nonce);
         }
         let salt = salt.and_then(base64::decode).ok_or_else(invalid)?;
         let iterations: NonZeroU32 =
             iterations.and_then(|count| count.parse().ok()).ok_or_else(invalid)?;
         if iterations.get() > ITERATIONS_MAX {
-            return Err(format!("the server asks for {iterations} iterations of SCRAM"));
+            return Err(ClientExchangeError::TooManyIterations(iterations));
         }
         let salted = hash.salted_password(password, &salt, iterations);
         let (client_key, stored_key) = hash.client_and_stored_key(&salted);

@@ -171,7 +171,7 @@ impl ServerExchange {
         accounts: &dyn CredentialStore,
     ) -> Result<Step, Denied> {
         let text = std::str::from_utf8(message);
-        let text = text.map_err(|_| Denied::hidden("a SCRAM message that is no UTF-8"))?;
+        let text = text.map_err(|_| Denied::hidden("the SCRAM message is not valid UTF-8"))?;
         match self.first.take() {
             None => self.begin(text, accounts),
             Some(first) => finish(self.hash, *first, text),
@@ -235,7 +235,7 @@ fn finish(hash: ScramHash, first: AfterClientFirst, text: &str) -> Result<Step, 
     let binding = parts.next().and_then(|part| part.strip_prefix("c=")).ok_or_else(invalid)?;
     let nonce = parts.next().and_then(|part| part.strip_prefix("r=")).ok_or_else(invalid)?;
     if base64::decode(binding).as_deref() != Some(first.header.as_bytes()) {
-        return Err(Denied::hidden("the client's channel binding is not what it began with"));
+        return Err(Denied::hidden("the SCRAM channel binding differs from the first message"));
     }
     // Compare the whole nonce. A suffix match is not enough (CVE-2024-56128).
     if nonce != first.nonce {

@@ -210,15 +210,18 @@ fn messages_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn a_client_does_not_believe_everything() {
+fn a_client_rejects_invalid_server_messages() {
     let begin = || ClientExchange::begin(scram(ScramHash::Sha256, "anna", "secret"), "client").0;
     for (message, error) in [
-        ("r=clientx,s=AAAA,i=2000000000", "the server asks for 2000000000 iterations of SCRAM"),
-        ("r=other,s=AAAA,i=4096", "the server does not go on with the client's nonce"),
-        ("r=client,s=AAAA,i=4096", "the server does not go on with the client's nonce"),
-        ("r=clientx,s=A,i=4096", "the server's first message of SCRAM cannot be read"),
+        (
+            "r=clientx,s=AAAA,i=2000000000",
+            "the server requires 2000000000 SCRAM iterations, more than the limit of 200000",
+        ),
+        ("r=other,s=AAAA,i=4096", "the server's SCRAM nonce does not extend the client's"),
+        ("r=client,s=AAAA,i=4096", "the server's SCRAM nonce does not extend the client's"),
+        ("r=clientx,s=A,i=4096", "the server's first SCRAM message is malformed"),
     ] {
-        assert_eq!(begin().answer(message.as_bytes()), Err(error.to_owned()));
+        assert_eq!(begin().answer(message.as_bytes()).expect_err(message).to_string(), error);
     }
     let mut client = begin();
     client.answer(b"r=clientx,s=AAAA,i=4096").expect("an answer");
