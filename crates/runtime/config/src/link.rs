@@ -228,8 +228,8 @@ mod tests {
                 false,
                 "Invalid url in bootstrap.servers: a",
             ),
-            (&[("keld.link.a b.topics", "a")], false, "write keld.link.NAME.OPTION"),
-            (&[("keld.link.topics", "a")], false, "write keld.link.NAME.OPTION"),
+            (&[("keld.link.a b.topics", "a")], false, "use keld.link.NAME.OPTION"),
+            (&[("keld.link.topics", "a")], false, "use keld.link.NAME.OPTION"),
         ] {
             let found = check(pairs, per_broker);
             assert!(found.contains(message), "{found}");

@@ -173,9 +173,9 @@ mod tests {
     fn keys_with_a_password_need_the_right_one() {
         let error = |password| private_key(ENCRYPTED, password).expect_err("no key").to_string();
         assert!(matches!(private_key(ENCRYPTED, Some("secret")), Ok(PrivateKey::Pkcs8(_))));
-        let wrong = "its private key cannot be decrypted: the password is wrong";
+        let wrong = "the private key cannot be decrypted: the password is wrong";
         assert_eq!(error(Some("Secret")), wrong);
-        assert_eq!(error(None), "its private key is encrypted, but no password is set");
+        assert_eq!(error(None), "the private key is encrypted, but no password is set");
     }
 
     #[test]
@@ -187,15 +187,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_the_problem() {
         let error = |text: &str| certificates(text).expect_err(text).to_string();
         assert_eq!(error("x"), "not in PEM format: no -----BEGIN line found");
         let key = "-----BEGIN RSA PRIVATE KEY-----\nBQ==\n-----END RSA PRIVATE KEY-----";
-        assert_eq!(error(key), "it has no certificate, but RSA PRIVATE KEY");
+        assert_eq!(error(key), "expected a certificate, but found RSA PRIVATE KEY");
         let cut = BLOCKS.get(..60).expect("a part");
-        assert_eq!(error(cut), "its block 1, CERTIFICATE, is truncated: it has no -----END line");
+        assert_eq!(error(cut), "PEM block 1 (CERTIFICATE) is truncated: it has no -----END line");
         let damaged = BLOCKS.replace("BA==", "B");
-        assert_eq!(error(&damaged), "its block 1, CERTIFICATE, is not valid Base64");
+        assert_eq!(error(&damaged), "PEM block 1 (CERTIFICATE) is not valid Base64");
         let twice = format!("{BLOCKS}\n{BLOCKS}");
         assert_eq!(private_key(&twice, None), Err(InvalidPem::ManyKeys(2)));
     }
