@@ -19,6 +19,8 @@ mod output;
 mod own_client;
 mod pipes;
 mod process;
+#[cfg(test)]
+mod reference;
 mod registry;
 mod roles;
 mod schema;

@@ -1,77 +1,129 @@
-//! Runs the shell blocks of the quick start and the secure-cluster recipe, changing only the ports,
-//! and checks that they print the output that the pages show.
+//! Runs the shell blocks of the quick start, the tutorial and the secure-cluster recipe, changing
+//! only the ports, and checks that they print the output that the pages show.
+//!
+//! With `UPDATE_EXPECT=1`, a stale `text` block is replaced by all that its commands printed.
+
+use std::path::{Path, PathBuf};
+
+use expect_test::expect_file;
 
 use crate::operations::run_script;
 use crate::{Dev, free_port};
-
-const QUICK_START: &str = include_str!("../../../../docs/get-started/quick-start.md");
-const SECURE_CLUSTER: &str = include_str!("../../../../docs/security/secure-cluster.md");
 
 /// Printed after each block, to tell the output of one block from the next.
 const SEPARATOR: &str = "--- end of block ---";
 
 /// A shell block, and the `text` block after it.
-struct Example<'a> {
-    script: &'a str,
-    output: &'a str,
+struct Example {
+    script: String,
+    /// The index of the `text` block among the page's parts.
+    output: Option<usize>,
 }
 
-fn examples(page: &str) -> Vec<Example<'_>> {
-    let mut examples: Vec<Example<'_>> = Vec::new();
-    for block in page.split("\n```").skip(1).step_by(2) {
-        match block.split_once('\n').expect("a language") {
-            ("sh", script) => examples.push(Example { script, output: "" }),
-            ("text", output) => examples.last_mut().expect("a command before it").output = output,
-            (language, _) => panic!("no runner for a `{language}` block"),
-        }
-    }
-    examples
+/// A page of the manual, split at its code fences. The parts with odd indexes are code blocks.
+struct Page {
+    path: PathBuf,
+    parts: Vec<String>,
+    examples: Vec<Example>,
 }
 
-/// Runs the examples in one shell, after `setup`.
-///
-/// Each must print every line of its output. Order is not compared, because partitions have none.
-fn run(setup: &str, examples: &[Example<'_>]) {
-    let end = format!("\necho '{SEPARATOR}'\n");
-    let scripts: String = examples.iter().flat_map(|example| [example.script, &end]).collect();
-    let printed = run_script(&format!("exec 2>&1\nset -euo pipefail\n{setup}\n{scripts}"));
-    assert_eq!(printed.matches(SEPARATOR).count(), examples.len(), "{printed}");
-    for (Example { script, output }, printed) in examples.iter().zip(printed.split(SEPARATOR)) {
-        for line in output.lines() {
-            let is_printed = printed.lines().any(|found| found == line);
-            assert!(is_printed, "the page shows {line:?} for\n{script}\nwhich printed:\n{printed}");
+impl Page {
+    const FENCE: &str = "\n```";
+
+    fn read(name: &str) -> Self {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
+        let text = std::fs::read_to_string(&path).expect("the page");
+        let parts: Vec<String> = text.split(Self::FENCE).map(str::to_owned).collect();
+        let mut examples: Vec<Example> = Vec::new();
+        for (index, block) in parts.iter().enumerate().skip(1).step_by(2) {
+            match block.split_once('\n').expect("a language") {
+                ("sh", script) => {
+                    examples.push(Example { script: script.to_owned(), output: None })
+                }
+                ("text", _) => {
+                    examples.last_mut().expect("a command before it").output = Some(index)
+                }
+                (language, _) => panic!("no runner for a `{language}` block"),
+            }
+        }
+        Self { path, parts, examples }
+    }
+
+    /// Replaces `written` in the scripts.
+    fn substitute(&mut self, written: &str, actual: &str) {
+        for example in &mut self.examples {
+            example.script = example.script.replace(written, actual);
         }
     }
+
+    /// Runs the examples in one shell, after `setup`, and returns what they printed. `address` is
+    /// the broker's address as written on the page, and its actual address.
+    ///
+    /// Each example must print every line of its `text` block. Order is not compared, because
+    /// partitions have none.
+    fn run(mut self, setup: &str, (written, actual): (&str, &str)) -> String {
+        self.substitute(written, actual);
+        let end = format!("\necho '{SEPARATOR}'\n");
+        let scripts: String = self.examples.iter().flat_map(|it| [&*it.script, &end]).collect();
+        let printed = run_script(&format!("exec 2>&1\nset -euo pipefail\n{setup}\n{scripts}"));
+        let printed = printed.replace(actual, written);
+        assert_eq!(printed.matches(SEPARATOR).count(), self.examples.len(), "{printed}");
+        for (example, printed) in self.examples.iter().zip(printed.split(SEPARATOR)) {
+            let Some(index) = example.output else { continue };
+            let printed: Vec<&str> = printed.trim_matches('\n').lines().collect();
+            if !self.parts[index].lines().skip(1).all(|line| printed.contains(&line)) {
+                assert!(!printed.is_empty(), "no output from\n{}", example.script);
+                self.parts[index] = format!("text\n{}", printed.join("\n"));
+            }
+        }
+        expect_file![&self.path].assert_eq(&self.parts.join(Self::FENCE));
+        printed
+    }
+}
+
+/// Runs a page whose first block is the command `start`, which starts a development broker.
+fn run_with_dev_broker(name: &str, start: &str) -> String {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    let mut page = Page::read(name);
+    // `Dev` runs the first block, on free ports.
+    assert_eq!(page.examples.remove(0).script, start);
+    assert!(page.examples.len() >= 5, "{} blocks", page.examples.len());
+    let dev = Dev::start(directory.path());
+    let setup = format!("export KELD_BOOTSTRAP_SERVERS={}", dev.address);
+    let printed = page.run(&setup, ("localhost:9092", &dev.address));
+    dev.stop();
+    printed
 }
 
 #[test]
 fn the_quick_start_prints_what_it_shows() {
-    let directory = tempfile::tempdir().expect("temporary directory");
-    let dev = Dev::start(directory.path());
-    let page = QUICK_START.replace("localhost:9092", &dev.address);
-    let examples = examples(&page);
-    // `Dev` has run the first block, on free ports.
-    let (first, rest) = examples.split_first().expect("a block");
-    assert_eq!(first.script, "keld dev");
-    assert!(rest.len() >= 5, "{} blocks", rest.len());
-    run(&format!("export KELD_BOOTSTRAP_SERVERS={}", dev.address), rest);
-    dev.stop();
+    run_with_dev_broker("get-started/quick-start.md", "keld dev");
+}
+
+#[test]
+fn the_tutorial_prints_what_it_shows() {
+    let printed = run_with_dev_broker("get-started/tutorial.md", "keld dev --data shop-data");
+    for result in ["exit status 1", "revenue at 12:01: 121.95 EUR", "carts: 1, worth 24.50 EUR"] {
+        assert!(printed.contains(result), "no {result} in\n{printed}");
+    }
 }
 
 #[test]
 fn the_secure_cluster_serves_a_user_and_enforces_acls() {
     // The page computes a port from a base and the node's ID. Here the ID indexes an array.
     let ports: [u16; 12] = std::array::from_fn(|_| free_port());
-    let mut page = SECURE_CLUSTER.replace("localhost:9091", &format!("localhost:{}", ports[0]));
+    let mut page = Page::read("security/secure-cluster.md");
     for (listener, port) in ["9090 + n", "9190 + $1", "9290 + n", "9460 + n"].iter().enumerate() {
-        assert!(page.contains(port), "no {port} to replace");
+        assert!(page.examples.iter().any(|it| it.script.contains(port)), "no {port} to replace");
         let (_, node) = port.split_once(" + ").expect("a sum");
-        page = page.replace(port, &format!("ports[{listener} * 3 + {node} - 1]"));
+        page.substitute(port, &format!("ports[{listener} * 3 + {node} - 1]"));
     }
-    let examples = examples(&page);
     for shown in ["first order", "denied"] {
-        assert!(examples.iter().any(|example| example.output.ends_with(shown)), "no {shown}");
+        let mut outputs = page.examples.iter().filter_map(|example| example.output);
+        assert!(outputs.any(|index| page.parts[index].ends_with(shown)), "no {shown}");
     }
+    let address = format!("localhost:{}", ports[0]);
     let ports = ports.map(|port| port.to_string()).join(" ");
-    run(&format!("ports=({ports})\ntrap 'kill $(jobs -p); wait' EXIT"), &examples);
+    let setup = format!("ports=({ports})\ntrap 'kill $(jobs -p); wait' EXIT");
+    page.run(&setup, ("localhost:9091", &address));
 }

@@ -12,6 +12,7 @@ mod link_promotion;
 mod nodes;
 mod operations;
 mod redrive;
+mod reference;
 mod safeguards;
 mod tasks;
 mod topics;
