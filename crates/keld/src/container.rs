@@ -61,16 +61,28 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     let file = properties_file(&path, &mut report)?;
     let variables = text_variables(std::env::vars_os(), &mut report);
     report.check()?;
-    let NodeSpec { properties, config, cluster_id, users, format_arguments, warnings } =
-        environment::read(&variables, file, &SURROUNDINGS)?;
+    let NodeSpec {
+        properties,
+        config,
+        cluster_id,
+        prefers_stored_id,
+        users,
+        format_arguments,
+        warnings,
+    } = environment::read(&variables, file, &SURROUNDINGS)?;
     start::run_node(properties.clone(), config.clone(), false, move |env| {
         for warning in report.warnings.iter().chain(&warnings) {
             tracing::warn!("{warning}");
         }
         let users = users.iter().map(|user| (&*user.name, &*user.password));
         let users = storage::passwords(env, users, &properties);
-        let cluster_id = cluster_id.or_else(|| storage::stored_cluster_id(env, &config));
-        let cluster_id = cluster_id.unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
+        let cluster_id = match (cluster_id, storage::stored_cluster_id(env, &config)) {
+            (Some(given), Some(stored)) if prefers_stored_id && given != stored => {
+                tracing::warn!("cluster ID {given} is ignored: the volume belongs to {stored}");
+                stored
+            }
+            (given, stored) => given.or(stored).unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned()),
+        };
         if format_arguments.is_empty() {
             return storage::format_for(env, &config, cluster_id, users);
         }

@@ -9,6 +9,7 @@ mod daemon;
 mod demo;
 mod dev;
 mod health;
+mod jaas_file;
 mod local;
 mod local_cluster;
 mod logging;
@@ -26,6 +27,7 @@ mod roles;
 mod schema;
 mod start;
 mod storage;
+mod zookeeper_data;
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;

@@ -19,7 +19,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 
 use crate::roles::{self, Roles};
-use crate::{daemon, logging, notify};
+use crate::{daemon, jaas_file, logging, notify, zookeeper_data};
 
 /// Threads for blocking work: fsync, recovery, deletion.
 const BLOCKING_THREADS_MAX: usize = 8;
@@ -74,8 +74,10 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     for (name, value) in &arguments.overrides {
         properties.set(name, value);
     }
-    let properties = resolve(&properties, &SURROUNDINGS).with_context(file)?;
-    let config = NodeConfig::from_properties(&properties).with_context(file)?;
+    let mut properties = resolve(&properties, &SURROUNDINGS).with_context(file)?;
+    let warning = jaas_file::apply_from_environment(&mut properties).context("KAFKA_OPTS")?;
+    let mut config = NodeConfig::from_properties(&properties).with_context(file)?;
+    config.warnings.extend(warning);
     ensure!(
         arguments.insecure || !config.protection.is_open_unasked,
         "{}: `listeners` is not set, so the node would accept unauthenticated clients on every \
@@ -102,6 +104,7 @@ pub(crate) fn run_node(
     }
     let runtime = runtime()?;
     let env = runtime.env();
+    zookeeper_data::reject(&config)?;
     prepare(&env)?;
     let ended = runtime.block_on(async move {
         let parent = Parent::watch(stop_with_input)?;

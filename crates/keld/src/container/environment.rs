@@ -41,6 +41,8 @@ pub(super) struct NodeSpec {
     pub(super) config: NodeConfig,
     /// `None` if no variable sets one.
     pub(super) cluster_id: Option<String>,
+    /// Whether the cluster id on the volume overrides the variables, as in Bitnami's image.
+    pub(super) prefers_stored_id: bool,
     /// Users to create when a new cluster is formatted.
     pub(super) users: Vec<User>,
     /// Additional arguments for `keld storage format`.
@@ -60,17 +62,25 @@ pub(super) fn read(
     // One leftover variable must not switch to the defaults of another image.
     let (bitnami, plain) = settings.prefix_counts();
     let is_bitnami = bitnami > 0 && bitnami >= plain;
+    // An empty value usually comes from an unset `${VARIABLE}` in a Compose file.
+    for option in ["listeners", "log.dirs"] {
+        if settings.properties.get(option).is_some_and(|value| value.trim().is_empty()) {
+            settings.properties.remove(option);
+        }
+    }
     listen(&mut settings.properties);
-    if !settings.properties.contains("process.roles") {
+    if settings.properties.contains("process.roles") {
+        reject_commands(&variables, &mut settings);
+        if is_bitnami {
+            default_to_one_replica(&mut settings);
+        }
+    } else {
         stand_alone(&mut settings.properties)?;
-    } else if is_bitnami && is_only_voter(&settings.properties) {
-        // Bitnami's image starts from Kafka's sample file, which sets these to 1.
-        INTERNAL_REPLICATION.into_iter().for_each(|option| settings.set_default(option, "1"));
     }
     choose_data_directory(&mut settings, is_bitnami, bitnami > 0, surroundings.file);
     certificates::of_secrets(&variables, &mut settings)?;
     certificates::of_bitnami(&variables, &mut settings, is_bitnami)?;
-    let users = logins::apply(&variables, &mut settings)?;
+    let users = logins::apply(&variables, &mut settings, is_bitnami)?;
     let cluster_id = cluster_id(&variables, &mut settings);
     report_replaced(&mut settings);
     settings.report.check()?;
@@ -81,23 +91,64 @@ pub(super) fn read(
     security::check(&mut settings, &mut config);
     check_security_protocol(&variables, &config, &mut settings);
     settings.report.check()?;
-    let format_arguments = format_arguments(&variables, &config, &mut settings);
-    ensure!(
-        !config.roles.controller
-            || !config.quorum.voters.is_empty()
-            || !format_arguments.is_empty(),
-        "set KAFKA_CONTROLLER_QUORUM_VOTERS, such as 1@kafka:9093, or for a dynamic quorum \
-         STORAGE_FORMAT_ARGS to --standalone, --initial-controllers or --no-initial-controllers"
-    );
+    let mut format_arguments = format_arguments(&variables, &config, &mut settings);
+    if config.roles.controller && config.quorum.voters.is_empty() && format_arguments.is_empty() {
+        let is_formatted = variables.has_file(&config.metadata_log_dir.join("meta.properties"));
+        ensure!(
+            is_formatted,
+            "a new controller needs its initial voters: set KAFKA_CONTROLLER_QUORUM_VOTERS, such \
+             as 1@kafka:9093, or for a dynamic quorum set STORAGE_FORMAT_ARGS to --standalone, \
+             --initial-controllers or --no-initial-controllers"
+        );
+        // The voters are already in the metadata log.
+        format_arguments.push("--no-initial-controllers".to_owned());
+    }
     let warnings = settings.report.warnings;
-    Ok(NodeSpec { properties, config, cluster_id, users, format_arguments, warnings })
+    Ok(NodeSpec {
+        properties,
+        config,
+        cluster_id,
+        prefers_stored_id: is_bitnami,
+        users,
+        format_arguments,
+        warnings,
+    })
 }
 
-fn is_only_voter(given: &Properties) -> bool {
-    let roles = given.get("process.roles").unwrap_or_default();
+/// Bitnami's image starts from Kafka's sample file, which gives internal topics one replica. With
+/// three or more controllers, Kafka's safer defaults can usually be met, and so they are kept.
+fn default_to_one_replica(settings: &mut Settings) {
+    let given = &settings.properties;
     let voters = given.get("controller.quorum.voters");
     let voters = voters.or(given.get("controller.quorum.bootstrap.servers"));
-    roles.contains("controller") && voters.is_some_and(|voters| !voters.contains(','))
+    if voters.is_none_or(|voters| voters.split(',').count() >= 3) {
+        return;
+    }
+    let [offsets, ..] = INTERNAL_REPLICATION;
+    if given.get("process.roles").is_some_and(|roles| roles.trim() == "broker")
+        && !given.contains(offsets)
+    {
+        let reason = "defaults to 1, as in Bitnami's image: raise it if you run several brokers";
+        settings.report.warn(offsets, reason);
+    }
+    INTERNAL_REPLICATION.into_iter().for_each(|option| settings.set_default(option, "1"));
+}
+
+/// Bitnami's image can take these options from the output of a shell command.
+fn reject_commands(variables: &Variables<'_>, settings: &mut Settings) {
+    for (name, options) in [
+        ("KAFKA_NODE_ID", ["node.id", "broker.id"]),
+        (
+            "KAFKA_CONTROLLER_QUORUM_VOTERS",
+            ["controller.quorum.voters", "controller.quorum.bootstrap.servers"],
+        ),
+    ] {
+        let command = format!("{name}_COMMAND");
+        let is_set = options.iter().any(|option| settings.properties.contains(option));
+        if variables.get(&command).is_some() && !is_set {
+            settings.report.reject(&command, &format!("is not run: set {name} instead"));
+        }
+    }
 }
 
 /// Sets the default data directory, and makes sure that existing data is not left behind.
@@ -232,8 +283,10 @@ fn stand_alone(given: &mut Properties) -> anyhow::Result<()> {
         given.set("advertised.listeners", "PLAINTEXT://localhost:9092");
     }
     let listeners = given.get("listeners").unwrap_or("PLAINTEXT://:9092").to_owned();
-    let is_free = |port: &u16| !listeners.contains(&format!(":{port}"));
-    let port = (9093..u16::MAX).find(is_free).unwrap_or(u16::MAX);
+    // The port after the highest listener, so that nodes on one host network do not collide.
+    let ports = listeners.split(',').filter_map(|it| it.rsplit_once(':')?.1.trim().parse().ok());
+    let highest = ports.filter(|port: &u16| (1024..u16::MAX).contains(port)).max();
+    let port = highest.unwrap_or(9092) + 1;
     given.set("listeners", format!("{listeners},CONTROLLER://localhost:{port}"));
     if let Some(map) = given.get("listener.security.protocol.map")
         && !map.contains("CONTROLLER:")

@@ -4,24 +4,24 @@
 //! Both become `listener.name.<name>.<mechanism>.sasl.jaas.config` options, unless those are
 //! already set.
 
-use std::io;
 use std::path::Path;
 
-use anyhow::{Context, ensure};
-use keld_config::{Properties, Text};
-use keld_security::jaas::{Login, LoginModule};
+use anyhow::{Context, bail, ensure};
+use keld_config::Properties;
 
 use super::settings::Settings;
 use super::variables::Variables;
+use crate::jaas_file::{
+    JAAS_PROPERTY, JaasFile, apply_file, file_of, has_all_logins, jvm_words, mechanisms, option,
+    sasl_listeners,
+};
 
 /// The default mechanisms, as in Bitnami's image.
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
-/// The JAAS section that configures listeners.
-const SECTION: &str = "KafkaServer";
-
-/// The JVM property that names the JAAS file.
-const JAAS_PROPERTY: &str = "-Djava.security.auth.login.config=";
+/// Where Bitnami's image finds a JAAS file without `KAFKA_OPTS`.
+const BITNAMI_JAAS_FILES: [&str; 2] =
+    ["/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/config/kafka_jaas.conf"];
 
 /// A JVM property in Kafka, and an option in Keld.
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
@@ -45,6 +45,7 @@ pub(super) fn reads(name: &str) -> bool {
 pub(super) fn apply(
     variables: &Variables<'_>,
     settings: &mut Settings,
+    is_bitnami: bool,
 ) -> anyhow::Result<Vec<User>> {
     const OPTS: &str = "KAFKA_OPTS";
     let users = Users::read(variables)?;
@@ -52,21 +53,26 @@ pub(super) fn apply(
     let has_sasl = !sasl_listeners(&settings.properties).is_empty();
     let is_broker =
         settings.properties.get("process.roles").is_some_and(|it| it.contains("broker"));
-    let jaas = of_file(options, &mut settings.properties, variables.read)?;
+    let path = file_of(options);
+    if is_bitnami && has_sasl {
+        apply_bitnami_defaults(variables, settings, path.is_some() || !users.all().is_empty())?;
+    }
+    let jaas = path.map(|path| apply_file(path, &mut settings.properties, variables.read));
+    let jaas = jaas.transpose().context(OPTS)?;
     let overridden = users.configure_listeners(&mut settings.properties);
     let is_complete = has_all_logins(&settings.properties);
     let (reason, is_fatal) = match jaas {
-        JaasFile::NotNamed | JaasFile::Applied => ("", false),
-        JaasFile::Missing => ("names a JAAS file that does not exist", !is_complete),
-        JaasFile::Unused { has_server_section: true } if !has_sasl => {
+        None | Some(JaasFile::Applied) => ("", false),
+        Some(JaasFile::Missing) => ("names a JAAS file that does not exist", !is_complete),
+        Some(JaasFile::Unused { has_server_section: true }) if !has_sasl => {
             ("names a JAAS file with a KafkaServer section, but no listener uses SASL", is_broker)
         }
-        JaasFile::Unused { .. } => {
+        Some(JaasFile::Unused { .. }) => {
             ("names a JAAS file with no KafkaServer login that a listener uses", !is_complete)
         }
     };
     if !reason.is_empty() {
-        let path = file_of(options).unwrap_or_default();
+        let path = path.unwrap_or_default();
         settings.report.add(OPTS, &format!("{reason}: {path}"), is_fatal);
     }
     for word in jvm_words(options).filter(|word| !word.starts_with(JAAS_PROPERTY)) {
@@ -93,12 +99,59 @@ pub(super) fn apply(
     Ok(users.all())
 }
 
-/// Whether every mechanism of every SASL listener has a JAAS login.
-fn has_all_logins(given: &Properties) -> bool {
-    sasl_listeners(given).iter().all(|listener| {
-        let mechanisms = mechanisms(given, listener);
-        !mechanisms.is_empty() && mechanisms.iter().all(|it| given.contains(&option(listener, it)))
-    })
+/// Applies the SASL defaults of Bitnami's image, except for its well-known passwords.
+/// `has_credentials` means that variables supply users or a JAAS file.
+fn apply_bitnami_defaults(
+    variables: &Variables<'_>,
+    settings: &mut Settings,
+    has_credentials: bool,
+) -> anyhow::Result<()> {
+    let listeners = sasl_listeners(&settings.properties);
+    let mounted = BITNAMI_JAAS_FILES.into_iter().find(|path| variables.has_file(Path::new(path)));
+    let lacks_mechanisms = |name: &String| mechanisms(&settings.properties, name).is_empty();
+    if !has_credentials && mounted.is_none() && listeners.iter().any(lacks_mechanisms) {
+        bail!(
+            "a listener uses SASL, but Keld has no default passwords: set KAFKA_CLIENT_USERS and \
+             KAFKA_CLIENT_PASSWORDS, and the KAFKA_INTER_BROKER_* and KAFKA_CONTROLLER_* \
+             credentials if nodes authenticate with SASL"
+        );
+    }
+    settings.set_default("sasl.enabled.mechanisms", MECHANISMS);
+    // Controller listeners also enable the mechanism that nodes use to reach them.
+    let given = &mut settings.properties;
+    let required =
+        given.get("sasl.mechanism.controller.protocol").map(|it| it.trim().to_uppercase());
+    for listener in &listeners {
+        let mut enabled = mechanisms(given, listener);
+        let missing = required.as_ref().filter(|required| !enabled.contains(required));
+        let name = format!("listener.name.{listener}.sasl.enabled.mechanisms");
+        if let Some(missing) = missing
+            && is_listed(given, "controller.listener.names", listener)
+            && !given.contains(&name)
+        {
+            enabled.push(missing.clone());
+            given.set(name, enabled.join(","));
+        }
+    }
+    match mounted {
+        Some(path) if has_credentials || has_all_logins(given) => {
+            settings.report.warn(path, "is not used: variables configure the SASL users");
+        }
+        Some(path) => {
+            let outcome = apply_file(path, given, variables.read)?;
+            if !matches!(outcome, JaasFile::Applied) {
+                settings.report.warn(path, "has no KafkaServer login that a listener uses");
+            }
+        }
+        None => {}
+    }
+    Ok(())
+}
+
+/// Whether the comma-separated `option` contains `listener`.
+fn is_listed(given: &Properties, option: &str, listener: &str) -> bool {
+    let mut names = given.get(option).unwrap_or_default().split(',');
+    names.any(|name| name.trim().eq_ignore_ascii_case(listener))
 }
 
 /// A user name and password. `Debug` hides the password.
@@ -145,7 +198,7 @@ impl Users {
             match (name, password) {
                 (Some(name), Some(password)) => Ok(Some(User { name, password })),
                 (None, None) => Ok(None),
-                _half => anyhow::bail!("set both KAFKA_{kind}_USER and KAFKA_{kind}_PASSWORD"),
+                _half => bail!("set both KAFKA_{kind}_USER and KAFKA_{kind}_PASSWORD"),
             }
         };
         Ok(Self {
@@ -176,15 +229,13 @@ impl Users {
         if !given.contains("sasl.enabled.mechanisms") {
             given.set("sasl.enabled.mechanisms", MECHANISMS);
         }
-        let is_of = |name: &str, option: &str| {
-            let names = given.get(option).unwrap_or_default().split(',');
-            names.map(str::trim).any(|listed| listed.eq_ignore_ascii_case(name))
-        };
         let mut logins = Vec::new();
         for listener in &listeners {
-            let node = if is_of(listener, "controller.listener.names") {
+            let node = if is_listed(given, "controller.listener.names", listener) {
                 &self.controllers
-            } else if is_of(listener, "inter.broker.listener.name") {
+            } else if is_listed(given, "inter.broker.listener.name", listener)
+                || is_listed(given, "security.inter.broker.protocol", listener)
+            {
                 &self.brokers
             } else {
                 &None
@@ -219,151 +270,12 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
-fn option(listener: &str, mechanism: &str) -> String {
-    format!("listener.name.{listener}.{}.sasl.jaas.config", mechanism.to_lowercase())
-}
-
-/// The names of the SASL listeners, in lower case.
-fn sasl_listeners(given: &Properties) -> Vec<String> {
-    let map = given.get("listener.security.protocol.map").unwrap_or_default();
-    let protocol = |name: &str| {
-        let entries = map.split(',').filter_map(|entry| entry.split_once(':'));
-        let mut entries = entries.map(|(listener, protocol)| (listener.trim(), protocol.trim()));
-        let of_name = entries.find(|(listener, _)| listener.eq_ignore_ascii_case(name));
-        of_name.map_or_else(|| name.to_owned(), |(_, protocol)| protocol.to_owned())
-    };
-    let listeners = given.get("listeners").unwrap_or_default().split(',');
-    let names = listeners.filter_map(|listener| Some(listener.split_once("://")?.0.trim()));
-    let names = names.filter(|name| protocol(name).to_uppercase().starts_with("SASL_"));
-    names.map(str::to_lowercase).collect()
-}
-
-/// The SASL mechanisms that a listener enables.
-fn mechanisms(given: &Properties, listener: &str) -> Vec<String> {
-    let own = given.get(&format!("listener.name.{listener}.sasl.enabled.mechanisms"));
-    let all = own.or_else(|| given.get("sasl.enabled.mechanisms")).unwrap_or_default();
-    all.split(',').map(|name| name.trim().to_uppercase()).filter(|name| !name.is_empty()).collect()
-}
-
-/// The words of a JVM command line, without surrounding quotes.
-fn jvm_words(options: &str) -> impl DoubleEndedIterator<Item = &str> {
-    options.split_whitespace().map(|word| word.trim_matches(['"', '\'']))
-}
-
-/// The JAAS file that the JVM options name. As in Java, the last one counts.
-pub(super) fn file_of(options: &str) -> Option<&str> {
-    let value = jvm_words(options).rev().find_map(|word| word.strip_prefix(JAAS_PROPERTY))?;
-    Some(value.trim_start_matches(['=', '"', '\'']).trim_start_matches("file:"))
-}
-
-/// The outcome of reading the JAAS file.
-#[derive(Debug)]
-enum JaasFile {
-    NotNamed,
-    Missing,
-    /// No listener took a login from it.
-    Unused {
-        has_server_section: bool,
-    },
-    Applied,
-}
-
-/// Sets the listeners' logins from the JAAS file that `KAFKA_OPTS` names.
-fn of_file(
-    options: &str,
-    given: &mut Properties,
-    read: fn(&Path) -> io::Result<Vec<u8>>,
-) -> anyhow::Result<JaasFile> {
-    let (Some(path), listeners) = (file_of(options), sasl_listeners(given)) else {
-        return Ok(JaasFile::NotNamed);
-    };
-    let shown = || format!("{path}, which KAFKA_OPTS names");
-    let bytes = match read(Path::new(path)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(JaasFile::Missing),
-        Err(_) if listeners.is_empty() => Vec::new(),
-        read => read.with_context(shown)?,
-    };
-    let text = match listeners.is_empty() {
-        true => Text::of_bytes(bytes).text,
-        false => Text::decode(bytes).and_then(Text::certain).with_context(shown)?,
-    };
-    let sections = sections(&text);
-    let has_server_section = sections.iter().any(|(name, _)| name.ends_with(SECTION));
-    let mut outcome = JaasFile::Unused { has_server_section };
-    for listener in listeners {
-        let own = format!("{listener}.{SECTION}");
-        let section = sections.iter().find(|(name, _)| name.eq_ignore_ascii_case(&own));
-        let section = section.or_else(|| sections.iter().find(|(name, _)| name == SECTION));
-        let Some((_, logins)) = section else { continue };
-        for mechanism in mechanisms(given, &listener) {
-            let wanted = match mechanism.as_str() {
-                "PLAIN" => LoginModule::Plain,
-                "OAUTHBEARER" => LoginModule::OAuthBearer,
-                _scram => LoginModule::Scram,
-            };
-            let option = option(&listener, &mechanism);
-            for login in logins {
-                let module = Login::parse(login).with_context(shown)?.module;
-                if module == wanted && !given.contains(&option) {
-                    given.set(option.clone(), login.clone());
-                    outcome = JaasFile::Applied;
-                }
-            }
-        }
-    }
-    Ok(outcome)
-}
-
-/// Splits a JAAS file into sections, each with the text of its login modules.
-fn sections(text: &str) -> Vec<(String, Vec<String>)> {
-    let mut sections: Vec<(String, Vec<String>)> = Vec::new();
-    let (mut word, mut quote, mut is_inside) = (String::new(), None, false);
-    let mut letters = text.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match (quote, letter) {
-            (Some(_), '\\') => {
-                word.push(letter);
-                word.extend(letters.next());
-            }
-            (Some(open), _) => {
-                word.push(letter);
-                quote = Some(open).filter(|open| *open != letter);
-            }
-            (None, '"' | '\'') => {
-                word.push(letter);
-                quote = Some(letter);
-            }
-            (None, '/') if letters.peek() == Some(&'/') => {
-                while letters.next_if(|letter| *letter != '\n').is_some() {}
-            }
-            (None, '/') if letters.next_if_eq(&'*').is_some() => {
-                while letters.next().is_some_and(|it| it != '*' || letters.peek() != Some(&'/')) {}
-                letters.next();
-                word.push(' ');
-            }
-            (None, '{') if !is_inside => {
-                sections.push((std::mem::take(&mut word).trim().to_owned(), Vec::new()));
-                is_inside = true;
-            }
-            (None, '}') => {
-                word.clear();
-                is_inside = false;
-            }
-            (None, ';') => {
-                let login = std::mem::take(&mut word);
-                if let Some((_, logins)) = sections.last_mut().filter(|_| is_inside) {
-                    logins.push(login.trim().to_owned() + ";");
-                }
-            }
-            (None, _) => word.push(letter),
-        }
-    }
-    sections
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::io;
+
+    use keld_security::jaas::{Login, LoginModule};
 
     use super::*;
 
@@ -417,7 +329,7 @@ mod tests {
         }
         let options = "-Xmx1g -Djava.security.auth.login.config=/etc/kafka/secrets/jaas.conf";
         let mut given = given("sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256\n");
-        of_file(options, &mut given, read).expect("valid");
+        apply_file(file_of(options).expect("a path"), &mut given, read).expect("valid");
         assert_eq!(login(&given, "client.plain").credentials(), Some(("admin", "a;}b")));
         assert_eq!(login(&given, "client.scram-sha-256").module, LoginModule::Scram);
         assert_eq!(login(&given, "inner.plain").credentials(), Some(("i", "j")));

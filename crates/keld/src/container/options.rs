@@ -11,6 +11,7 @@ use super::report::Report;
 use super::security::{MECHANISMS, is_security_option};
 use super::settings::Settings;
 use super::{certificates, logins};
+use crate::jaas_file;
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
@@ -48,7 +49,7 @@ impl Settings {
             match classify(name, value) {
                 Kind::Option(option) => options.push((name, option, value)),
                 Kind::ServiceLink => service_links.push(name.as_str()),
-                Kind::ImageSpecific if logins::file_of(value).is_some() => {
+                Kind::ImageSpecific if jaas_file::file_of(value).is_some() => {
                     settings.report.reject(name, "names a JAAS file: name it in KAFKA_OPTS");
                 }
                 Kind::ImageSpecific => settings.report.warn(

@@ -139,7 +139,8 @@ fn unused(option: &str, value: &str, config: &NodeConfig) -> Option<Unused> {
         definition(Scope::Broker, name).is_some_and(|row| row.support == Support::Honoured)
     };
     // Warnings about other honoured options are advice on a value that is in effect.
-    let may_be_unused = !is_honoured(option) || ["sasl.jaas.config", "log.dir"].contains(&option);
+    let is_in_effect = is_honoured(option) || unscoped(option) == "ssl.enabled.protocols";
+    let may_be_unused = !is_in_effect || ["sasl.jaas.config", "log.dir"].contains(&option);
     let warning = config.warnings.iter().find(|warning| warning.name == option);
     if let Some(warning) = warning.filter(|_| may_be_unused) {
         return Some(anywhere(&warning.message));
@@ -156,7 +157,8 @@ fn unused(option: &str, value: &str, config: &NodeConfig) -> Option<Unused> {
         Some((mechanism, tail)) if MECHANISMS.contains(&mechanism) => (Some(mechanism), tail),
         _ => (None, rest),
     };
-    let is_per_mechanism = ["sasl.jaas.config", "connections.max.reauth.ms"].contains(&tail);
+    let is_per_mechanism = ["sasl.jaas.config", "connections.max.reauth.ms"].contains(&tail)
+        || (mechanism == Some("oauthbearer") && tail.starts_with("sasl.oauthbearer."));
     if definition(Scope::Broker, tail).is_none() {
         return Some(anywhere("is unknown: check the names of the listener and the mechanism"));
     }

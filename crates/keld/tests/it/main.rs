@@ -2,6 +2,7 @@
 
 mod applying;
 mod commands;
+mod container;
 mod demo;
 mod everyday;
 mod finding;

@@ -25,7 +25,7 @@ fn node(variables: &[(&str, &str)]) -> NodeSpec {
 }
 
 #[test]
-fn without_variables_a_node_is_a_cluster() {
+fn without_variables_the_node_is_a_single_node_cluster() {
     let NodeSpec { properties, cluster_id, .. } = node(&[]);
     assert_eq!(cluster_id, None);
     assert_eq!(properties.get("log.dirs"), Some(DATA));
@@ -102,7 +102,7 @@ fn variables_win_over_the_file() {
 
 /// The TLS example of Apache's image, unchanged except for its files.
 #[test]
-fn keystores_and_their_passwords_are_below_the_secrets() {
+fn keystores_and_passwords_come_from_the_secrets_directory() {
     fn secrets(path: &Path) -> io::Result<Vec<u8>> {
         match path.strip_prefix("/etc/kafka/secrets").ok().and_then(Path::to_str) {
             Some("kafka_keystore_creds" | "kafka_ssl_key_creds") => Ok(b"abcdefgh\n".to_vec()),
@@ -367,4 +367,36 @@ fn a_variable_that_a_config_provider_reads_is_not_an_unknown_option() {
     let node = start("KAFKA_MY_PASSWORD=hush", file, no_file).expect("a node");
     assert_eq!(node.properties.get("ssl.key.password"), Some("value of KAFKA_MY_PASSWORD"));
     assert_eq!(node.warnings, [""; 0]);
+}
+
+#[test]
+fn a_formatted_dynamic_quorum_needs_no_initial_voters() {
+    let words = "KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=controller KAFKA_LISTENERS=CONTROLLER://:9093 \
+                 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER \
+                 KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=kafka:9093";
+    let error = start(words, "", no_file).expect_err("a new volume");
+    assert!(error.contains("a new controller needs its initial voters"), "{error}");
+    let volume: ReadFile =
+        |path| if path.starts_with(DATA) { Ok(Vec::new()) } else { no_file(path) };
+    let node = start(words, "", volume).expect("a node");
+    assert_eq!(node.format_arguments, ["--no-initial-controllers"]);
+}
+
+#[test]
+fn bitnamis_mounted_jaas_file_is_read() {
+    let mounted: ReadFile = |path| match path == Path::new("/bitnami/kafka/config/kafka_jaas.conf")
+    {
+        true => Ok(b"KafkaServer { PlainLoginModule required user_anna=secret; };".to_vec()),
+        false => no_file(path),
+    };
+    let node = start(
+        "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:9092 \
+        KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=SASL_PLAINTEXT:SASL_PLAINTEXT \
+        KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT",
+        "",
+        mounted,
+    );
+    let properties = node.expect("a node").properties;
+    let login = properties.get("listener.name.sasl_plaintext.plain.sasl.jaas.config");
+    assert_eq!(login, Some("PlainLoginModule required user_anna=secret;"));
 }
