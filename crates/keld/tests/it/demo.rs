@@ -44,7 +44,9 @@ fn the_demo_refuses_missing_and_binary_files() {
     let output = keld(&["demo", "/nowhere/at-all.log"]);
     assert!(!output.status.success());
     assert!(text(&output.stderr).contains("cannot read /nowhere/at-all.log"));
-    let output = keld(&["demo", KELD]);
+    let binary = tempfile::NamedTempFile::new().expect("temporary file");
+    fs::write(&binary, b"\x7fELF\x02\x01\x01\0\0\0\0\n").expect("written");
+    let output = keld(&["demo", binary.path().to_str().expect("UTF-8")]);
     assert!(!output.status.success());
     assert!(text(&output.stderr).contains("a binary file"), "{}", text(&output.stderr));
 }
