@@ -42,7 +42,7 @@ const BITNAMI_CONFIGS: [&str; 2] =
 #[derive(Debug, Parser)]
 #[command(
     name = "keld container",
-    after_help = "KAFKA_ and an option's name in capitals sets it, with _ for a dot, __ for _ and ___ for -;\nCLUSTER_ID names the cluster. Without any of them the node is a cluster by itself on port 9092.\nKeys and certificates are below /etc/kafka/secrets, by KAFKA_SSL_KEYSTORE_FILENAME and its like;\nKAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS create SASL users. A variable that is not\napplied is named in a warning; a security setting that is not applied stops the start.\n\nExample:\n  KAFKA_LOG_DIRS=/data KAFKA_NUM_PARTITIONS=3 keld container"
+    after_help = "To set an option, write its name in upper case after KAFKA_, with _ for a dot, __ for _ and\n___ for -. CLUSTER_ID sets the cluster ID. Without variables, the node is a single-node\ncluster on port 9092. KAFKA_SSL_KEYSTORE_FILENAME and KAFKA_SSL_TRUSTSTORE_FILENAME name files\nin /etc/kafka/secrets. KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS create SASL users.\nAn ignored variable logs a warning, and an ignored security setting stops the start.\n\nExample:\n  KAFKA_LOG_DIRS=/data KAFKA_NUM_PARTITIONS=3 keld container"
 )]
 struct Arguments {
     /// Properties file that the variables override; it may be absent.
@@ -61,16 +61,28 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
     let file = properties_file(&path, &mut report)?;
     let variables = text_variables(std::env::vars_os(), &mut report);
     report.check()?;
-    let NodeSpec { properties, config, cluster_id, users, format_arguments, warnings } =
-        environment::read(&variables, file, &SURROUNDINGS)?;
+    let NodeSpec {
+        properties,
+        config,
+        cluster_id,
+        prefers_stored_id,
+        users,
+        format_arguments,
+        warnings,
+    } = environment::read(&variables, file, &SURROUNDINGS)?;
     start::run_node(properties.clone(), config.clone(), false, move |env| {
         for warning in report.warnings.iter().chain(&warnings) {
             tracing::warn!("{warning}");
         }
         let users = users.iter().map(|user| (&*user.name, &*user.password));
         let users = storage::passwords(env, users, &properties);
-        let cluster_id = cluster_id.or_else(|| storage::stored_cluster_id(env, &config));
-        let cluster_id = cluster_id.unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned());
+        let cluster_id = match (cluster_id, storage::stored_cluster_id(env, &config)) {
+            (Some(given), Some(stored)) if prefers_stored_id && given != stored => {
+                tracing::warn!("cluster ID {given} is ignored: the volume belongs to {stored}");
+                stored
+            }
+            (given, stored) => given.or(stored).unwrap_or_else(|| DEFAULT_CLUSTER_ID.to_owned()),
+        };
         if format_arguments.is_empty() {
             return storage::format_for(env, &config, cluster_id, users);
         }
