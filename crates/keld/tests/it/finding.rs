@@ -138,6 +138,24 @@ fn records_are_found_by_time_and_by_what_is_in_them() {
 }
 
 #[test]
+fn conditions_decode_schemas_and_group_id_joins_a_group() {
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let dev = Dev::start(dir.path());
+    ok(&dev, "topic create orders -p 1", "");
+    let schema = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;
+    ok(&dev, "schema register orders-value - --format avro", schema);
+    ok(&dev, "produce orders --value-format avro", "{\"id\":6}\n{\"id\":7}\n");
+    assert_eq!(ok(&dev, "consume orders --where .id=7", ""), "{\"id\":7}\n");
+    assert_eq!(ok(&dev, "consume orders --where .id=7 --value-format raw", ""), "");
+    // A condition that needs no decoding leaves the bytes as they are.
+    assert_eq!(ok(&dev, "consume orders --where offset=1 -f %S", ""), "6");
+
+    ok(&dev, "consume orders -o beginning -c 1 -X group.id=bil\x1b[35mling", "");
+    let readers = ok(&dev, "topic readers orders", "");
+    assert!(readers.contains("bil\\u001b[35mling") && !readers.contains('\x1b'), "{readers:?}");
+}
+
+#[test]
 fn help_and_completions_know_every_command() {
     let help = keld(&["help", "topic", "create"]);
     assert!(help.status.success());
