@@ -265,7 +265,12 @@ fn a_drain_that_would_cost_replicas_is_refused_before_anything_changes() {
     nodes.ok("topic create orders -p 2");
     let before = nodes.ok("topic describe orders");
     let refused = nodes.refused("cluster drain 2");
-    assert!(refused.contains("has replication factor 3, but only 2 of the other brokers can take a replica"), "{refused}");
+    assert!(
+        refused.contains(
+            "has replication factor 3, but only 2 of the other brokers can take a replica"
+        ),
+        "{refused}"
+    );
     assert!(refused.contains("hint: add a broker first"), "{refused}");
     assert_eq!(nodes.ok("topic describe orders"), before);
 

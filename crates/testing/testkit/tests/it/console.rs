@@ -491,7 +491,11 @@ fn refuses_others(address: &str) {
     let topic = r#"{"topic":"orders"}"#;
     for (head, body, reason) in [
         (format!("{session}\r\nHost: evil.example"), "", "host name evil.example is not allowed"),
-        (format!("{session}\r\nHost: {address}\r\nSec-Fetch-Site: cross-site"), "", "cross-site requests"),
+        (
+            format!("{session}\r\nHost: {address}\r\nSec-Fetch-Site: cross-site"),
+            "",
+            "cross-site requests",
+        ),
         (format!("{delete}\r\nOrigin: http://evil.example"), topic, "cross-site requests"),
         (format!("{delete}x"), topic, "x-keld-token"),
         (format!("GET /console/api/topics HTTP/1.1\r\nHost: {address}"), "", "x-keld-token"),

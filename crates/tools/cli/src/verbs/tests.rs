@@ -70,7 +70,7 @@ fn settings_are_explained_without_a_broker() {
     assert!(out.starts_with("retention.ms (topic): Milliseconds"), "{out}");
     let (code, _, err) = call(&["keld", "config", "explain", "retenton.ms"]);
     assert_eq!(code, 1);
-    assert_eq!(err, "error: retenton.ms is not a setting\nhint: did you mean retention.ms?\n");
+    assert_eq!(err, "error: unknown config retenton.ms\nhint: did you mean retention.ms?\n");
 }
 
 #[test]

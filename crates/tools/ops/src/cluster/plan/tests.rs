@@ -166,7 +166,7 @@ fn a_drain_that_would_cost_replicas_is_refused() {
     let error = drain(&small, BrokerId::new(2)).expect_err("refused");
     assert_eq!(
         error.to_string(),
-        "partition t-0 has 3 replicas, but only 2 other brokers can hold one"
+        "partition t-0 has replication factor 3, but only 2 of the other brokers can take a replica"
     );
 }
 
