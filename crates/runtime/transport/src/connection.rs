@@ -43,16 +43,16 @@ pub struct ConnectionSettings {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallError {
     /// The connection closed. The peer may or may not have processed the request.
-    #[error("connection ended: {0}")]
+    #[error("connection closed: {0}")]
     Ended(String),
     /// TLS or SASL authentication failed. Not retriable.
     #[error("{0}")]
     Rejected(String),
     /// The peer supports no version of the API that this build knows.
-    #[error("{0} is not served at a version known here")]
+    #[error("the peer supports no compatible version of {0}")]
     Unsupported(&'static str),
     /// The peer's ApiVersions response has an error code.
-    #[error("ApiVersions is answered with {0}")]
+    #[error("ApiVersions failed with {0}")]
     Refused(ErrorCode),
     /// The request could not be encoded, or the response could not be decoded.
     #[error("{api}: {reason}")]
@@ -204,7 +204,7 @@ impl Connection {
             match part {
                 EncodedPart::Bytes(bytes) => parts.push_back(bytes),
                 EncodedPart::External { .. } => {
-                    return Err(protocol(api, "records of a file cannot be sent".to_owned()));
+                    return Err(protocol(api, "a request cannot contain file ranges".to_owned()));
                 }
             }
         }
@@ -242,7 +242,7 @@ impl Connection {
 
     fn lost(&self) -> CallError {
         let ended = self.shared.close_state.ended.lock().unwrap_or_else(PoisonError::into_inner);
-        let reason = ended.clone().unwrap_or_else(|| "it was closed".to_owned());
+        let reason = ended.clone().unwrap_or_else(|| "closed locally".to_owned());
         if self.shared.close_state.is_refused.load(Ordering::Acquire) {
             CallError::Rejected(reason)
         } else {

@@ -21,8 +21,8 @@ const WRITE_PARTS: usize = 64;
 /// A response up to this size releases the buffer that larger responses needed.
 const SHORT_BYTES: usize = 64 << 10;
 
-const CLOSED: &str = "the other side closed it";
-const UNASKED: &str = "an answer that nobody asked for";
+const CLOSED: &str = "closed by the peer";
+const UNEXPECTED_RESPONSE: &str = "received a response without a request";
 
 /// An encoded request queued for the I/O task.
 #[derive(Debug)]
@@ -114,7 +114,7 @@ impl Task {
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<End> {
         if self.given_up.as_mut().poll(context).is_ready() {
-            return Poll::Ready(End::Failed("it did not answer in time".to_owned()));
+            return Poll::Ready(End::Failed("a request timed out".to_owned()));
         }
         if let Err(error) = self.poll_write(context) {
             return Poll::Ready(End::Failed(self.reason(&error)));
@@ -204,7 +204,7 @@ impl Task {
             Poll::Pending => Poll::Pending,
             Poll::Ready(Err(error)) => Poll::Ready(self.reason(&error)),
             Poll::Ready(Ok(0)) => Poll::Ready(CLOSED.to_owned()),
-            Poll::Ready(Ok(_)) => Poll::Ready(UNASKED.to_owned()),
+            Poll::Ready(Ok(_)) => Poll::Ready(UNEXPECTED_RESPONSE.to_owned()),
         }
     }
 
@@ -216,17 +216,17 @@ impl Task {
                 // These bytes are the start of a TLS alert record.
                 Err(FrameError::TooLong { length, .. }) if length >> 16 == 0x1503 => {
                     self.close_state.is_refused.store(true, Ordering::Release);
-                    return Err("the other side speaks TLS, this one does not".to_owned());
+                    return Err("the peer expects TLS: set security.protocol to SSL or SASL_SSL".to_owned());
                 }
                 Err(error) => return Err(error.to_string()),
             };
             let correlation = frame
                 .first_chunk::<4>()
                 .map(|bytes| i32::from_be_bytes(*bytes))
-                .ok_or("an answer without a header")?;
-            let (expected, reply) = self.waiting.pop_front().ok_or(UNASKED)?;
+                .ok_or("received a response without a header")?;
+            let (expected, reply) = self.waiting.pop_front().ok_or(UNEXPECTED_RESPONSE)?;
             if expected != correlation {
-                return Err(format!("answer {correlation} where {expected} was due"));
+                return Err(format!("received correlation ID {correlation}, expected {expected}"));
             }
             self.last_answer = frame.len();
             // The caller may have timed out.

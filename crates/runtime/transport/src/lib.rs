@@ -5,7 +5,7 @@
 //! - [`Peer`] is a client for another node that connects on demand.
 //! - [`protected`] applies TLS and SASL to all outbound connections.
 //! - [`tls`] implements TLS for both servers and clients.
-//! - [`https`] is a minimal HTTP client.
+//! - [`https`] is an HTTP client with a connection pool.
 //!
 //! Retries and the choice of node are left to the caller.
 

@@ -37,7 +37,7 @@ pub enum PeerError {
         is_refused: bool,
     },
     /// The last connection attempt failed and the reconnect backoff has not elapsed.
-    #[error("{peer} could not be reached a moment ago: {reason}")]
+    #[error("waiting to reconnect to {peer}: {reason}")]
     BackingOff {
         /// The node's address.
         peer: Address,
@@ -45,7 +45,7 @@ pub enum PeerError {
         reason: String,
     },
     /// The connection closed. The node may or may not have processed the request.
-    #[error("connection to {peer} ended: {reason}")]
+    #[error("connection to {peer} was lost: {reason}")]
     Disconnected {
         /// The node's address.
         peer: Address,
@@ -53,7 +53,7 @@ pub enum PeerError {
         reason: String,
     },
     /// The request timed out. The node may or may not have processed it.
-    #[error("{api} was not answered by {peer} within {after:?}")]
+    #[error("{api} request to {peer} timed out after {} ms", .after.as_millis())]
     Timeout {
         /// The node's address.
         peer: Address,
@@ -63,7 +63,7 @@ pub enum PeerError {
         after: Duration,
     },
     /// The node supports no version of the API that this build knows.
-    #[error("{peer} does not serve {api} at a version known here")]
+    #[error("{peer} supports no compatible version of {api}")]
     Unsupported {
         /// The node's address.
         peer: Address,
@@ -71,7 +71,7 @@ pub enum PeerError {
         api: &'static str,
     },
     /// The node's ApiVersions response has an error code.
-    #[error("{peer} answers ApiVersions with {code}")]
+    #[error("ApiVersions request to {peer} failed with {code}")]
     Refused {
         /// The node's address.
         peer: Address,
@@ -79,7 +79,7 @@ pub enum PeerError {
         code: ErrorCode,
     },
     /// The request could not be encoded, or the response could not be decoded.
-    #[error("{api} answer of {peer}: {reason}")]
+    #[error("invalid {api} exchange with {peer}: {reason}")]
     Protocol {
         /// The node's address.
         peer: Address,

@@ -26,7 +26,7 @@ use std::time::Duration;
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 1;
 /// Maximum size of a response during authentication.
-const ANSWER_BYTES_MAX: usize = 512 * 1024;
+const RESPONSE_BYTES_MAX: usize = 512 * 1024;
 /// Maximum size of a token file.
 const TOKEN_BYTES_MAX: u64 = 64 * 1024;
 /// Limit on SaslAuthenticate round trips. The supported mechanisms need at most two.
@@ -56,10 +56,10 @@ impl SaslClient {
         let name = &*options.mechanism;
         let Some(mechanism) = Mechanism::named(name) else {
             let known = Mechanism::ALL.map(Mechanism::name).join(", ");
-            return invalid(format!("sasl.mechanism={name}: there are {known}"));
+            return invalid(format!("sasl.mechanism={name} is not supported: choose from {known}"));
         };
         let Some(login) = &options.login else {
-            let text = format!("sasl.jaas.config is not set: it says who logs in by {mechanism}");
+            let text = format!("sasl.jaas.config is not set: {mechanism} authentication needs credentials");
             return invalid(text);
         };
         let login = Login::parse(Secret::reveal(login));
@@ -80,17 +80,16 @@ impl SaslClient {
                     Some(path) => Source::TokenFile(PathBuf::from(path)),
                     None => {
                         return invalid(format!(
-                            "sasl.oauthbearer.token.endpoint.url={url}: name a file that has a \
-                             token, as file:///run/token"
+                            "sasl.oauthbearer.token.endpoint.url={url}: only token files are supported, such as file:///run/token"
                         ));
                     }
                 }
             }
             (_, LoginModule::Plain | LoginModule::Scram, None) => {
-                return invalid("sasl.jaas.config: it lacks username or password".to_owned());
+                return invalid("sasl.jaas.config: username or password is missing".to_owned());
             }
             (_, module, _) => {
-                let text = format!("sasl.jaas.config: its login module {module:?} is not for");
+                let text = format!("sasl.jaas.config: the {module:?} login module does not match");
                 return invalid(format!("{text} sasl.mechanism={name}"));
             }
         };
@@ -106,7 +105,7 @@ impl SaslClient {
         let read = move || disk.read_file(&path, TOKEN_BYTES_MAX);
         let read = self.env.block("read token", read).await;
         let token = read.unwrap_or_else(|| Err(io::ErrorKind::Other.into())).map_err(|error| {
-            let message = format!("the token in {shown} cannot be read: {error}");
+            let message = format!("cannot read the token file {shown}: {error}");
             Refused::Login { code: ErrorCode::SASL_AUTHENTICATION_FAILED, message }.into_error()
         })?;
         let token = String::from_utf8_lossy(&token).trim().to_owned();
@@ -125,7 +124,7 @@ impl SaslClient {
         let answer = line.ask(hello, HANDSHAKE_VERSION).await?;
         if answer.error_code != ErrorCode::NONE {
             let offered: Vec<&str> = answer.mechanisms.iter().map(Str::as_str).collect();
-            let message = format!("{mechanism} is not offered, but {}", offered.join(", "));
+            let message = format!("the broker does not enable SASL mechanism {mechanism}; it enables {}", offered.join(", "));
             return Err(Refused::Login { code: answer.error_code, message }.into_error());
         }
         let nonce = format!("{}{}", self.env.random.uuid(), self.env.random.uuid());
@@ -157,7 +156,7 @@ impl SaslClient {
                 }
             }
         }
-        Err(io::Error::other("the login does not come to an end"))
+        Err(io::Error::other("SASL authentication took too many round trips"))
     }
 }
 
@@ -188,11 +187,11 @@ impl RawClient<'_> {
 
     async fn frame(&mut self) -> io::Result<Bytes> {
         loop {
-            let frame = self.receive.next_frame(ANSWER_BYTES_MAX);
+            let frame = self.receive.next_frame(RESPONSE_BYTES_MAX);
             let frame = frame.map_err(|error| {
                 io::Error::new(
                     io::ErrorKind::InvalidData,
-                    format!("{error}: the other side expects TLS, or no login"),
+                    format!("{error}: the peer expects TLS, or does not use SASL"),
                 )
             })?;
             if let Some(frame) = frame {
@@ -205,7 +204,7 @@ impl RawClient<'_> {
             });
             match read.await? {
                 0 => {
-                    let text = "the other side closed the connection during the login";
+                    let text = "the peer closed the connection during SASL authentication";
                     return Err(io::Error::new(io::ErrorKind::ConnectionAborted, text));
                 }
                 read => self.receive.received(read),

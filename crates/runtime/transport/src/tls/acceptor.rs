@@ -1,6 +1,6 @@
 //! Server-side TLS.
 
-use super::error::InvalidSecurityConfig;
+use super::error::{InvalidSecurityConfig, describe};
 use super::keystore::{StoreFiles, identity, log_if_expired, trusted_cas};
 use super::parameters::{WallClock, provider, versions};
 use super::reload::ReloadingConfig;
@@ -99,7 +99,7 @@ fn config(
     let identity = identity(&provider, options, files)?.ok_or_else(|| {
         InvalidSecurityConfig(
             "ssl.keystore.location is not set: a TLS listener needs a certificate and its key; \
-             `keld cert` makes some to try with"
+             `keld cert` creates them for testing"
                 .to_owned(),
         )
     })?;
@@ -110,8 +110,7 @@ fn config(
         let (roots, _) = trusted_cas(&*env.disk, options, files)?;
         if roots.is_empty() {
             return Err(InvalidSecurityConfig(
-                "ssl.truststore.location is not set: ssl.client.auth needs the authorities whose \
-                 certificates count"
+                "ssl.truststore.location is not set: ssl.client.auth needs the CA certificates that sign client certificates"
                     .to_owned(),
             ));
         }
@@ -125,7 +124,7 @@ fn config(
             .build()
             .map_err(|error| InvalidSecurityConfig(format!("ssl.truststore: {error}")))?
     };
-    let invalid = |error: rustls::Error| InvalidSecurityConfig(format!("ssl.keystore: {error}"));
+    let invalid = |error| InvalidSecurityConfig(format!("ssl.keystore: {}", describe(&error)));
     let time = Arc::new(WallClock(Arc::clone(&env.clock)));
     let mut config = ServerConfig::builder_with_details(provider, time)
         .with_protocol_versions(&versions(&options.protocols)?)

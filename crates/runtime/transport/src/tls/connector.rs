@@ -1,6 +1,6 @@
 //! Client-side TLS.
 
-use super::error::{InvalidSecurityConfig, Refused};
+use super::error::{InvalidSecurityConfig, Refused, describe};
 use super::keystore::{StoreFiles, identity, trusted_cas};
 use super::parameters::{WallClock, provider, versions};
 use super::reload::ReloadingConfig;
@@ -40,7 +40,7 @@ impl TlsConnector {
         address: &Address,
     ) -> io::Result<TlsStream> {
         let name = ServerName::try_from(address.host.clone()).map_err(|_| {
-            Refused::Tls(format!("{} is no name that a certificate can have", address.host))
+            Refused::Tls(format!("{} is not a valid host name for TLS", address.host))
                 .into_error()
         })?;
         let config = self.config.get().await;
@@ -50,7 +50,7 @@ impl TlsConnector {
         let done = poll_fn(|context| stream.poll_handshake(context)).await;
         done.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => {
-                let text = "the other side closed the connection during the TLS handshake";
+                let text = "the peer closed the connection during the TLS handshake";
                 io::Error::new(io::ErrorKind::ConnectionAborted, text)
             }
             _ => error,
@@ -81,7 +81,7 @@ fn config(
         checks_host_names: options.checks_host_names,
     };
     let identity = identity(&provider, options, files)?;
-    let invalid = |error: rustls::Error| InvalidSecurityConfig(format!("ssl.keystore: {error}"));
+    let invalid = |error| InvalidSecurityConfig(format!("ssl.keystore: {}", describe(&error)));
     let time = Arc::new(WallClock(Arc::clone(&env.clock)));
     let builder = ClientConfig::builder_with_details(provider, time)
         .with_protocol_versions(&versions(&options.protocols)?)

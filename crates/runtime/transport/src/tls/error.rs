@@ -2,6 +2,7 @@
 
 use keld_types::ErrorCode;
 use rustls::{AlertDescription, CertificateError};
+use std::fmt::Debug;
 use std::io;
 
 /// Invalid TLS or SASL options. The message names the option and the cause.
@@ -39,42 +40,134 @@ impl Refused {
 /// Converts a `rustls` error into an I/O error with a message for operators.
 pub(super) fn to_io_error(error: &rustls::Error) -> io::Error {
     let text = match error {
-        rustls::Error::InvalidMessage(_) => "the other side does not speak TLS".to_owned(),
-        rustls::Error::InvalidCertificate(reason) => match reason {
-            // `BadSignature`: the issuer is a different CA with the same name.
-            CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-                "the other side's certificate is of an authority that the truststore does not have"
-                    .to_owned()
-            }
-            CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-                "the other side's certificate has expired".to_owned()
-            }
-            other => format!("the other side's certificate is not accepted: {other}"),
-        },
+        rustls::Error::InvalidMessage(_) => "the peer does not use TLS".to_owned(),
+        rustls::Error::InvalidCertificate(reason) => {
+            format!("the peer's certificate {}", certificate_problem(reason))
+        }
         rustls::Error::NoCertificatesPresented => {
-            "the other side shows no certificate, which ssl.client.auth demands".to_owned()
+            "the peer sent no certificate, which ssl.client.auth requires".to_owned()
         }
         rustls::Error::AlertReceived(alert) => match alert {
             AlertDescription::CertificateRequired => {
-                "the other side demands a certificate: set ssl.keystore.location".to_owned()
+                "the peer requires a client certificate: set ssl.keystore.location".to_owned()
             }
             AlertDescription::UnknownCA
             | AlertDescription::BadCertificate
             | AlertDescription::DecryptError => {
-                "the other side does not know the authority of this side's certificate".to_owned()
+                "the peer rejected the local certificate: check that the peer trusts its CA"
+                    .to_owned()
             }
-            AlertDescription::CertificateExpired => {
-                "this side's certificate has expired".to_owned()
-            }
+            AlertDescription::CertificateExpired => "the local certificate has expired".to_owned(),
             AlertDescription::InternalError
             | AlertDescription::CloseNotify
-            | AlertDescription::UserCanceled => return io::Error::other(error.to_string()),
-            other => format!("the other side refuses: {other:?}"),
+            | AlertDescription::UserCanceled => {
+                return io::Error::other(format!("the peer ended the TLS session: {}", words(alert)));
+            }
+            other => format!("the peer rejected the TLS handshake: {}", words(other)),
         },
-        rustls::Error::PeerIncompatible(reason) => {
-            format!("both sides have no version or cipher suite in common: {reason:?}")
+        rustls::Error::PeerIncompatible(reason) => format!(
+            "no TLS version or cipher suite in common with the peer ({}): check \
+             ssl.enabled.protocols and ssl.cipher.suites",
+            words(reason)
+        ),
+        other => {
+            let text = format!("TLS error: {}", describe(other));
+            return io::Error::new(io::ErrorKind::InvalidData, text);
         }
-        other => return io::Error::new(io::ErrorKind::InvalidData, other.to_string()),
     };
     Refused::Tls(text).into_error()
+}
+
+/// Describes an error of `rustls`, whose own messages contain `Debug` text.
+pub(super) fn describe(error: &rustls::Error) -> String {
+    match error {
+        rustls::Error::InvalidCertificate(reason) => {
+            format!("the certificate {}", certificate_problem(reason))
+        }
+        rustls::Error::InconsistentKeys(_) => {
+            "the private key does not match the certificate".to_owned()
+        }
+        rustls::Error::General(text) => text.clone(),
+        other => words(other),
+    }
+}
+
+/// What is wrong with a certificate, as the end of a sentence about it.
+fn certificate_problem(reason: &CertificateError) -> String {
+    match reason {
+        // `BadSignature`: the issuer is a different CA with the same name.
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            "is signed by a CA that is not in the truststore".to_owned()
+        }
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
+            "has expired".to_owned()
+        }
+        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
+            "is not valid yet: check the clocks".to_owned()
+        }
+        CertificateError::NotValidForNameContext { expected, .. } => format!(
+            "is not valid for name {:?}: add that name to its subjectAltName, or connect by a name \
+             that it lists",
+            expected.to_str()
+        ),
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "has the wrong extended key usage: servers need serverAuth and clients clientAuth"
+                .to_owned()
+        }
+        other => match &*words(other) {
+            "unsupported cert version" => {
+                "is not X.509 version 3: reissue it with an extension such as subjectAltName"
+                    .to_owned()
+            }
+            "ca used as end entity" => {
+                "is a CA certificate: use one that is issued with CA:FALSE".to_owned()
+            }
+            problem => format!("is invalid: {problem}"),
+        },
+    }
+}
+
+/// The innermost variant name of a library enum, as lower-case words.
+fn words(value: &dyn Debug) -> String {
+    let debug = format!("{value:?}");
+    let path = debug.split([' ', '{', '"', ')']).next().unwrap_or_default();
+    let mut names = path.rsplit('(');
+    let name = names.find(|name| name.starts_with(char::is_uppercase)).unwrap_or(path);
+    let (mut text, mut previous) = (String::new(), 'A');
+    for letter in name.chars() {
+        if letter.is_uppercase() && !previous.is_uppercase() {
+            text.push(' ');
+        }
+        text.push(letter.to_ascii_lowercase());
+        previous = letter;
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("{self:?}")]
+    enum PkiError {
+        UnsupportedCertVersion,
+        PathLenConstraintViolated,
+    }
+
+    #[test]
+    fn library_errors_become_sentences() {
+        let text = |cause: PkiError| {
+            let error = CertificateError::Other(rustls::OtherError(Arc::new(cause)));
+            to_io_error(&error.into()).to_string()
+        };
+        let version = text(PkiError::UnsupportedCertVersion);
+        assert!(version.starts_with("the peer's certificate is not X.509 version 3"), "{version}");
+        assert_eq!(
+            text(PkiError::PathLenConstraintViolated),
+            "the peer's certificate is invalid: path len constraint violated"
+        );
+        assert_eq!(words(&AlertDescription::Unknown(200)), "unknown");
+    }
 }

@@ -1,7 +1,7 @@
 //! Loads keystores and truststores. PEM and PKCS#12 are detected from the content, whatever type is
 //! configured.
 
-use super::error::InvalidSecurityConfig;
+use super::error::{InvalidSecurityConfig, describe};
 use keld_config::{Secret, SslOptions, StoreOptions, Text};
 use keld_env::{Disk, FileKind};
 use keld_security::certificate::{Certificate, chain_of};
@@ -85,17 +85,17 @@ pub(super) fn identity(
     }
     let (place, content) = content("ssl.keystore", store, files.keystore.as_deref(), true)?;
     let wrong = |reason: &str| InvalidSecurityConfig(format!("{place}: {reason}"));
-    let key = content.key.ok_or_else(|| wrong("it has no private key"))?;
+    let key = content.key.ok_or_else(|| wrong("no private key found"))?;
     let key = match key {
         PrivateKey::Pkcs8(der) => PrivateKeyDer::from(PrivatePkcs8KeyDer::from(der)),
         PrivateKey::Rsa(der) => PrivateKeyDer::from(PrivatePkcs1KeyDer::from(der)),
         PrivateKey::Ec(der) => PrivateKeyDer::from(PrivateSec1KeyDer::from(der)),
     };
     let signing = provider.key_provider.load_private_key(key.clone_key());
-    let signing = signing.map_err(|error| wrong(&format!("its private key: {error}")))?;
+    let signing = signing.map_err(|error| wrong(&format!("invalid private key: {}", describe(&error))))?;
     let chain = match signing.public_key() {
         Some(public_key) => chain_of(public_key.as_ref(), content.certificates)
-            .ok_or_else(|| wrong("its private key belongs to none of its certificates"))?,
+            .ok_or_else(|| wrong("the private key does not match any certificate"))?,
         None => content.certificates,
     };
     Ok(Some(Identity { chain: chain.into_iter().map(CertificateDer::from).collect(), key }))
@@ -124,11 +124,11 @@ pub(super) fn trusted_cas(
     for certificate in &certificates {
         let added = roots.add(CertificateDer::from(certificate.clone()));
         if let (Err(error), false) = (added, store.is_empty()) {
-            return Err(InvalidSecurityConfig(format!("{place}: a certificate of it: {error}")));
+            return Err(InvalidSecurityConfig(format!("{place}: {}", describe(&error))));
         }
     }
     if roots.is_empty() && !store.is_empty() {
-        return Err(InvalidSecurityConfig(format!("{place}: it has no certificate")));
+        return Err(InvalidSecurityConfig(format!("{place}: no certificate found")));
     }
     Ok((roots, certificates))
 }
@@ -146,7 +146,7 @@ fn content(
         let options = if wants_key { ("certificate.chain", "key") } else { ("certificates", "") };
         let place = format!("{name}.{}", options.0);
         let Some(certificates) = &store.certificates else {
-            return Err(InvalidSecurityConfig(format!("{place} is missing beside {name}.key")));
+            return Err(InvalidSecurityConfig(format!("{place} must be set together with {name}.key")));
         };
         let certificates = pem::certificates(certificates.reveal())
             .map_err(|error| InvalidSecurityConfig(format!("{place}: {error}")))?;
@@ -155,7 +155,7 @@ fn content(
                 InvalidSecurityConfig(format!("{name}.{}: {error}", options.1))
             })?),
             None if wants_key => {
-                return Err(InvalidSecurityConfig(format!("{name}.key is missing beside {place}")));
+                return Err(InvalidSecurityConfig(format!("{name}.key must be set together with {place}")));
             }
             None => None,
         };
@@ -168,7 +168,7 @@ fn content(
         // Magic numbers of JKS and JCEKS.
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
             return Err(wrong(format!(
-                "it is a Java keystore (JKS), which only Java reads: convert it with `keytool \
+                "Java keystores (JKS) are not supported: convert it with `keytool \
                  -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`"
             )));
         }
@@ -194,6 +194,6 @@ pub(super) fn log_if_expired(identity: &Identity, now_ms: i64) {
     let own = identity.chain.first().and_then(|der| Certificate::parse(der.as_ref()));
     if let Some(own) = own.filter(|own| !own.is_valid_at(now_ms)) {
         let subject = own.subject();
-        tracing::error!(subject, "this node's certificate has expired, or does not hold yet");
+        tracing::error!(subject, "this node's certificate has expired or is not valid yet");
     }
 }

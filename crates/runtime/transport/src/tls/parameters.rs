@@ -33,7 +33,7 @@ pub(super) fn provider(suites: &[String]) -> Result<Arc<CryptoProvider>, Invalid
     provider.cipher_suites.retain(|suite| suites.contains(&names(suite)));
     if provider.cipher_suites.is_empty() {
         return Err(InvalidSecurityConfig(format!(
-            "ssl.cipher.suites={}: none of them is offered; there are {}",
+            "ssl.cipher.suites={}: none of these is supported; choose from {}",
             suites.join(","),
             known.join(",")
         )));
@@ -52,14 +52,13 @@ pub(super) fn versions(
             "TLSv1.2" => &rustls::version::TLS12,
             other => {
                 return Err(InvalidSecurityConfig(format!(
-                    "ssl.enabled.protocols: {other} is not offered, because it is broken; there \
-                     are TLSv1.2 and TLSv1.3"
+                    "ssl.enabled.protocols: {other} is not supported; use TLSv1.2 or TLSv1.3"
                 )));
             }
         });
     }
     if versions.is_empty() {
-        let text = "ssl.enabled.protocols: name TLSv1.2, TLSv1.3 or both";
+        let text = "ssl.enabled.protocols: set TLSv1.2, TLSv1.3 or both";
         return Err(InvalidSecurityConfig(text.to_owned()));
     }
     Ok(versions)

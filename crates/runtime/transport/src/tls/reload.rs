@@ -58,7 +58,7 @@ impl<C: Send + Sync + 'static> ReloadingConfig<C> {
     fn look(&self) {
         let files = match read_files(&*self.env.disk, &self.options) {
             Ok(files) => files,
-            Err(error) => return tracing::error!(%error, "certificates stay as they were"),
+            Err(error) => return tracing::error!(%error, "cannot reload TLS certificates: keeping the current ones"),
         };
         if self.current.lock().unwrap_or_else(PoisonError::into_inner).files == files {
             return;
@@ -67,9 +67,9 @@ impl<C: Send + Sync + 'static> ReloadingConfig<C> {
             Ok(made) => {
                 let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
                 (current.files, current.made) = (files, made);
-                tracing::info!("certificates were renewed");
+                tracing::info!("reloaded TLS certificates");
             }
-            Err(error) => tracing::error!(%error, "certificates stay as they were"),
+            Err(error) => tracing::error!(%error, "cannot reload TLS certificates: keeping the current ones"),
         }
     }
 }

@@ -202,17 +202,17 @@ fn what_does_not_fit_is_named_on_both_sides() {
         |identity: Option<&str>, trusted: &str| options(identity, trusted, ClientAuth::None);
 
     let (served, asked) = meet(server(ClientAuth::None), client(None, &other.pem));
-    let text = "the other side's certificate is of an authority that the truststore does not have";
+    let text = "the peer's certificate is signed by a CA that is not in the truststore";
     assert_eq!(asked.expect_err("a stranger"), text);
-    assert!(served.expect_err("refused").contains("authority"), "the server is told");
+    assert!(served.expect_err("refused").contains("trusts its CA"), "the server is told");
 
     let (served, asked) = meet(server(ClientAuth::Required), client(None, &authority.pem));
-    assert!(served.expect_err("nobody").contains("shows no certificate"));
-    assert!(asked.expect_err("refused").contains("demands a certificate"));
+    assert!(served.expect_err("nobody").contains("sent no certificate"));
+    assert!(asked.expect_err("refused").contains("requires a client certificate"));
 
     let late = authority.identity("anna", FROM_MS - 1);
     let (served, _) = meet(server(ClientAuth::Required), client(Some(&late), &authority.pem));
-    assert_eq!(served.expect_err("late"), "the other side's certificate has expired");
+    assert_eq!(served.expect_err("late"), "the peer's certificate has expired");
 }
 
 #[test]
@@ -230,8 +230,8 @@ fn only_versions_that_both_sides_name_are_spoken() {
     for (server, client) in [("1.3", "1.2"), ("1.2", "1.3")] {
         let (served, asked) = meet(by(&node, server), by(&anna, client));
         let served = served.expect_err("nothing in common");
-        assert!(served.starts_with("both sides have no version"), "{served}");
-        assert_eq!(asked.expect_err("refused"), "the other side refuses: ProtocolVersion");
+        assert!(served.starts_with("no TLS version or cipher suite in common"), "{served}");
+        assert_eq!(asked.expect_err("refused"), "the peer rejected the TLS handshake: protocol version");
     }
 }
 
@@ -243,9 +243,9 @@ fn nobody_between_the_sides_talks_them_into_an_older_version() {
     let client = options(None, &authority.pem, ClientAuth::None);
     // The server's TLS 1.2 reply signals that it supports 1.3 (RFC 8446, 4.1.3).
     let told = Sides::act(&server, &client, |sides| sides.offer([3, 3, 3, 2]));
-    assert!(told.contains("Downgrade"), "{told}");
+    assert!(told.contains("downgrade"), "{told}");
     let told = Sides::act(&server, &client, |sides| sides.offer([3, 2, 3, 1]));
-    assert_eq!(told, "the other side refuses: ProtocolVersion", "1.1 and 1.0");
+    assert_eq!(told, "the peer rejected the TLS handshake: protocol version", "1.1 and 1.0");
 }
 
 /// As in Kafka, certificates are validated only during the handshake.
@@ -383,11 +383,11 @@ fn options_without_a_usable_certificate_are_refused_by_name() {
             &|options: &mut SslOptions| {
                 options.keystore.key = Some((&*other.identity("x", UNTIL_MS)).into());
             },
-            "ssl.keystore.certificate.chain: its private key belongs to none of its certificates",
+            "ssl.keystore.certificate.chain: the private key does not match any certificate",
         ),
         (
             &|options: &mut SslOptions| options.keystore.location = Some("/x.jks".into()),
-            "ssl.keystore.location=/x.jks: it is a Java keystore (JKS)",
+            "ssl.keystore.location=/x.jks: Java keystores (JKS) are not supported",
         ),
         (
             &|options: &mut SslOptions| options.truststore.location = Some("/none".into()),
@@ -395,11 +395,11 @@ fn options_without_a_usable_certificate_are_refused_by_name() {
         ),
         (
             &|options: &mut SslOptions| options.protocols = vec!["TLSv1.1".to_owned()],
-            "ssl.enabled.protocols: TLSv1.1 is not offered",
+            "ssl.enabled.protocols: TLSv1.1 is not supported",
         ),
         (
             &|options: &mut SslOptions| options.cipher_suites = vec!["TLS_NONE".to_owned()],
-            "ssl.cipher.suites=TLS_NONE: none of them is offered",
+            "ssl.cipher.suites=TLS_NONE: none of these is supported",
         ),
     ] {
         let error = refused(change);

@@ -1,0 +1,200 @@
+//! Implements [`ObjectStore`] with the `object_store` crate, and adds a deadline to each operation.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use keld_env::Clock;
+use keld_transport::timer;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{GetOptions, MultipartUpload, ObjectMeta, ObjectStoreExt as _, PutMode};
+
+use crate::error::{StoreError, is_missing_object};
+use crate::store::{ObjectInfo, ObjectStore, Upload};
+
+/// The time limit of each operation.
+#[derive(Clone, Debug)]
+pub(crate) struct Deadline {
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) timeout: Duration,
+}
+
+impl Deadline {
+    async fn run<T>(
+        &self,
+        location: String,
+        operation: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, StoreError> {
+        let deadline = self.clock.monotonic() + self.timeout;
+        match timer::until(&*self.clock, deadline, operation).await {
+            Ok(Ok(value)) => Ok(value),
+            Ok(Err(error)) if self.clock.monotonic() < deadline => {
+                Err(StoreError::new(location, &error))
+            }
+            // The HTTP client has the same timeout, and may notice it first.
+            Ok(Err(_)) | Err(timer::Elapsed) => Err(StoreError::Timeout { location }),
+        }
+    }
+}
+
+/// A store of the `object_store` crate, restricted to one prefix.
+pub(crate) struct Adapter {
+    store: Arc<dyn object_store::ObjectStore>,
+    /// The same store, if its server can filter a listing by a part of a name.
+    pages: Option<Arc<dyn PaginatedListStore>>,
+    /// The absolute location of the bucket or directory.
+    root: String,
+    /// Empty, or ending in a slash.
+    prefix: String,
+    deadline: Deadline,
+}
+
+/// Omits the store, whose `Debug` output may have credentials.
+impl fmt::Debug for Adapter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ObjectStore").field(&self.location("")).finish()
+    }
+}
+
+impl Adapter {
+    pub(crate) fn local(store: LocalFileSystem, root: &str, prefix: &str, deadline: Deadline) -> Self {
+        let (root, prefix) = (root.to_owned(), with_slash(prefix));
+        Self { store: Arc::new(store), pages: None, root, prefix, deadline }
+    }
+
+    pub(crate) fn cloud<S>(store: S, root: &str, prefix: &str, deadline: Deadline) -> Self
+    where
+        S: object_store::ObjectStore + PaginatedListStore,
+    {
+        let (store, root, prefix) = (Arc::new(store), root.to_owned(), with_slash(prefix));
+        Self { store: store.clone(), pages: Some(store), root, prefix, deadline }
+    }
+
+    /// Parsing keeps the key as it is, whereas `Path::from` would percent-encode parts of it.
+    fn path(&self, key: &str) -> object_store::Result<Path> {
+        Ok(Path::parse(format!("{}{key}", self.prefix))?)
+    }
+
+    async fn objects(&self, directory: &str, prefix: &str) -> object_store::Result<Vec<ObjectMeta>> {
+        let Some(pages) = &self.pages else {
+            return Ok(self.store.list_with_delimiter(Some(&self.path(directory)?)).await?.objects);
+        };
+        let prefix = format!("{}{}{prefix}", self.prefix, with_slash(directory));
+        let (mut objects, mut page_token) = (Vec::new(), None);
+        loop {
+            let delimiter = Some("/".into());
+            let options = PaginatedListOptions { delimiter, page_token, ..Default::default() };
+            let page = pages.list_paginated(Some(&prefix), options).await?;
+            objects.extend(page.result.objects);
+            page_token = page.page_token.filter(|token| !token.is_empty());
+            if page_token.is_none() {
+                return Ok(objects);
+            }
+        }
+    }
+}
+
+fn with_slash(directory: &str) -> String {
+    if directory.is_empty() { String::new() } else { format!("{directory}/") }
+}
+
+#[async_trait]
+impl ObjectStore for Adapter {
+    fn location(&self, key: &str) -> String {
+        format!("{}/{}{key}", self.root, self.prefix)
+    }
+
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
+        let put = async { self.store.put(&self.path(key)?, bytes.into()).await.map(drop) };
+        self.deadline.run(self.location(key), put).await
+    }
+
+    async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<bool, StoreError> {
+        let put = async {
+            match self.store.put_opts(&self.path(key)?, bytes.into(), PutMode::Create.into()).await {
+                Ok(_) => Ok(true),
+                Err(
+                    object_store::Error::AlreadyExists { .. }
+                    | object_store::Error::Precondition { .. },
+                ) => Ok(false),
+                Err(error) => Err(error),
+            }
+        };
+        self.deadline.run(self.location(key), put).await
+    }
+
+    async fn start_upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError> {
+        let start = async { self.store.put_multipart(&self.path(key)?).await };
+        let upload = self.deadline.run(self.location(key), start).await?;
+        let (location, deadline) = (self.location(key), self.deadline.clone());
+        Ok(Box::new(AdaptedUpload { upload, location, deadline }))
+    }
+
+    async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, StoreError> {
+        let get = async {
+            let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+            match self.store.get_opts(&self.path(key)?, options).await {
+                Ok(object) => object.bytes().await.map(Some),
+                Err(error) if is_missing_object(&error) => Ok(None),
+                Err(error) => Err(error),
+            }
+        };
+        self.deadline.run(self.location(key), get).await
+    }
+
+    async fn list(&self, directory: &str, prefix: &str) -> Result<Vec<ObjectInfo>, StoreError> {
+        let objects = self.objects(directory, prefix);
+        let objects = self.deadline.run(self.location(directory), objects).await?;
+        let info = |object: ObjectMeta| {
+            let name = object.location.filename().filter(|name| name.starts_with(prefix))?;
+            Some(ObjectInfo { name: name.to_owned(), bytes: object.size })
+        };
+        let mut listing: Vec<ObjectInfo> = objects.into_iter().filter_map(info).collect();
+        listing.sort_unstable();
+        Ok(listing)
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), StoreError> {
+        let delete = async {
+            match self.store.delete(&self.path(key)?).await {
+                Err(error) if is_missing_object(&error) => Ok(()),
+                deleted => deleted,
+            }
+        };
+        self.deadline.run(self.location(key), delete).await
+    }
+}
+
+struct AdaptedUpload {
+    upload: Box<dyn MultipartUpload>,
+    location: String,
+    deadline: Deadline,
+}
+
+impl fmt::Debug for AdaptedUpload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Upload").field(&self.location).finish()
+    }
+}
+
+#[async_trait]
+impl Upload for AdaptedUpload {
+    async fn put_part(&mut self, bytes: Bytes) -> Result<(), StoreError> {
+        self.deadline.run(self.location.clone(), self.upload.put_part(bytes.into())).await
+    }
+
+    async fn complete(self: Box<Self>) -> Result<(), StoreError> {
+        let Self { mut upload, location, deadline } = *self;
+        deadline.run(location, upload.complete()).await.map(drop)
+    }
+
+    async fn abort(self: Box<Self>) -> Result<(), StoreError> {
+        let Self { mut upload, location, deadline } = *self;
+        deadline.run(location, upload.abort()).await
+    }
+}

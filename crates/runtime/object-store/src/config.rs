@@ -1,0 +1,179 @@
+//! The configuration of a store, and the choice of its backend.
+//!
+//! Every cloud backend gets explicit credentials. Without them, the library would fall back to the
+//! cloud's instance metadata service.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keld_config::{Secret, SslOptions};
+use keld_env::Env;
+use keld_transport::https::{HttpClient, RequestLimits, parse_url};
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{ClientOptions, RetryConfig};
+
+use crate::adapter::{Adapter, Deadline};
+use crate::error::{StoreError, reason};
+use crate::http_service::StoreHttp;
+use crate::store::ObjectStore;
+
+/// The maximum size of a response, which is held in memory.
+const RESPONSE_BYTES_MAX: usize = 2 << 30;
+
+/// Everything that is needed to open a store.
+#[derive(Clone, Debug)]
+pub struct StoreConfig {
+    /// The kind of store, with its address and credentials.
+    pub backend: Backend,
+    /// The key prefix within the bucket or directory, without a slash at either end. May be empty.
+    pub prefix: String,
+    /// The TLS options for `https://` endpoints.
+    pub tls: SslOptions,
+    /// The time limit of each operation, including its retries.
+    pub timeout: Duration,
+}
+
+/// A kind of store. An `endpoint` of `None` is the cloud provider's own.
+#[derive(Clone, Debug)]
+pub enum Backend {
+    /// A local directory, which is created if it is missing.
+    Directory(PathBuf),
+    /// Amazon S3 or a compatible store, with path-style requests.
+    S3 {
+        /// The bucket name.
+        bucket: String,
+        /// The region for which requests are signed.
+        region: String,
+        /// The server's URL.
+        endpoint: Option<String>,
+        /// The access key ID.
+        key_id: String,
+        /// The secret access key.
+        secret_key: Secret,
+        /// The session token of temporary keys.
+        session_token: Option<Secret>,
+    },
+    /// Google Cloud Storage.
+    Gcs {
+        /// The bucket name.
+        bucket: String,
+        /// The server's URL.
+        endpoint: Option<String>,
+        /// The content of a service account's JSON key file.
+        service_account_key: Secret,
+    },
+    /// Azure Blob Storage.
+    Azure {
+        /// The storage account.
+        account: String,
+        /// The container name.
+        container: String,
+        /// The account's URL.
+        endpoint: Option<String>,
+        /// The account's shared key, in base64.
+        access_key: Secret,
+    },
+}
+
+impl Backend {
+    /// The absolute location of the bucket or directory.
+    fn location(&self) -> String {
+        match self {
+            Self::Directory(root) => root.display().to_string(),
+            Self::S3 { bucket, .. } => format!("s3://{bucket}"),
+            Self::Gcs { bucket, .. } => format!("gs://{bucket}"),
+            Self::Azure { container, .. } => format!("az://{container}"),
+        }
+    }
+}
+
+/// Opens a store without contacting it. Blocks while it reads certificates or creates a directory.
+pub fn open(env: &Env, config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    let root = config.backend.location();
+    let invalid = |reason: String| StoreError::Config(format!("{root}: {reason}"));
+    let unusable = |error: object_store::Error| invalid(reason(&error));
+    if Path::parse(&config.prefix).is_err() {
+        return Err(invalid("the prefix has an empty part, `..` or a control character".into()));
+    }
+    let deadline = Deadline { clock: Arc::clone(&env.clock), timeout: config.timeout };
+    let http = || {
+        let client = HttpClient::new(env, Some(&config.tls)).map_err(|error| invalid(error.0))?;
+        let limits = RequestLimits { timeout: config.timeout, body_bytes_max: RESPONSE_BYTES_MAX };
+        Ok::<_, StoreError>(StoreHttp { client, clock: Arc::clone(&env.clock), limits })
+    };
+    // The library panics on a request URL that is invalid.
+    let check = |endpoint: &str, bucket: &str| {
+        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte);
+        if bucket.is_empty() || !bucket.bytes().all(is_name) {
+            return Err(invalid("invalid bucket name".to_owned()));
+        }
+        match parse_url(endpoint) {
+            Ok(_) if endpoint.contains(['?', '#']) => Err(invalid("the endpoint has a query".into())),
+            Ok(_) => Ok(endpoint.trim_end_matches('/').to_owned()),
+            Err(error) => Err(invalid(format!("the endpoint is an {error}"))),
+        }
+    };
+    let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    let options = ClientOptions::new().with_allow_http(true);
+    let adapter = match &config.backend {
+        Backend::Directory(path) => {
+            env.disk.create_dir_all(path).map_err(|error| StoreError::Config(error.to_string()))?;
+            let store = LocalFileSystem::new_with_prefix(path).map_err(unusable)?.with_fsync(true);
+            Adapter::local(store, &root, &config.prefix, deadline)
+        }
+        Backend::S3 { bucket, region, endpoint, key_id, secret_key, session_token } => {
+            let default = format!("https://s3.{region}.amazonaws.com");
+            let texts = [region, key_id].map(String::as_str).into_iter();
+            let mut texts = texts.chain(session_token.as_ref().map(Secret::reveal));
+            if texts.any(|text| !text.bytes().all(|byte| byte.is_ascii_graphic())) {
+                return Err(invalid("the region, key ID or token has an invalid character".into()));
+            }
+            let mut builder = AmazonS3Builder::new()
+                .with_bucket_name(bucket)
+                .with_region(region)
+                .with_endpoint(check(endpoint.as_ref().unwrap_or(&default), bucket)?)
+                .with_access_key_id(key_id)
+                .with_secret_access_key(secret_key.reveal())
+                // Not every compatible store has `DeleteObjects`.
+                .with_disable_bulk_delete(true)
+                .with_client_options(options)
+                .with_retry(retry)
+                .with_http_connector(http()?);
+            if let Some(token) = session_token {
+                builder = builder.with_token(token.reveal());
+            }
+            Adapter::cloud(builder.build().map_err(unusable)?, &root, &config.prefix, deadline)
+        }
+        Backend::Gcs { bucket, endpoint, service_account_key } => {
+            let endpoint = endpoint.as_deref().unwrap_or("https://storage.googleapis.com");
+            let builder = GoogleCloudStorageBuilder::new()
+                .with_bucket_name(bucket)
+                .with_base_url(&check(endpoint, bucket)?)
+                .with_service_account_key(service_account_key.reveal())
+                .with_client_options(options)
+                .with_retry(retry)
+                .with_http_connector(http()?);
+            // The library's error can quote the key.
+            let store = builder.build().map_err(|_| invalid("invalid service account key".into()))?;
+            Adapter::cloud(store, &root, &config.prefix, deadline)
+        }
+        Backend::Azure { account, container, endpoint, access_key } => {
+            let default = format!("https://{account}.blob.core.windows.net");
+            let builder = MicrosoftAzureBuilder::new()
+                .with_account(account)
+                .with_container_name(container)
+                .with_endpoint(check(endpoint.as_ref().unwrap_or(&default), container)?)
+                .with_access_key(access_key.reveal())
+                .with_client_options(options)
+                .with_retry(retry)
+                .with_http_connector(http()?);
+            Adapter::cloud(builder.build().map_err(unusable)?, &root, &config.prefix, deadline)
+        }
+    };
+    Ok(Arc::new(adapter))
+}

@@ -1,0 +1,78 @@
+//! Errors of object stores, without the request URLs and XML that the library's errors contain.
+
+use std::error::Error;
+
+/// The most characters of a store's error response that are shown.
+const DETAIL_CHARS_MAX: usize = 300;
+
+/// The reason why a store cannot be opened, or an operation failed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum StoreError {
+    /// The configuration is invalid. A retry cannot succeed.
+    #[error("{0}")]
+    Config(String),
+    /// The store rejected the credentials, or they lack a permission.
+    #[error("{location}: access denied ({reason}): check the credentials, and that they may list, get, put and delete objects")]
+    Denied {
+        /// The absolute location of the object.
+        location: String,
+        /// The store's status and error message.
+        reason: String,
+    },
+    /// The deadline passed. A write may still take effect.
+    #[error("{location}: the request timed out")]
+    Timeout {
+        /// The absolute location of the object.
+        location: String,
+    },
+    /// Any other failure. The caller may retry.
+    #[error("{location}: {reason}")]
+    Failed {
+        /// The absolute location of the object.
+        location: String,
+        /// The network or disk error, or the store's status and error message.
+        reason: String,
+    },
+}
+
+impl From<StoreError> for String {
+    fn from(error: StoreError) -> Self {
+        error.to_string()
+    }
+}
+
+impl StoreError {
+    pub(crate) fn new(location: String, error: &object_store::Error) -> Self {
+        let reason = reason(error);
+        // Failed listings have no variant of their own, so the status decides.
+        match reason.starts_with("HTTP 401") || reason.starts_with("HTTP 403") {
+            true => Self::Denied { location, reason },
+            false => Self::Failed { location, reason },
+        }
+    }
+}
+
+/// Whether the object is missing, as opposed to its bucket.
+pub(crate) fn is_missing_object(error: &object_store::Error) -> bool {
+    matches!(error, object_store::Error::NotFound { .. })
+        && !["NoSuchBucket", "ContainerNotFound"].iter().any(|code| reason(error).contains(code))
+}
+
+/// The innermost cause of an error. An error response becomes its status, code and message.
+pub(crate) fn reason(error: &object_store::Error) -> String {
+    let first: &(dyn Error + 'static) = error;
+    let causes = std::iter::successors(Some(first), |&error| error.source());
+    let text = causes.last().unwrap_or(first).to_string();
+    let Some(response) = text.strip_prefix("Server returned non-2xx status code: ") else {
+        return text;
+    };
+    let (status, body) = response.split_once(": ").unwrap_or((response, ""));
+    let element = |name: &str| {
+        let (_, rest) = body.split_once(&format!("<{name}>"))?;
+        Some(rest.split_once('<')?.0)
+    };
+    let parts = [Some(status), element("Code"), element("Message")];
+    let detail = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
+    let detail = detail.chars().filter(|letter| !letter.is_control()).take(DETAIL_CHARS_MAX);
+    format!("HTTP {}", detail.collect::<String>())
+}

@@ -1,0 +1,60 @@
+//! The interface that callers use and that tests can implement.
+
+use std::fmt::Debug;
+use std::ops::Range;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use crate::error::StoreError;
+
+/// The objects below one location. Keys are relative to it, with `/` as the separator.
+///
+/// A successful write is atomic and durable. A failed one may still have taken effect.
+#[async_trait]
+pub trait ObjectStore: Send + Sync + Debug {
+    /// The absolute location of a key, such as `s3://bucket/prefix/key`.
+    fn location(&self, key: &str) -> String;
+
+    /// Creates or replaces an object.
+    async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError>;
+
+    /// Creates an object. Returns false if it exists, possibly from an earlier attempt of this call.
+    async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<bool, StoreError>;
+
+    /// Starts a multipart upload, for an object that is too large to hold in memory.
+    async fn start_upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError>;
+
+    /// Reads an object, or a byte range of it. Returns `None` if it does not exist. A range must start
+    /// within the object, and is cut off at its end.
+    async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>, StoreError>;
+
+    /// The objects directly in `directory` whose names start with `prefix`, sorted by name. The
+    /// directory need not exist.
+    async fn list(&self, directory: &str, prefix: &str) -> Result<Vec<ObjectInfo>, StoreError>;
+
+    /// Deletes an object if it exists.
+    async fn delete(&self, key: &str) -> Result<(), StoreError>;
+}
+
+/// A multipart upload. Cloud stores keep the parts of one that is neither completed nor aborted.
+#[async_trait]
+pub trait Upload: Send + Debug {
+    /// Appends a part. Cloud stores require at least 5 MiB in every part but the last.
+    async fn put_part(&mut self, bytes: Bytes) -> Result<(), StoreError>;
+
+    /// Makes the object visible.
+    async fn complete(self: Box<Self>) -> Result<(), StoreError>;
+
+    /// Discards the parts.
+    async fn abort(self: Box<Self>) -> Result<(), StoreError>;
+}
+
+/// An entry of a listing.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ObjectInfo {
+    /// The name within the listed directory.
+    pub name: String,
+    /// The object's size in bytes.
+    pub bytes: u64,
+}

@@ -1,0 +1,179 @@
+//! Tests of the directory store, and of the cloud stores against a scripted server in the simulator.
+
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use keld_config::SslOptions;
+use keld_env::Address;
+use keld_env::os::OsRuntime;
+use keld_env::sim::Simulation;
+
+use super::*;
+
+const ENDPOINT: &str = "http://store";
+
+fn config(backend: Backend) -> StoreConfig {
+    let tls = SslOptions { protocols: vec!["TLSv1.3".to_owned()], ..SslOptions::default() };
+    StoreConfig { backend, prefix: "shop ż".to_owned(), tls, timeout: Duration::from_secs(600) }
+}
+
+fn s3(endpoint: &str) -> Backend {
+    Backend::S3 {
+        bucket: "lake".to_owned(),
+        region: "eu-central-1".to_owned(),
+        endpoint: Some(endpoint.to_owned()),
+        key_id: "AKID".to_owned(),
+        secret_key: "very-secret".into(),
+        session_token: Some("session".into()),
+    }
+}
+
+/// Runs `test` against a server that sends these statuses and bodies in order, and then stalls.
+/// Returns the head of each request.
+fn scripted<F>(
+    backend: Backend,
+    responses: Vec<(u16, String)>,
+    test: impl FnOnce(Arc<dyn ObjectStore>) -> F,
+) -> Vec<String>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let mut simulation = Simulation::new(1);
+    let (server, client) = (simulation.process("store"), simulation.process("client"));
+    let listen = server.env().network.listen(Address { host: "store".to_owned(), port: 80 }, 5);
+    let mut listener = simulation.run(&server, listen).expect("done").expect("listening");
+    let heads = Arc::new(Mutex::new(Vec::new()));
+    let received = Arc::clone(&heads);
+    let serve = async move {
+        let (mut stream, _) = poll_fn(|it| listener.poll_accept(it)).await.expect("accepted");
+        for (status, body) in responses {
+            let (mut request, mut byte, mut end) = (String::new(), [0], usize::MAX);
+            while request.len() < end {
+                assert_eq!(poll_fn(|it| stream.poll_read(it, &mut byte)).await.expect("read"), 1);
+                request.push(byte[0].into());
+                if end == usize::MAX && request.ends_with("\r\n\r\n") {
+                    let length = request.lines().find_map(|it| it.strip_prefix("Content-Length: "));
+                    end = request.len() + length.map_or(0, |it| it.parse().expect("a length"));
+                }
+            }
+            received.lock().expect("not poisoned").push(request);
+            let length = body.len();
+            let head = format!("HTTP/1.1 {status} X\r\nETag: \"1\"\r\nContent-Length: {length}");
+            stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.expect("written");
+        }
+        std::future::pending::<()>().await;
+    };
+    server.env().spawn.spawn("server", Box::pin(serve));
+    let store = open(client.env(), &config(backend)).expect("a store");
+    simulation.run(&client, test(store)).expect("done");
+    std::mem::take(&mut *heads.lock().expect("not poisoned"))
+}
+
+fn failure(status: u16, code: &str) -> (u16, String) {
+    (status, format!("<Error><Code>{code}</Code><Message>No.</Message></Error>"))
+}
+
+#[test]
+fn a_directory_supports_every_operation() {
+    let root = tempfile::tempdir().expect("a directory");
+    let runtime = OsRuntime::start(1, 1).expect("a runtime");
+    let store = open(&runtime.env(), &config(Backend::Directory(root.path().join("new"))));
+    let store = store.expect("a store");
+    let test = async move {
+        assert_eq!(store.list("a", "").await, Ok(Vec::new()));
+        assert_eq!(store.put_if_absent("a/v1", "one".into()).await, Ok(true));
+        assert_eq!(store.put_if_absent("a/v1", "two".into()).await, Ok(false));
+        assert_eq!(std::fs::read(store.location("a/v1")).expect("the file"), b"one");
+        for key in ["a/v1", "a/other", "a/v3/nested"] {
+            store.put(key, "hello".into()).await.expect("written");
+        }
+        assert_eq!(store.get("a/v1", Some(1..9)).await, Ok(Some("ello".into())));
+        let mut upload = store.start_upload("a/v2").await.expect("started");
+        for part in ["ab", "c"] {
+            upload.put_part(part.into()).await.expect("written");
+        }
+        assert_eq!(store.get("a/v2", None).await, Ok(None));
+        upload.complete().await.expect("completed");
+        store.start_upload("a/v4").await.expect("started").abort().await.expect("aborted");
+        let info = |name: &str, bytes| ObjectInfo { name: name.to_owned(), bytes };
+        assert_eq!(store.list("a", "v").await, Ok(vec![info("v1", 5), info("v2", 3)]));
+        assert_eq!([store.delete("a/v1").await, store.delete("a/v1").await], [Ok(()), Ok(())]);
+        assert!(store.get("../outside", None).await.is_err());
+    };
+    runtime.block_on(test).expect("the test passes");
+}
+
+#[test]
+fn s3_failures_are_retried_or_reported_by_kind() {
+    let responses = vec![
+        failure(503, "SlowDown"),
+        (200, "hello".to_owned()),
+        failure(404, "NoSuchKey"),
+        failure(404, "NoSuchBucket"),
+        failure(403, "AccessDenied"),
+    ];
+    let heads = scripted(s3(ENDPOINT), responses, |store| async move {
+        let location = "s3://lake/shop ż/a".to_owned();
+        assert_eq!(store.get("a", None).await, Ok(Some("hello".into())));
+        assert_eq!(store.get("a", None).await, Ok(None));
+        let reason = "HTTP 404 Not Found: NoSuchBucket: No.".to_owned();
+        let failed = StoreError::Failed { location: location.clone(), reason };
+        assert_eq!(store.get("a", None).await, Err(failed));
+        assert!(matches!(store.list("a", "").await, Err(StoreError::Denied { .. })));
+        assert_eq!(store.delete("a").await, Err(StoreError::Timeout { location }));
+    });
+    assert!(heads[0].starts_with("GET /lake/shop%20%C5%BC/a HTTP/1.1"), "{}", heads[0]);
+    for part in ["Credential=AKID/", "/eu-central-1/s3/", "X-Amz-Security-Token: session"] {
+        assert!(heads[0].contains(part), "{}", heads[0]);
+    }
+}
+
+#[test]
+fn s3_listings_follow_continuation_tokens() {
+    let page = |name: &str, more: &str| {
+        let time = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
+        let object = format!("<Contents><Key>shop ż/a/{name}</Key><Size>1</Size>{time}</Contents>");
+        (200, format!("<ListBucketResult>{object}{more}</ListBucketResult>"))
+    };
+    let more = "<IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken>";
+    let heads = scripted(s3(ENDPOINT), vec![page("v1", more), page("v2", "")], |store| async move {
+        let listing = store.list("a", "v").await.expect("listed");
+        assert_eq!(listing.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["v1", "v2"]);
+    });
+    assert!(heads[1].contains("continuation-token=t") && heads[1].contains("%2Fa%2Fv"), "{heads:?}");
+}
+
+#[test]
+fn every_cloud_store_writes_conditionally() {
+    let key = r#"{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true}"#;
+    let (bucket, endpoint) = ("lake".to_owned(), Some(ENDPOINT.to_owned()));
+    let gcs = Backend::Gcs {
+        bucket: bucket.clone(),
+        endpoint: endpoint.clone(),
+        service_account_key: key.into(),
+    };
+    let (account, access_key) = ("shop".to_owned(), "c2VjcmV0".into());
+    let azure = Backend::Azure { account, container: bucket, endpoint, access_key };
+    for (backend, condition, conflict) in [
+        (s3(ENDPOINT), "If-None-Match: *", 412),
+        (gcs, "X-Goog-If-Generation-Match: 0", 412),
+        (azure, "If-None-Match: *", 409),
+    ] {
+        let responses = vec![(200, String::new()), failure(conflict, "Exists")];
+        let heads = scripted(backend, responses, |store| async move {
+            assert_eq!(store.put_if_absent("a", "1".into()).await, Ok(true));
+            assert_eq!(store.put_if_absent("a", "2".into()).await, Ok(false));
+        });
+        assert!(heads[0].starts_with("PUT /lake/") && heads[0].contains(condition), "{heads:?}");
+    }
+}
+
+#[test]
+fn an_invalid_endpoint_is_rejected_without_showing_it() {
+    let env = Simulation::new(1).process("client").env().clone();
+    for endpoint in ["store", "http://user:hush@store", "http://store?key=hush", "http://a b"] {
+        let error = open(&env, &config(s3(endpoint))).expect_err(endpoint).to_string();
+        assert!(error.contains("endpoint") && !error.contains("hush"), "{error}");
+    }
+}
