@@ -62,7 +62,12 @@ impl fmt::Debug for Adapter {
 }
 
 impl Adapter {
-    pub(crate) fn local(store: LocalFileSystem, root: &str, prefix: &str, deadline: Deadline) -> Self {
+    pub(crate) fn local(
+        store: LocalFileSystem,
+        root: &str,
+        prefix: &str,
+        deadline: Deadline,
+    ) -> Self {
         let (root, prefix) = (root.to_owned(), with_slash(prefix));
         Self { store: Arc::new(store), pages: None, root, prefix, deadline }
     }
@@ -80,7 +85,11 @@ impl Adapter {
         Ok(Path::parse(format!("{}{key}", self.prefix))?)
     }
 
-    async fn objects(&self, directory: &str, prefix: &str) -> object_store::Result<Vec<ObjectMeta>> {
+    async fn objects(
+        &self,
+        directory: &str,
+        prefix: &str,
+    ) -> object_store::Result<Vec<ObjectMeta>> {
         let Some(pages) = &self.pages else {
             return Ok(self.store.list_with_delimiter(Some(&self.path(directory)?)).await?.objects);
         };
@@ -116,7 +125,8 @@ impl ObjectStore for Adapter {
 
     async fn put_if_absent(&self, key: &str, bytes: Bytes) -> Result<bool, StoreError> {
         let put = async {
-            match self.store.put_opts(&self.path(key)?, bytes.into(), PutMode::Create.into()).await {
+            match self.store.put_opts(&self.path(key)?, bytes.into(), PutMode::Create.into()).await
+            {
                 Ok(_) => Ok(true),
                 Err(
                     object_store::Error::AlreadyExists { .. }

@@ -113,7 +113,9 @@ pub fn open(env: &Env, config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Sto
             return Err(invalid("invalid bucket name".to_owned()));
         }
         match parse_url(endpoint) {
-            Ok(_) if endpoint.contains(['?', '#']) => Err(invalid("the endpoint has a query".into())),
+            Ok(_) if endpoint.contains(['?', '#']) => {
+                Err(invalid("the endpoint has a query".into()))
+            }
             Ok(_) => Ok(endpoint.trim_end_matches('/').to_owned()),
             Err(error) => Err(invalid(format!("the endpoint is an {error}"))),
         }
@@ -159,7 +161,8 @@ pub fn open(env: &Env, config: &StoreConfig) -> Result<Arc<dyn ObjectStore>, Sto
                 .with_retry(retry)
                 .with_http_connector(http()?);
             // The library's error can quote the key.
-            let store = builder.build().map_err(|_| invalid("invalid service account key".into()))?;
+            let store =
+                builder.build().map_err(|_| invalid("invalid service account key".into()))?;
             Adapter::cloud(store, &root, &config.prefix, deadline)
         }
         Backend::Azure { account, container, endpoint, access_key } => {

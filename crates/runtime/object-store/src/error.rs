@@ -12,7 +12,9 @@ pub enum StoreError {
     #[error("{0}")]
     Config(String),
     /// The store rejected the credentials, or they lack a permission.
-    #[error("{location}: access denied ({reason}): check the credentials, and that they may list, get, put and delete objects")]
+    #[error(
+        "{location}: access denied ({reason}): check the credentials, and that they may list, get, put and delete objects"
+    )]
     Denied {
         /// The absolute location of the object.
         location: String,

@@ -137,11 +137,15 @@ fn s3_listings_follow_continuation_tokens() {
         (200, format!("<ListBucketResult>{object}{more}</ListBucketResult>"))
     };
     let more = "<IsTruncated>true</IsTruncated><NextContinuationToken>t</NextContinuationToken>";
-    let heads = scripted(s3(ENDPOINT), vec![page("v1", more), page("v2", "")], |store| async move {
-        let listing = store.list("a", "v").await.expect("listed");
-        assert_eq!(listing.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["v1", "v2"]);
-    });
-    assert!(heads[1].contains("continuation-token=t") && heads[1].contains("%2Fa%2Fv"), "{heads:?}");
+    let heads =
+        scripted(s3(ENDPOINT), vec![page("v1", more), page("v2", "")], |store| async move {
+            let listing = store.list("a", "v").await.expect("listed");
+            assert_eq!(listing.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["v1", "v2"]);
+        });
+    assert!(
+        heads[1].contains("continuation-token=t") && heads[1].contains("%2Fa%2Fv"),
+        "{heads:?}"
+    );
 }
 
 #[test]

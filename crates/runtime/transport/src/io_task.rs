@@ -216,7 +216,9 @@ impl Task {
                 // These bytes are the start of a TLS alert record.
                 Err(FrameError::TooLong { length, .. }) if length >> 16 == 0x1503 => {
                     self.close_state.is_refused.store(true, Ordering::Release);
-                    return Err("the peer expects TLS: set security.protocol to SSL or SASL_SSL".to_owned());
+                    return Err(
+                        "the peer expects TLS: set security.protocol to SSL or SASL_SSL".to_owned()
+                    );
                 }
                 Err(error) => return Err(error.to_string()),
             };

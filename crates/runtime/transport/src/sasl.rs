@@ -59,7 +59,9 @@ impl SaslClient {
             return invalid(format!("sasl.mechanism={name} is not supported: choose from {known}"));
         };
         let Some(login) = &options.login else {
-            let text = format!("sasl.jaas.config is not set: {mechanism} authentication needs credentials");
+            let text = format!(
+                "sasl.jaas.config is not set: {mechanism} authentication needs credentials"
+            );
             return invalid(text);
         };
         let login = Login::parse(Secret::reveal(login));
@@ -124,7 +126,10 @@ impl SaslClient {
         let answer = line.ask(hello, HANDSHAKE_VERSION).await?;
         if answer.error_code != ErrorCode::NONE {
             let offered: Vec<&str> = answer.mechanisms.iter().map(Str::as_str).collect();
-            let message = format!("the broker does not enable SASL mechanism {mechanism}; it enables {}", offered.join(", "));
+            let message = format!(
+                "the broker does not enable SASL mechanism {mechanism}; it enables {}",
+                offered.join(", ")
+            );
             return Err(Refused::Login { code: answer.error_code, message }.into_error());
         }
         let nonce = format!("{}{}", self.env.random.uuid(), self.env.random.uuid());

@@ -80,7 +80,8 @@ impl PipeStore {
     ) -> Result<bool, Refused<ClientError>> {
         for _ in 0..ATTEMPTS_MAX {
             self.catch_up(Duration::ZERO).await?;
-            let records = self.state.decide(change, kinds).map_err(Refused::Invalid)?;
+            let records = self.state.decide(change, kinds);
+            let records = records.map_err(|error| Refused::Invalid(error.to_string()))?;
             if records.is_empty() {
                 return Ok(false);
             }

@@ -8,14 +8,18 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use http_body_util::{BodyExt as _, Full};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::http_server::{BodyError, Reason, field, unpacked};
 
+/// The ASCII characters that are percent-encoded in `grpc-message`.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
 /// An empty gRPC message.
-const NOTHING: [u8; 5] = [0; 5];
+const EMPTY_MESSAGE: [u8; 5] = [0; 5];
 
 /// The gRPC status `OK`.
-const DONE: u16 = 0;
+const STATUS_OK: u16 = 0;
 
 /// Whether a request has a gRPC content type.
 pub(crate) fn is_call(headers: &HeaderMap) -> bool {
@@ -48,7 +52,7 @@ pub(crate) fn message(
 /// (`DEADLINE_EXCEEDED`) and 14 (`UNAVAILABLE`).
 fn status(answer: StatusCode) -> u16 {
     match answer.as_u16() {
-        200 => DONE,
+        200 => STATUS_OK,
         400 => 3,
         401 => 16,
         403 => 7,
@@ -66,11 +70,8 @@ pub(crate) fn answer(response: &Response) -> Response {
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", status.into());
     if let Some(Reason(reason)) = response.extensions().get() {
-        let letters = reason.bytes().map(|byte| match byte {
-            b'%' | ..b' ' | 0x7f.. => format!("%{byte:02X}"),
-            _ => char::from(byte).to_string(),
-        });
-        if let Ok(text) = HeaderValue::try_from(letters.collect::<String>()) {
+        let encoded = utf8_percent_encode(reason, ESCAPED).to_string();
+        if let Ok(text) = HeaderValue::try_from(encoded) {
             trailers.insert("grpc-message", text);
         }
     }
@@ -78,7 +79,7 @@ pub(crate) fn answer(response: &Response) -> Response {
         (header::CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
         (header::HeaderName::from_static("grpc-accept-encoding"), HeaderValue::from_static("gzip")),
     ];
-    let body = Full::from(if status == DONE { &NOTHING[..] } else { &[] });
+    let body = Full::from(if status == STATUS_OK { &EMPTY_MESSAGE[..] } else { &[] });
     let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
     (head, Body::new(body)).into_response()
 }

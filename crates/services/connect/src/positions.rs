@@ -55,6 +55,11 @@ pub(crate) enum PositionScope {
 /// The name of a source partition, such as a file, and its position. `None` deletes the position.
 pub(crate) type Position = (String, Option<Value>);
 
+/// Converts a source's position to the JSON that is stored.
+pub(crate) fn to_value(position: &impl serde::Serialize) -> Value {
+    serde_json::to_value(position).expect("positions have only string keys")
+}
+
 impl Positions {
     /// Fences the previous instance of the pipe, and returns its committed positions.
     pub(crate) async fn begin(

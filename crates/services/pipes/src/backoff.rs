@@ -2,28 +2,28 @@
 
 use std::time::Duration;
 
-/// The initial backoff.
-const FIRST: Duration = Duration::from_secs(1);
+use keld_types::Backoff;
 
 /// The maximum backoff. Running this long without a failure resets the backoff.
-const LONGEST: Duration = Duration::from_secs(60);
+const DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Exponential backoff from 1 to 60 seconds.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RestartBackoff {
-    /// Failures since the last reset.
-    failures: u32,
+#[derive(Clone, Copy, Debug)]
+pub struct RestartBackoff(Backoff);
+
+impl Default for RestartBackoff {
+    fn default() -> Self {
+        Self(Backoff::new(Duration::from_secs(1), DELAY_MAX))
+    }
 }
 
 impl RestartBackoff {
     /// Records a failure after running for `ran`, and returns how long to wait.
     pub fn failed(&mut self, ran: Duration) -> Duration {
-        if ran >= LONGEST {
-            self.failures = 0;
+        if ran >= DELAY_MAX {
+            self.0.reset();
         }
-        let pause = FIRST.saturating_mul(1 << self.failures.min(10)).min(LONGEST);
-        self.failures = self.failures.saturating_add(1);
-        pause
+        self.0.next_delay()
     }
 }
 

@@ -2,26 +2,31 @@
 
 use serde_json::{Deserializer, Value};
 
+use crate::error::InputError;
+
 /// The JSON values of a body, in order. One invalid value rejects the whole body, and the error
 /// names it.
-pub fn values(body: &[u8]) -> Result<Vec<Value>, String> {
+pub fn values(body: &[u8]) -> Result<Vec<Value>, InputError> {
     let body = body.strip_prefix(&keld_config::UTF_8_MARK).unwrap_or(body);
     of_utf_8(body).or_else(|reason| match keld_config::Text::decode(body.to_vec()) {
         // Windows PowerShell saves UTF-16, and sends Windows-1252.
         Ok(read) if read.text.as_bytes() != body => of_utf_8(read.text.as_bytes()),
         Ok(_) => Err(reason),
-        Err(cause) => Err(format!("the body is no JSON: {cause}")),
+        Err(cause) => Err(InputError::Encoding(cause.to_string())),
     })
 }
 
-fn of_utf_8(body: &[u8]) -> Result<Vec<Value>, String> {
+fn of_utf_8(body: &[u8]) -> Result<Vec<Value>, InputError> {
     let mut values = Vec::new();
     for read in Deserializer::from_slice(body).into_iter::<Value>() {
         match read {
             Ok(Value::Array(items)) => values.extend(items),
             Ok(value) => values.push(value),
             Err(error) => {
-                return Err(format!("value {} of the body is no JSON: {error}", values.len() + 1));
+                return Err(InputError::Json {
+                    number: values.len() + 1,
+                    reason: error.to_string(),
+                });
             }
         }
     }
@@ -47,8 +52,8 @@ mod tests {
         for body in [&b"\"\xfc\""[..], b"\xff\xfe\"\0\xfc\0\"\0"] {
             assert_eq!(values(body), Ok(vec![json!("ü")]));
         }
-        let error = values(b"{\"a\":1}\n{\"a\":\n").expect_err("half a value");
-        assert!(error.starts_with("value 2 of the body is no JSON: "), "{error}");
+        let error = values(b"{\"a\":1}\n{\"a\":\n").expect_err("half a value").to_string();
+        assert!(error.starts_with("value 2 of the body is not valid JSON: "), "{error}");
         assert!(values(&b"[".repeat(100_000)).is_err());
     }
 }

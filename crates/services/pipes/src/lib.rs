@@ -2,7 +2,7 @@
 //! configuration.
 //!
 //! ```text
-//! bytes --(bodies, lines, syslog, otlp)--> Event --> Item --(Step)--> class, topic
+//! bytes --(bodies, lines, syslog, otlp)--> Event --> Item --(Transform)--> class, topic
 //! configuration --> Pipe, Classes --> records in __keld_pipes --> State
 //! ```
 //!
@@ -12,6 +12,7 @@ mod backoff;
 pub mod bodies;
 mod class;
 mod did_you_mean;
+mod error;
 mod event;
 mod item;
 mod level;
@@ -31,6 +32,7 @@ pub mod upsert;
 
 pub use backoff::RestartBackoff;
 pub use class::{Class, Classes, Overload, Priority};
+pub use error::{ChangeError, InputError};
 pub use event::Event;
 pub use item::{Item, Payload};
 pub use level::Level;

@@ -69,7 +69,15 @@ fn name(key: &Value) -> String {
     let only = key.as_object().filter(|members| members.len() == 1);
     match only.and_then(|members| members.values().next()).unwrap_or(key) {
         Value::String(text) => text.clone(),
-        Value::Number(number) => number.to_string().trim_end_matches(".0").to_owned(),
+        Value::Number(number) => {
+            // A number keeps its original spelling, such as `5.00` or `5e0`.
+            let text = number.to_string();
+            match number.as_f64() {
+                Some(real) if text.contains(['e', 'E']) => real.to_string(),
+                _ if text.contains('.') => text.trim_end_matches('0').trim_end_matches('.').into(),
+                _ => text,
+            }
+        }
         other => other.to_string(),
     }
 }
@@ -129,7 +137,9 @@ mod tests {
         }
         let found = |key: Value| latest.get("a", &key);
         assert_eq!(found(json!("5")), Some(json!({ "n": 1 })));
-        assert_eq!(found(json!(5.0)), Some(json!({ "n": 1 })));
+        for five in ["5.0", "5.00", "0.5e1"] {
+            assert_eq!(found(five.parse().expect("JSON")), Some(json!({ "n": 1 })), "{five}");
+        }
         assert_eq!(found(json!({ "key": 5 })), found(json!(5)));
         assert_eq!(found(json!(6)), Some(json!({ "id": 6, "n": "long", "m": 2 })));
         assert_eq!(found(json!("12e4")), Some(json!("text")));

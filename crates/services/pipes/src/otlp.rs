@@ -12,6 +12,7 @@ use keld_schemas::protobuf::wire::{Malformed, Raw, fields};
 use keld_types::base64;
 use serde_json::{Map, Value};
 
+use crate::error::InputError;
 use crate::event::Event;
 use crate::level::Level;
 
@@ -81,7 +82,7 @@ struct Record {
 }
 
 /// Decodes a Protobuf request into events.
-pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, Malformed> {
+pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
     let mut events = Vec::new();
     for (_, resource_logs) in of(body, 1)? {
         let mut origin = Origin::default();
@@ -186,11 +187,11 @@ fn value(message: &[u8], depth: usize) -> Result<Value, Malformed> {
 }
 
 /// Decodes a JSON request into events.
-pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, String> {
-    let request: Value =
-        serde_json::from_slice(body).map_err(|error| format!("the body is no JSON: {error}"))?;
+pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
+    let request: Value = serde_json::from_slice(body)
+        .map_err(|error| InputError::Json { number: 1, reason: error.to_string() })?;
     if !request["resourceLogs"].is_array() {
-        return Err("the body has no `resourceLogs`, as an exporter's has".to_owned());
+        return Err(InputError::NotOtlp);
     }
     let mut events = Vec::new();
     for resource_logs in items(&request["resourceLogs"]) {

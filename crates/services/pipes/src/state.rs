@@ -10,9 +10,11 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Map, Value, json};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use crate::class::Classes;
+use crate::error::ChangeError;
 use crate::pipe::{ConnectorTypes, Pipe};
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.
@@ -42,13 +44,15 @@ pub struct PipeDefinition {
 }
 
 /// The status of a pipe on one node.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Status {
     /// `running`, `waiting` (another node runs the pipe) or `failed`.
     pub state: String,
     /// The error of a failed pipe, or the warning of a running one.
     pub reason: String,
     /// The time of the last state change in milliseconds since the epoch.
+    #[serde(rename = "since")]
     pub since_ms: i64,
     /// The number of restarts.
     pub restarts: u32,
@@ -59,7 +63,8 @@ pub struct Status {
 }
 
 /// Event counts by outcome, since the node started the pipe.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Counts {
     /// Events written to a topic or to the sink.
     pub written: u64,
@@ -122,17 +127,6 @@ impl Counts {
         ]
     }
 
-    fn of_json(value: &Value) -> Self {
-        let count = |name: &str| value[name].as_u64().unwrap_or_default();
-        Self {
-            written: count("written"),
-            filtered: count("filtered"),
-            sampled: count("sampled"),
-            shed: count("shed"),
-            errors: count("errors"),
-        }
-    }
-
     /// Adds `more` to these counts.
     pub fn add(&mut self, more: Self) {
         self.written += more.written;
@@ -146,54 +140,41 @@ impl Counts {
 impl Status {
     /// The record that publishes this status.
     pub fn record(&self, pipe: &str, node: &str) -> Record {
-        let counts = self.counts.iter().map(|(class, counts)| {
-            let counts = counts.named().map(|(name, count)| (name.to_owned(), json!(count)));
-            (class.clone(), Value::Object(counts.into_iter().collect()))
-        });
-        let value = json!({
-            "state": self.state,
-            "reason": self.reason,
-            "since": self.since_ms,
-            "restarts": self.restarts,
-            "at": self.at,
-            "counts": counts.collect::<Map<_, _>>(),
-        });
-        (status_key(pipe, node), Some(value.to_string().into_bytes()))
+        (status_key(pipe, node), encode(self))
     }
+}
 
-    fn of_json(value: &Value) -> Self {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let counts = value["counts"].as_object().into_iter().flatten();
-        Self {
-            state: text(&value["state"]),
-            reason: text(&value["reason"]),
-            since_ms: value["since"].as_i64().unwrap_or_default(),
-            restarts: value["restarts"]
-                .as_u64()
-                .and_then(|it| it.try_into().ok())
-                .unwrap_or_default(),
-            at: value["at"].as_array().into_iter().flatten().map(text).collect(),
-            counts: counts
-                .map(|(class, counts)| (class.clone(), Counts::of_json(counts)))
-                .collect(),
-        }
-    }
+/// The value of a `pipe/NAME` record.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct PipeRecord {
+    settings: BTreeMap<String, String>,
+    paused: bool,
+}
+
+/// The value of the `classes` record.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct ClassesRecord {
+    settings: BTreeMap<String, String>,
+}
+
+fn encode(value: &impl Serialize) -> Option<Vec<u8>> {
+    Some(serde_json::to_vec(value).expect("all map keys are strings"))
+}
+
+fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, String> {
+    serde_json::from_slice(value).map_err(|error| format!("{key}: {error}"))
 }
 
 fn status_key(pipe: &str, node: &str) -> Vec<u8> {
     format!("status/{pipe}/{node}").into_bytes()
 }
 
-fn settings_of(value: &Value) -> BTreeMap<String, String> {
-    let members = value["settings"].as_object().into_iter().flatten();
-    let texts = members.filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_owned())));
-    texts.collect()
-}
-
 impl PipeDefinition {
     fn record(&self, name: &str) -> Record {
-        let value = json!({ "settings": self.settings, "paused": self.is_paused });
-        (format!("pipe/{name}").into_bytes(), Some(value.to_string().into_bytes()))
+        let value = PipeRecord { settings: self.settings.clone(), paused: self.is_paused };
+        (format!("pipe/{name}").into_bytes(), encode(&value))
     }
 }
 
@@ -201,42 +182,44 @@ impl State {
     /// Applies a record of [`TOPIC`]. Fails if the record is unknown or malformed.
     pub fn apply(&mut self, key: Option<&[u8]>, value: Option<&[u8]>) -> Result<(), String> {
         let key = key.and_then(|key| std::str::from_utf8(key).ok()).unwrap_or_default();
-        let read = |value: &[u8]| {
-            serde_json::from_slice::<Value>(value).map_err(|error| format!("{key}: {error}"))
-        };
-        let value = value.map(read).transpose()?;
         let (kind, name) = key.split_once('/').unwrap_or((key, ""));
         match (kind, value) {
             ("pipe", Some(value)) => {
-                let is_paused = value["paused"] == true;
-                let declared = PipeDefinition { settings: settings_of(&value), is_paused };
+                let PipeRecord { settings, paused } = decode(key, value)?;
+                let declared = PipeDefinition { settings, is_paused: paused };
                 self.pipes.insert(name.to_owned(), declared);
             }
             ("pipe", None) => {
                 self.pipes.remove(name);
             }
-            ("classes", Some(value)) => self.classes = Classes::parse(&settings_of(&value))?,
+            ("classes", Some(value)) => {
+                self.classes = Classes::parse(&decode::<ClassesRecord>(key, value)?.settings)?;
+            }
             ("classes", None) => self.classes = Classes::default(),
             ("status", value) => {
-                let (pipe, node) = name.split_once('/').ok_or_else(|| format!("{key}: no node"))?;
+                let (pipe, node) =
+                    name.split_once('/').ok_or_else(|| format!("{key}: the key names no node"))?;
                 let at = (pipe.to_owned(), node.to_owned());
                 match value {
-                    Some(value) => self.statuses.insert(at, Status::of_json(&value)),
+                    Some(value) => self.statuses.insert(at, decode(key, value)?),
                     None => self.statuses.remove(&at),
                 };
             }
-            _ => return Err(format!("{key}: nobody here knows it")),
+            _ => return Err(format!("{key}: unknown record type")),
         }
         Ok(())
     }
 
     /// Validates a change and returns the records that apply it. Empty if nothing would change.
-    pub fn decide(&self, change: &Change, kinds: ConnectorTypes) -> Result<Vec<Record>, String> {
+    pub fn decide(
+        &self,
+        change: &Change,
+        kinds: ConnectorTypes,
+    ) -> Result<Vec<Record>, ChangeError> {
         let declared = |name: &String| {
             self.pipes.get(name).ok_or_else(|| {
                 let near = keld_config::nearest(name, self.pipes.keys().map(String::as_str));
-                let near = near.map_or(String::new(), |near| format!(": did you mean {near}?"));
-                format!("there is no pipe {name}{near}")
+                ChangeError::NotFound { name: name.clone(), similar: near.map(str::to_owned) }
             })
         };
         let paused = |name: &String, is_paused: bool| {
@@ -246,13 +229,15 @@ impl State {
         };
         match change {
             Change::Declare { name, settings, is_replaced } => {
-                Pipe::parse(name, settings, kinds)?.check_classes(&self.classes)?;
+                Pipe::parse(name, settings, kinds)
+                    .and_then(|pipe| pipe.check_classes(&self.classes))
+                    .map_err(ChangeError::InvalidConfig)?;
                 let there = self.pipes.get(name);
                 if there.is_some_and(|pipe| pipe.settings == *settings) {
                     return Ok(Vec::new());
                 }
                 if there.is_some() && !is_replaced {
-                    return Err(format!("there is another pipe {name} already"));
+                    return Err(ChangeError::AlreadyExists(name.clone()));
                 }
                 let is_paused = there.is_some_and(|pipe| pipe.is_paused);
                 Ok(vec![PipeDefinition { settings: settings.clone(), is_paused }.record(name)])
@@ -269,18 +254,19 @@ impl State {
                     .collect())
             }
             Change::Classes(settings) => {
-                let classes = Classes::parse(settings)?;
+                let classes = Classes::parse(settings).map_err(ChangeError::InvalidConfig)?;
                 for (name, declared) in &self.pipes {
                     // Skip pipes that only a newer release can parse.
                     let Ok(pipe) = Pipe::parse(name, &declared.settings, kinds) else { continue };
-                    pipe.check_classes(&classes)
-                        .map_err(|reason| format!("pipe {name}: {reason}"))?;
+                    pipe.check_classes(&classes).map_err(|reason| {
+                        ChangeError::InvalidConfig(format!("pipe {name}: {reason}"))
+                    })?;
                 }
                 if classes == self.classes {
                     return Ok(Vec::new());
                 }
-                let value = json!({ "settings": settings }).to_string().into_bytes();
-                Ok(vec![(b"classes".to_vec(), Some(value))])
+                let value = encode(&ClassesRecord { settings: settings.clone() });
+                Ok(vec![(b"classes".to_vec(), value)])
             }
         }
     }
@@ -317,7 +303,7 @@ mod tests {
         let mut state = State::default();
         assert_eq!(change(&mut state, &declare("a", "source=web", false)), Ok(1));
         assert_eq!(change(&mut state, &declare("a", "source=web", false)), Ok(0), "as it is");
-        let other = "there is another pipe a already".to_owned();
+        let other = "pipe a already exists with different settings".to_owned();
         assert_eq!(change(&mut state, &declare("a", "source=web to=x", false)), Err(other));
         assert_eq!(change(&mut state, &Change::Pause("a".to_owned())), Ok(1));
         assert_eq!(change(&mut state, &declare("a", "source=web to=x", true)), Ok(1));
@@ -333,12 +319,16 @@ mod tests {
             counts: counts.into(),
         };
         let (key, value) = status.record("a", "1");
+        let stored = r#"{"state":"failed","reason":"no room","since":5,"restarts":2,"at":["127.0.0.1:1"],"counts":{"debug":{"written":5,"filtered":0,"sampled":0,"shed":7,"errors":0}}}"#;
+        assert_eq!(value.as_deref(), Some(stored.as_bytes()));
+        let stored = br#"{"settings":{"source":"web","to":"x"},"paused":false}"#;
+        assert_eq!(state.pipes["a"].record("a").1.as_deref(), Some(&stored[..]));
         state.apply(Some(&key), value.as_deref()).expect("a status");
         assert_eq!(state.statuses[&("a".to_owned(), "1".to_owned())], status);
         assert_eq!(change(&mut state, &Change::Delete("a".to_owned())), Ok(2), "with its status");
         assert_eq!(state, State::default());
         let gone = change(&mut state, &Change::Pause("a".to_owned()));
-        assert_eq!(gone, Err("there is no pipe a".to_owned()));
+        assert_eq!(gone, Err("pipe a does not exist".to_owned()));
     }
 
     #[test]
@@ -349,7 +339,7 @@ mod tests {
         assert_eq!(change(&mut state, &classes("own.levels=audit")), Ok(1));
         assert_eq!(change(&mut state, &declare("a", "source=web class=own", false)), Ok(1));
         let refused = change(&mut state, &classes("")).expect_err("it is named");
-        assert!(refused.starts_with("pipe a: there is no class own"), "{refused}");
+        assert!(refused.starts_with("pipe a: unknown class own"), "{refused}");
     }
 
     #[test]

@@ -1,36 +1,41 @@
 //! Parses and formats timestamps. Values are nanoseconds since the Unix epoch unless stated
 //! otherwise.
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
+
 const SECOND_NS: i64 = 1_000_000_000;
-const DAY_S: i64 = 86_400;
+
+/// Civil times reach the end of the year 9999, which `jiff::Timestamp` does not.
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Formats a timestamp as `2026-12-24T12:00:00.123Z`, with three, six or nine fractional digits as
 /// needed.
 pub fn text(ns: i64) -> String {
-    text_of_parts(ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS))
+    // An `i64` of nanoseconds covers only the years 1677 to 2262.
+    let time = EPOCH.saturating_add(SignedDuration::from_nanos(ns));
+    format!("{}T{}Z", time.date(), time_of_day(time))
 }
 
-/// Formats a timestamp given in microseconds, which can exceed the year 2262.
-pub(crate) fn text_of_us(us: i64) -> String {
-    text_of_parts(us.div_euclid(1_000_000), us.rem_euclid(1_000_000) * 1000)
+/// Formats the time of day with three, six or nine fractional digits as needed.
+pub(crate) fn time_of_day(time: DateTime) -> String {
+    let digits = match time.subsec_nanosecond() {
+        ns if ns % 1_000_000 == 0 => 3,
+        ns if ns % 1000 == 0 => 6,
+        _ => 9,
+    };
+    format!("{:.digits$}", time.time())
 }
 
-/// Parses a complete date and time into microseconds.
-pub(crate) fn us_of_text(text: &str) -> Option<i64> {
+/// The UTC date and time of a timestamp in microseconds, within the years −9999 to 9999.
+pub(crate) fn civil_of_us(us: i64) -> Option<DateTime> {
+    EPOCH.checked_add(SignedDuration::from_micros(us)).ok()
+}
+
+/// Parses a complete date and time of the years 0 to 9999 into microseconds.
+pub fn us_of_text(text: &str) -> Option<i64> {
     let (seconds, fraction, rest) = leading_parts(text)?;
     rest.is_empty().then_some(seconds * 1_000_000 + fraction / 1000)
-}
-
-fn text_of_parts(seconds: i64, rest: i64) -> String {
-    let (year, month, day) = date(seconds.div_euclid(DAY_S));
-    let second = seconds.rem_euclid(DAY_S);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    let fraction = match (rest % 1_000_000, rest % 1000) {
-        (0, _) => format!("{:03}", rest / 1_000_000),
-        (_, 0) => format!("{:06}", rest / 1000),
-        _ => format!("{rest:09}"),
-    };
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction}Z")
 }
 
 /// Parses a numeric or RFC 3339 timestamp. Also accepts a space for `T`, a decimal comma and a
@@ -66,14 +71,12 @@ fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
             return None;
         }
     }
-    let number = |from: usize, to: usize| text.get(from..to)?.parse::<i64>().ok();
-    let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
-    let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);
-    let days = days(year, month, day);
+    let pair = |at: usize| text.get(at..at + 2)?.parse::<i8>().ok();
+    let (year, second) = (text.get(..4)?.parse().ok()?, pair(17)?);
     // Second 60 is a leap second.
-    if date(days) != (year, month, day) || hour > 23 || minute > 59 || second > 60 {
-        return None;
-    }
+    let is_leap = second == 60;
+    let second = second - i8::from(is_leap);
+    let time = DateTime::new(year, pair(5)?, pair(8)?, pair(11)?, pair(14)?, second, 0).ok()?;
     let mut rest = text.get(19..)?;
     let mut fraction = 0;
     if let Some(after) = rest.strip_prefix(['.', ',']) {
@@ -83,7 +86,7 @@ fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
         rest = after.get(digits..)?;
     }
     let (offset, rest) = zone(rest);
-    let seconds = days * DAY_S + hour * 3600 + minute * 60 + second - offset;
+    let seconds = time.duration_since(EPOCH).as_secs() + i64::from(is_leap) - offset;
     Some((seconds, fraction, rest))
 }
 
@@ -136,26 +139,6 @@ pub fn of_real(number: f64) -> Option<i64> {
     Some(((seconds * 1e6).round() as i64).saturating_mul(1000))
 }
 
-/// Days from 1970-01-01 to a date. An invalid month or day rolls over to another date.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    // Years start in March here, so the leap day is the last day of a year.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let year_days = 365 * of_era + of_era / 4 - of_era / 100;
-    era * 146_097 + year_days + (153 * month + 2) / 5 + day - 1 - 719_468
-}
-
-fn date(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    (era * 400 + year + i64::from(month <= 2), month, day)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -190,7 +173,7 @@ mod tests {
     #[test]
     fn every_day_reads_as_it_is_written() {
         for day in (-100_000..100_000).step_by(17) {
-            let ns = day * DAY_S * SECOND_NS + 1000;
+            let ns = day * 86_400 * SECOND_NS + 1000;
             assert_eq!(of_text(&text(ns)), Some(ns), "{}", text(ns));
         }
         assert_eq!(text(NOON), "2025-06-24T12:00:00.000Z");

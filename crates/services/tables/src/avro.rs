@@ -21,7 +21,7 @@ const SYNC_MARKER: &[u8; 16] = b"keld keld keld  ";
 const BYTES_MAX: u64 = 256 << 20;
 
 fn unreadable() -> String {
-    "a file of Iceberg's metadata cannot be read".to_owned()
+    "an Avro metadata file is malformed".to_owned()
 }
 
 /// Encodes `records` as a container file, with `about` as extra file metadata.

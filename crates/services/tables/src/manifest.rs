@@ -105,7 +105,7 @@ impl Manifest {
         let records = avro::records(bytes)?;
         let there = records.iter().filter(|value| value["status"] != EntryStatus::Deleted as i64);
         let entries = there.map(entry).collect::<Option<Vec<_>>>();
-        let reason = || format!("{} cannot be read", self.path());
+        let reason = || "a manifest entry is malformed".to_owned();
         self.entries = Some(entries.ok_or_else(reason)?);
         Ok(())
     }

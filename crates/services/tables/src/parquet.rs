@@ -62,7 +62,7 @@ impl ColumnChunk {
         let compressed =
             zstd::bulk::compress(&content, LEVEL).map_err(|error| error.to_string())?;
         let size = |bytes: &[u8]| {
-            i32::try_from(bytes.len()).map_err(|_| "a column has over 2 GiB in a file".to_owned())
+            i32::try_from(bytes.len()).map_err(|_| "a column is larger than 2 GiB".to_owned())
         };
         let mut header = Writer::default();
         header.begin();

@@ -20,6 +20,7 @@ use crate::column::{ColumnType, Columns};
 use crate::column_values::{ColumnValues, microseconds};
 use crate::compaction::OffsetRange;
 use crate::data_file::DataFile;
+use crate::error::TableError;
 use crate::parquet::{ColumnChunk, file};
 
 /// A record to be written to a table.
@@ -129,7 +130,7 @@ pub fn write_data_file(
     columns: &mut Columns,
     declared_type: &dyn Fn(&str) -> Option<ColumnType>,
     token: &str,
-) -> Result<(DataFile, Vec<u8>), String> {
+) -> Result<(DataFile, Vec<u8>), TableError> {
     add_columns(columns, rows, declared_type);
     // Sorted by column id, which is the order in the file.
     let mut cells: BTreeMap<i32, ColumnValues> = BTreeMap::new();
@@ -173,7 +174,7 @@ pub fn write_data_file(
     let mut chunks = Vec::with_capacity(cells.len());
     for (id, mut cells) in cells {
         cells.skip_to(rows.len());
-        chunks.push(ColumnChunk::new(id, &cells)?);
+        chunks.push(ColumnChunk::new(id, &cells).map_err(TableError::Encode)?);
     }
     let count = i64::try_from(rows.len()).unwrap_or(i64::MAX);
     Ok(file(span.path(token), columns, &chunks, count))

@@ -21,6 +21,7 @@ use serde_json::{Map, Value, json};
 use crate::column::Columns;
 use crate::compaction::compaction_candidates;
 use crate::data_file::DataFile;
+use crate::error::TableError;
 use crate::manifest::{self, EntryStatus, Manifest, ManifestEntry};
 
 /// New files are appended to the last manifest while it has fewer entries than this.
@@ -123,21 +124,22 @@ impl Table {
 
     /// Parses a metadata file. Fails if the table has moved, is partitioned or is not format
     /// version 2.
-    pub fn read(location: &str, version: u64, bytes: &[u8]) -> Result<Self, String> {
-        let wrong = |reason: &str| format!("{location}/{}: {reason}", Self::path_of(version));
-        let document: Value =
-            serde_json::from_slice(bytes).map_err(|error| wrong(&error.to_string()))?;
+    pub fn read(location: &str, version: u64, bytes: &[u8]) -> Result<Self, TableError> {
+        let describe = |reason: &str| format!("{location}/{}: {reason}", Self::path_of(version));
+        let unsupported = |reason: &str| TableError::Unsupported(describe(reason));
+        let document: Value = serde_json::from_slice(bytes)
+            .map_err(|error| TableError::Corrupt(describe(&error.to_string())))?;
         if document["format-version"] != 2 {
-            return Err(wrong("only version 2 of Iceberg's format is written"));
+            return Err(unsupported("only version 2 of the Iceberg format is supported"));
         }
         let told = document["location"].as_str().unwrap_or_default();
         if told.trim_end_matches('/') != location {
-            return Err(wrong(&format!("the table says that it is at {told}: move it back")));
+            return Err(unsupported(&format!("the table was moved from {told}: move it back")));
         }
         let specs = document["partition-specs"].as_array().into_iter().flatten();
         let mut specs = specs.filter(|spec| spec["spec-id"] == document["default-spec-id"]);
         if specs.any(|spec| spec["fields"].as_array().is_some_and(|fields| !fields.is_empty())) {
-            return Err(wrong("the table is partitioned, which is not written here"));
+            return Err(unsupported("the table is partitioned, which is not supported"));
         }
         let location = location.to_owned();
         Ok(Self { location, version, document, manifests: Vec::new() })
@@ -171,16 +173,19 @@ impl Table {
     }
 
     /// The relative path of the current snapshot's manifest list, if there is a snapshot.
-    pub fn list_path(&self) -> Result<Option<&str>, String> {
+    pub fn list_path(&self) -> Result<Option<&str>, TableError> {
         let Some(snapshot) = self.snapshot() else { return Ok(None) };
         let path = snapshot["manifest-list"].as_str().unwrap_or_default();
         let below = self.below(path);
-        below.map(Some).ok_or_else(|| format!("{path} is not below {}", self.location))
+        below.map(Some).ok_or_else(|| {
+            TableError::Unsupported(format!("manifest list {path} is outside {}", self.location))
+        })
     }
 
     /// Loads the manifest list, and returns the paths of the manifests to load next.
-    pub fn load_manifest_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, String> {
-        self.manifests = manifest::listed(bytes)?;
+    pub fn load_manifest_list(&mut self, bytes: &[u8]) -> Result<Vec<String>, TableError> {
+        self.manifests = manifest::listed(bytes)
+            .map_err(|reason| TableError::Corrupt(format!("{}: {reason}", self.location)))?;
         let paths = self.manifests.iter().filter_map(|manifest| self.below(manifest.path()));
         let own = paths.filter(|path| path.starts_with(&format!("metadata/{MANIFEST_PREFIX}")));
         let own: Vec<&str> = own.collect();
@@ -189,10 +194,12 @@ impl Table {
     }
 
     /// Loads the entries of a manifest.
-    pub fn load_manifest(&mut self, path: &str, bytes: &[u8]) -> Result<(), String> {
+    pub fn load_manifest(&mut self, path: &str, bytes: &[u8]) -> Result<(), TableError> {
         let full = format!("{}/{path}", self.location);
         let found = self.manifests.iter_mut().find(|manifest| manifest.path() == full);
-        found.map_or(Ok(()), |manifest| manifest.read(bytes, &self.location))
+        found
+            .map_or(Ok(()), |manifest| manifest.read(bytes, &self.location))
+            .map_err(|reason| TableError::Corrupt(format!("{full}: {reason}")))
     }
 
     /// The value of a table property.

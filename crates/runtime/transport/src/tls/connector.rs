@@ -40,8 +40,7 @@ impl TlsConnector {
         address: &Address,
     ) -> io::Result<TlsStream> {
         let name = ServerName::try_from(address.host.clone()).map_err(|_| {
-            Refused::Tls(format!("{} is not a valid host name for TLS", address.host))
-                .into_error()
+            Refused::Tls(format!("{} is not a valid host name for TLS", address.host)).into_error()
         })?;
         let config = self.config.get().await;
         let mut tls = ClientConnection::new(config, name).map_err(io::Error::other)?;

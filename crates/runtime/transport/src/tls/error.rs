@@ -61,7 +61,10 @@ pub(super) fn to_io_error(error: &rustls::Error) -> io::Error {
             AlertDescription::InternalError
             | AlertDescription::CloseNotify
             | AlertDescription::UserCanceled => {
-                return io::Error::other(format!("the peer ended the TLS session: {}", words(alert)));
+                return io::Error::other(format!(
+                    "the peer ended the TLS session: {}",
+                    words(alert)
+                ));
             }
             other => format!("the peer rejected the TLS handshake: {}", words(other)),
         },

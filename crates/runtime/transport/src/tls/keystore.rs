@@ -92,7 +92,8 @@ pub(super) fn identity(
         PrivateKey::Ec(der) => PrivateKeyDer::from(PrivateSec1KeyDer::from(der)),
     };
     let signing = provider.key_provider.load_private_key(key.clone_key());
-    let signing = signing.map_err(|error| wrong(&format!("invalid private key: {}", describe(&error))))?;
+    let signing =
+        signing.map_err(|error| wrong(&format!("invalid private key: {}", describe(&error))))?;
     let chain = match signing.public_key() {
         Some(public_key) => chain_of(public_key.as_ref(), content.certificates)
             .ok_or_else(|| wrong("the private key does not match any certificate"))?,
@@ -146,7 +147,9 @@ fn content(
         let options = if wants_key { ("certificate.chain", "key") } else { ("certificates", "") };
         let place = format!("{name}.{}", options.0);
         let Some(certificates) = &store.certificates else {
-            return Err(InvalidSecurityConfig(format!("{place} must be set together with {name}.key")));
+            return Err(InvalidSecurityConfig(format!(
+                "{place} must be set together with {name}.key"
+            )));
         };
         let certificates = pem::certificates(certificates.reveal())
             .map_err(|error| InvalidSecurityConfig(format!("{place}: {error}")))?;
@@ -155,7 +158,9 @@ fn content(
                 InvalidSecurityConfig(format!("{name}.{}: {error}", options.1))
             })?),
             None if wants_key => {
-                return Err(InvalidSecurityConfig(format!("{name}.key must be set together with {place}")));
+                return Err(InvalidSecurityConfig(format!(
+                    "{name}.key must be set together with {place}"
+                )));
             }
             None => None,
         };

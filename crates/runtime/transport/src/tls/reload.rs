@@ -58,7 +58,9 @@ impl<C: Send + Sync + 'static> ReloadingConfig<C> {
     fn look(&self) {
         let files = match read_files(&*self.env.disk, &self.options) {
             Ok(files) => files,
-            Err(error) => return tracing::error!(%error, "cannot reload TLS certificates: keeping the current ones"),
+            Err(error) => {
+                return tracing::error!(%error, "cannot reload TLS certificates: keeping the current ones");
+            }
         };
         if self.current.lock().unwrap_or_else(PoisonError::into_inner).files == files {
             return;
@@ -69,7 +71,9 @@ impl<C: Send + Sync + 'static> ReloadingConfig<C> {
                 (current.files, current.made) = (files, made);
                 tracing::info!("reloaded TLS certificates");
             }
-            Err(error) => tracing::error!(%error, "cannot reload TLS certificates: keeping the current ones"),
+            Err(error) => {
+                tracing::error!(%error, "cannot reload TLS certificates: keeping the current ones")
+            }
         }
     }
 }

@@ -231,7 +231,10 @@ fn only_versions_that_both_sides_name_are_spoken() {
         let (served, asked) = meet(by(&node, server), by(&anna, client));
         let served = served.expect_err("nothing in common");
         assert!(served.starts_with("no TLS version or cipher suite in common"), "{served}");
-        assert_eq!(asked.expect_err("refused"), "the peer rejected the TLS handshake: protocol version");
+        assert_eq!(
+            asked.expect_err("refused"),
+            "the peer rejected the TLS handshake: protocol version"
+        );
     }
 }
 

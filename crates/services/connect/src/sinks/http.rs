@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn only_what_is_wrong_with_the_values_refuses_them() {
         let judged = |status: u16| {
-            judge(&Answer { status, head: String::new(), body: b"no\r\nway".to_vec() })
+            judge(&Answer { status, body: b"no\r\nway".to_vec(), ..Answer::default() })
         };
         assert_eq!(judged(204), DeliveryOutcome::Taken);
         assert_eq!(judged(422), DeliveryOutcome::Refused("it answers 422: noway".to_owned()));

@@ -72,7 +72,7 @@ fn open(flow: SinkContext) -> SinkFuture {
         let endpoint = endpoint(&flow.place, options, "sink.url", format!("{url}/_bulk")).await?;
         Ok(Box::new(OpenSearchSink {
             endpoint,
-            url,
+            url: url.split('?').next().unwrap_or_default().to_owned(),
             head: head(options, "application/x-ndjson")?,
             index: options.text("index").to_owned(),
             is_by_key: options.text("id") == "key",

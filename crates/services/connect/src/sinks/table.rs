@@ -4,7 +4,6 @@
 //! with its files. So neither a restart nor a zombie writer can duplicate or skip a record.
 
 mod catalog;
-mod s3;
 mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +20,6 @@ use keld_tables::{
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::catalog::{Catalog, CommitOutcome};
-use self::storage::TableStorage;
 use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
@@ -85,6 +83,12 @@ const KIND: Kind = Kind {
             form: Form::Secret,
             about: "the access key",
         },
+        Setting {
+            name: "s3.session.token",
+            default: Some(""),
+            form: Form::Secret,
+            about: "the session token, if the access key is temporary",
+        },
         CA_CERTIFICATES,
     ],
 };
@@ -145,7 +149,7 @@ fn open(flow: SinkContext) -> SinkFuture {
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
         let tables = TableSink {
             prefix: format!("keld.{}.", flow.pipe.name),
-            catalog: Catalog::new(TableStorage::new(&flow.place, options).await?),
+            catalog: Catalog::new(storage::open(&flow.place, options).await?),
             interval: Duration::from_millis(options.number("interval.ms")),
             file_bytes_max: signed("file.bytes"),
             history_ms: signed("history.ms"),

@@ -20,10 +20,9 @@ use std::time::Duration;
 use keld_pipes::lines::{MultilineStart, TextSegment};
 use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
 use keld_transport::timer;
-use serde_json::Value;
 
 use self::discovery::{FileId, Glob, read, scan};
-use self::tailed_file::TailedFile;
+use self::tailed_file::{FilePosition, TailedFile};
 use crate::interface::{Source, SourceContext, SourceFuture};
 use crate::positions::{Position, PositionScope, Positions};
 
@@ -121,8 +120,12 @@ fn run(flow: SourceContext) -> SourceFuture {
         let (begins, bytes_max) = (begins(options)?, bytes_max(options));
         let (mut positions, mut known) = Positions::begin(&flow, PositionScope::Worker).await?;
         let mut is_new = known.remove(BEGUN).is_none();
-        let mut known: BTreeMap<FileId, Value> =
-            known.into_iter().filter_map(|(name, at)| Some((FileId::parse(&name)?, at))).collect();
+        let mut known: BTreeMap<FileId, FilePosition> = known
+            .into_iter()
+            .filter_map(|(name, at)| {
+                Some((FileId::parse(&name)?, serde_json::from_value(at).ok()?))
+            })
+            .collect();
         let mut files: BTreeMap<FileId, TailedFile> = BTreeMap::new();
         let env = &flow.place.env;
         let mut look_at = env.clock.monotonic();
@@ -132,9 +135,7 @@ fn run(flow: SourceContext) -> SourceFuture {
             let mut changes: Vec<Position> = Vec::new();
             if now >= look_at {
                 look_at = now + SCAN_INTERVAL;
-                let path =
-                    |(id, at): (&FileId, &Value)| Some((*id, at["path"].as_str()?.to_owned()));
-                let lost = known.iter().filter_map(path).collect();
+                let lost = known.iter().map(|(id, at)| (*id, at.path.clone())).collect();
                 let there = files.iter().map(|(id, file)| (*id, file.path.clone())).collect();
                 let (disk, folders) = (Arc::clone(&env.disk), flow.place.folders.clone());
                 let globs = Arc::clone(&globs);

@@ -118,7 +118,7 @@ fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
             let text = keld_config::Text::of_bytes(body.to_vec()).text;
             Ok(text.lines().filter(|line| !line.is_empty()).map(Value::from).collect())
         }
-        _ => bodies::values(body),
+        _ => Ok(bodies::values(body)?),
     }
 }
 

@@ -68,9 +68,9 @@ async fn taken(gate: &RequestGuard, request: Request, is_call: bool) -> Result<R
     let is_json = field(&headers, header::CONTENT_TYPE).starts_with("application/json");
     let events = match is_json {
         true => otlp::of_json(&body, now_ns),
-        false => otlp::of_protobuf(&body, now_ns).map_err(|error| error.to_string()),
+        false => otlp::of_protobuf(&body, now_ns),
     };
-    let events = events.map_err(|reason| refusal(StatusCode::BAD_REQUEST, &reason))?;
+    let events = events.map_err(|error| refusal(StatusCode::BAD_REQUEST, &error.to_string()))?;
     flow.writer
         .write(items(events, now_ns))
         .await

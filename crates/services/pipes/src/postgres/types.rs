@@ -115,11 +115,13 @@ impl Type {
     /// Converts Debezium's encoding to JSON that PostgreSQL accepts. Returns `None` if no
     /// conversion applies.
     pub(crate) fn cell(self, value: &Value) -> Option<Value> {
-        let moment = || Some(time::text_of_us(value.as_i64()?.checked_mul(self.unit_us())?));
+        let moment = || time::civil_of_us(value.as_i64()?.checked_mul(self.unit_us())?);
         match self.id {
-            DATE => Some(moment()?.split_once('T')?.0.into()),
-            TIME => Some(moment()?.split_once('T')?.1.replace('Z', "").into()),
-            TIMESTAMP => Some(moment()?.replace('T', " ").replace('Z', "").into()),
+            DATE => Some(moment()?.date().to_string().into()),
+            TIME => Some(time::time_of_day(moment()?).into()),
+            TIMESTAMP => {
+                moment().map(|it| format!("{} {}", it.date(), time::time_of_day(it)).into())
+            }
             JSON | JSONB => serde_json::from_str(value.as_str()?).ok(),
             BYTES => {
                 let bytes = base64::decode_lenient(value.as_str()?)?;

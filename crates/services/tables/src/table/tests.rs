@@ -116,14 +116,14 @@ fn what_is_no_table_of_ours_is_refused_with_the_reason() {
     for (document, reason) in [
         ("{", "EOF"),
         ("{\"format-version\":3}", "only version 2"),
-        ("{\"format-version\":2,\"location\":\"/b\"}", "the table says that it is at /b"),
+        ("{\"format-version\":2,\"location\":\"/b\"}", "the table was moved from /b"),
         (
             "{\"format-version\":2,\"location\":\"/tables/a\",\"default-spec-id\":1,\
              \"partition-specs\":[{\"spec-id\":1,\"fields\":[{}]}]}",
             "is partitioned",
         ),
     ] {
-        let refused = Table::read(PLACE, 7, document.as_bytes()).expect_err(document);
+        let refused = Table::read(PLACE, 7, document.as_bytes()).expect_err(document).to_string();
         assert!(refused.contains(reason) && refused.contains("v7.metadata.json"), "{refused}");
     }
     let mut table = Table::new(PLACE);

@@ -9,14 +9,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use keld_object_store::ObjectStore;
 use keld_tables::{Commit, Table};
 use keld_types::TopicName;
 
-use super::storage::TableStorage;
-
 /// Loads and commits the tables below one location, one table per topic.
 pub(super) struct Catalog {
-    storage: TableStorage,
+    storage: Arc<dyn ObjectStore>,
     /// The last version read of each table, with the bytes of its metadata file. It saves reading the
     /// manifests again while those bytes are still current.
     cache: BTreeMap<TopicName, (Vec<u8>, Arc<Table>)>,
@@ -39,7 +38,7 @@ fn key(topic: &TopicName, path: &str) -> String {
 }
 
 impl Catalog {
-    pub(super) fn new(storage: TableStorage) -> Self {
+    pub(super) fn new(storage: Arc<dyn ObjectStore>) -> Self {
         Self { storage, cache: BTreeMap::new() }
     }
 
@@ -49,7 +48,7 @@ impl Catalog {
         topic: &TopicName,
         path: &str,
     ) -> Result<Option<Vec<u8>>, String> {
-        self.storage.get(key(topic, path)).await
+        Ok(self.storage.get(&key(topic, path), None).await?.map(Into::into))
     }
 
     pub(super) async fn put(
@@ -58,14 +57,14 @@ impl Catalog {
         path: &str,
         bytes: Vec<u8>,
     ) -> Result<(), String> {
-        self.storage.put(key(topic, path), bytes).await
+        Ok(self.storage.put(&key(topic, path), bytes.into()).await?)
     }
 
     /// Deletes files of a table. Failures are only logged, since an orphan file does no harm.
     pub(super) async fn delete(&self, topic: &TopicName, paths: Vec<String>) {
         for path in paths {
-            if let Err(reason) = self.storage.delete(key(topic, &path)).await {
-                tracing::debug!(reason, "cannot delete a table file");
+            if let Err(error) = self.storage.delete(&key(topic, &path)).await {
+                tracing::debug!(%error, "cannot delete a table file");
             }
         }
     }
@@ -86,8 +85,8 @@ impl Catalog {
 
     /// The highest version in storage, or 0 for a table without commits.
     async fn latest_version(&self, topic: &TopicName) -> Result<u64, String> {
-        let names = self.storage.list(key(topic, "metadata"), "v").await?;
-        let versions = names.iter().filter_map(|name| {
+        let files = self.storage.list(&key(topic, "metadata"), "v").await?;
+        let versions = files.iter().map(|file| &file.name).filter_map(|name| {
             let stem = name.strip_prefix('v')?;
             let (number, suffix) = stem.split_once('.')?;
             let is_metadata = ["metadata.json", "gz.metadata.json", "metadata.json.gz"];
@@ -200,8 +199,8 @@ impl Catalog {
         commit: Commit,
     ) -> Result<CommitOutcome, String> {
         let Commit { metadata: (path, bytes), expired, table, .. } = commit;
-        if !self.storage.put_new(key(topic, &path), bytes.clone()).await? {
-            // A proxy or NFS may repeat the request, which then conflicts with its own first attempt.
+        if !self.storage.put_if_absent(&key(topic, &path), bytes.clone().into()).await? {
+            // The HTTP client, a proxy or NFS may repeat the request, which then conflicts with its own first attempt.
             match self.get(topic, &path).await? {
                 Some(stored) if stored == bytes => {}
                 Some(_) => return Ok(CommitOutcome::Conflict),

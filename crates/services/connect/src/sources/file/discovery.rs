@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use globset::GlobMatcher;
 use keld_config::{InvalidText, Text};
 use keld_env::{Disk, File, FileKind, OpenMode};
 
@@ -48,33 +49,42 @@ impl FileId {
 }
 
 /// A path pattern with `*` and `?` wildcards in any component.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Glob(Vec<String>);
+#[derive(Clone, Debug)]
+pub(super) struct Glob(Vec<Component>);
+
+/// One file or directory name of a [`Glob`].
+#[derive(Clone, Debug)]
+struct Component {
+    text: String,
+    /// `None` if the name has no wildcard.
+    matcher: Option<GlobMatcher>,
+}
 
 impl Glob {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let parts = text.strip_prefix('/').ok_or_else(|| {
-            format!("source.paths: {text} does not begin with /: pipes have no folder of their own")
-        })?;
-        let parts: Vec<String> = parts.split('/').map(str::to_owned).collect();
-        if parts.iter().any(|part| matches!(part.as_str(), "" | "." | "..")) {
-            return Err(format!("source.paths: {text} is no plain path of a file"));
+        let parts = text.strip_prefix('/');
+        let parts = parts.ok_or_else(|| format!("source.paths: {text} is not an absolute path"))?;
+        if parts.split('/').any(|part| matches!(part, "" | "." | "..")) {
+            return Err(format!(
+                "source.paths: {text} must not have empty, `.` or `..` components"
+            ));
         }
-        Ok(Self(parts))
+        let parts = parts.split('/').map(Component::parse).collect::<Result<_, _>>();
+        parts.map(Self).map_err(|error| format!("source.paths: {error}"))
     }
 
     fn find(&self, disk: &dyn Disk) -> Vec<PathBuf> {
         let mut found = vec![PathBuf::from("/")];
         for part in &self.0 {
-            if !part.contains(['*', '?']) {
-                found.iter_mut().for_each(|path| path.push(part));
+            if part.matcher.is_none() {
+                found.iter_mut().for_each(|path| path.push(&part.text));
                 continue;
             }
-            let below = |folder: &PathBuf| {
+            let below = |directory: &PathBuf| {
                 // Skip directories that cannot be listed.
-                let entries = disk.list(folder).unwrap_or_default().into_iter();
-                let named = entries.filter(|entry| matches(part, &entry.name));
-                named.map(|entry| folder.join(entry.name)).collect::<Vec<_>>()
+                let entries = disk.list(directory).unwrap_or_default().into_iter();
+                let named = entries.filter(|entry| part.matches(&entry.name));
+                named.map(|entry| directory.join(entry.name)).collect::<Vec<_>>()
             };
             found = found.iter().flat_map(below).take(FILES_MAX * 10).collect();
         }
@@ -82,35 +92,25 @@ impl Glob {
     }
 }
 
-/// Whether `name` matches a wildcard pattern. Hidden files match only a pattern that starts with a
-/// dot.
-fn matches(pattern: &str, name: &str) -> bool {
-    if name.starts_with('.') && !pattern.starts_with('.') {
-        return false;
-    }
-    let (pattern, name): (Vec<char>, Vec<char>) =
-        (pattern.chars().collect(), name.chars().collect());
-    let (mut at, mut place) = (0, 0);
-    // For backtracking: the index of the last `*`, and the end of its match.
-    let mut star: Option<(usize, usize)> = None;
-    while place < name.len() {
-        match (pattern.get(at), star) {
-            (Some('*'), _) => {
-                star = Some((at, place));
-                at += 1;
-            }
-            (Some(letter), _) if *letter == '?' || Some(letter) == name.get(place) => {
-                at += 1;
-                place += 1;
-            }
-            (_, Some((from, reach))) => {
-                star = Some((from, reach + 1));
-                (at, place) = (from + 1, reach + 1);
-            }
-            _ => return false,
+impl Component {
+    fn parse(text: &str) -> Result<Self, globset::Error> {
+        if !text.contains(['*', '?']) {
+            return Ok(Self { text: text.to_owned(), matcher: None });
         }
+        // Brackets, braces and backslashes are ordinary characters in `source.paths`.
+        let escaped = text.chars().map(|letter| match letter {
+            '[' | ']' | '{' | '}' | '\\' => format!("\\{letter}"),
+            _ => letter.to_string(),
+        });
+        let glob = globset::Glob::new(&escaped.collect::<String>())?;
+        Ok(Self { text: text.to_owned(), matcher: Some(glob.compile_matcher()) })
     }
-    pattern.get(at..).unwrap_or_default().iter().all(|letter| *letter == '*')
+
+    /// Hidden files match only a pattern that starts with a dot.
+    fn matches(&self, name: &str) -> bool {
+        (!name.starts_with('.') || self.text.starts_with('.'))
+            && self.matcher.as_ref().map_or(self.text == name, |matcher| matcher.is_match(name))
+    }
 }
 
 /// A newly discovered file.
@@ -263,9 +263,14 @@ mod tests {
             ("*", ".hidden", false),
             (".*", ".hidden", true),
             ("a", "a", true),
+            ("[a]{b,c}**", "[a]{b,c}.log", true),
             ("", "a", false),
         ] {
-            assert_eq!(matches(pattern, name), expected, "{pattern} {name}");
+            assert_eq!(
+                Component::parse(pattern).expect("valid").matches(name),
+                expected,
+                "{pattern} {name}"
+            );
         }
         assert!(Glob::parse("relative/*.log").is_err() && Glob::parse("/a/../b").is_err());
     }

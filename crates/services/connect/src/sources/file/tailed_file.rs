@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use keld_env::{File, Monotonic};
 use keld_pipes::lines::{Encoding, LineFramer, MultilineAggregator, MultilineStart, TextSegment};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::discovery::{self, NewFile, ReadResult};
+use crate::positions::to_value;
 
 /// The idle time after which a multiline event is flushed, and also the unterminated last line of a
 /// rotated file.
@@ -15,6 +17,18 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a renamed or deleted file is still polled, since its writer may still have it open.
 const ROTATION_GRACE: Duration = Duration::from_secs(10);
+
+/// The stored position of a file.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct FilePosition {
+    pub(super) path: String,
+    /// The byte position after the last written event.
+    end: u64,
+    /// The length of the fingerprint in bytes.
+    head: usize,
+    /// The checksum of the fingerprint.
+    sum: u64,
+}
 
 /// A file that the `file` source is tailing.
 #[derive(Debug)]
@@ -51,14 +65,13 @@ impl TailedFile {
         new: NewFile,
         begins: MultilineStart,
         bytes_max: usize,
-        position: Option<&Value>,
+        position: Option<&FilePosition>,
         is_from_end: bool,
     ) -> Self {
         let (encoding, mark) = Encoding::of_head(&new.head);
         let known = position.and_then(|position| {
-            let length = usize::try_from(position["head"].as_u64()?).ok()?;
-            let is_same = checksum(new.head.get(..length)?) == position["sum"].as_u64()?;
-            position["end"].as_u64().filter(|end| is_same && *end <= new.length)
+            let is_same = checksum(new.head.get(..position.head)?) == position.sum;
+            (is_same && position.end <= new.length).then_some(position.end)
         });
         let end = match known {
             Some(end) => end,
@@ -95,7 +108,8 @@ impl TailedFile {
 
     /// The position to store, with the file's path and fingerprint.
     pub(super) fn position(&self) -> Value {
-        json!({ "path": self.path, "end": self.end, "head": self.head.len(), "sum": checksum(&self.head) })
+        let (head, sum) = (self.head.len(), checksum(&self.head));
+        to_value(&FilePosition { path: self.path.clone(), end: self.end, head, sum })
     }
 
     /// The file and the position to read next, or `None` while reading is paused.

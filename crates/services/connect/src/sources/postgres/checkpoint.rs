@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use keld_pipes::Item;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::interface::SourceContext;
-use crate::positions::{PositionScope, Positions};
+use crate::positions::{PositionScope, Positions, to_value};
 
 /// The key of the [`WalPosition`].
 const POSITION_KEY: &str = "place";
@@ -15,7 +16,7 @@ const POSITION_KEY: &str = "place";
 const SOURCE_KEY: &str = "source";
 
 /// How far changes have been written to topics.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
 pub(super) struct WalPosition {
     /// All transactions that committed before this LSN are written.
     pub(super) end: u64,
@@ -23,6 +24,16 @@ pub(super) struct WalPosition {
     pub(super) at: u64,
     /// How many changes of that transaction are written.
     pub(super) changes: u64,
+}
+
+/// The stored value of [`SOURCE_KEY`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct SourceRecord {
+    slot: Option<String>,
+    server: Option<String>,
+    split: u64,
+    pending: BTreeSet<u32>,
 }
 
 /// A replication slot that the pipe has created or is about to create.
@@ -55,26 +66,17 @@ impl<'a> Checkpoint<'a> {
     /// Fences the previous instance of the pipe and reads its state.
     pub(super) async fn load(flow: &'a SourceContext) -> Result<Self, String> {
         let (positions, stored) = Positions::begin(flow, PositionScope::Cluster).await?;
-        let position = stored.get(POSITION_KEY).and_then(|value| {
-            let number = |name: &str| value[name].as_u64();
-            Some(WalPosition {
-                end: number("end")?,
-                at: number("at")?,
-                changes: number("changes")?,
-            })
-        });
-        let source = stored.get(SOURCE_KEY).unwrap_or(&Value::Null);
-        let text = |name: &str| source[name].as_str().map(str::to_owned);
-        let pending = source["pending"].as_array().into_iter().flatten();
+        let corrupt = |error| format!("the pipe's stored position is invalid: {error}");
+        let position = stored.get(POSITION_KEY).map(WalPosition::deserialize);
+        let source = stored.get(SOURCE_KEY).map(SourceRecord::deserialize);
+        let source = source.transpose().map_err(corrupt)?.unwrap_or_default();
         Ok(Self {
             flow,
             positions,
-            position,
-            claim: text("slot")
-                .zip(text("server"))
-                .map(|(name, server)| SlotClaim { name, server }),
-            split_lsn: source["split"].as_u64().unwrap_or_default(),
-            pending: pending.filter_map(|oid| oid.as_u64()?.try_into().ok()).collect(),
+            position: position.transpose().map_err(corrupt)?,
+            claim: source.slot.zip(source.server).map(|(name, server)| SlotClaim { name, server }),
+            split_lsn: source.split,
+            pending: source.pending,
             snapshot_requests: 0,
             snapshot_error: String::new(),
         })
@@ -96,17 +98,16 @@ impl<'a> Checkpoint<'a> {
     }
 
     fn position_entry(&self) -> (String, Option<Value>) {
-        let value = |it: WalPosition| json!({ "end": it.end, "at": it.at, "changes": it.changes });
-        (POSITION_KEY.to_owned(), self.position.map(value))
+        (POSITION_KEY.to_owned(), self.position.as_ref().map(to_value))
     }
 
     /// Stores the whole state.
     pub(super) async fn save(&mut self) -> Result<(), String> {
-        let source = json!({
-            "slot": self.claim.as_ref().map(|claim| &claim.name),
-            "server": self.claim.as_ref().map(|claim| &claim.server),
-            "split": self.split_lsn,
-            "pending": self.pending,
+        let source = to_value(&SourceRecord {
+            slot: self.claim.as_ref().map(|claim| claim.name.clone()),
+            server: self.claim.as_ref().map(|claim| claim.server.clone()),
+            split: self.split_lsn,
+            pending: self.pending.clone(),
         });
         let entries = vec![self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))];
         self.positions.write(self.flow, Vec::new(), entries).await

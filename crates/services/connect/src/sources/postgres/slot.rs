@@ -10,9 +10,10 @@ use keld_env::Env;
 use keld_pipes::postgres::{literal, quoted};
 use keld_transport::timer;
 use ring::digest;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{Checkpoint, SlotClaim};
+use crate::positions::to_value;
 use crate::postgres::{PgConfig, PgConnection};
 
 /// PostgreSQL truncates longer identifiers.
@@ -49,9 +50,11 @@ pub(super) fn companion_name(slot: &str, suffix: &str) -> String {
 }
 
 /// The comment on a publication that a pipe manages.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct OwnerLabel {
+    #[serde(rename = "keld.pipe")]
     pub(super) pipe: String,
+    #[serde(rename = "keld.cluster")]
     pub(super) cluster: String,
     /// The value of `source.tables` that the publication was created for.
     pub(super) tables: Vec<String>,
@@ -59,18 +62,12 @@ pub(super) struct OwnerLabel {
 
 impl OwnerLabel {
     pub(super) fn parse(comment: &str) -> Option<Self> {
-        let value: Value = serde_json::from_str(comment).ok()?;
-        Some(Self {
-            pipe: value["keld.pipe"].as_str()?.to_owned(),
-            cluster: value["keld.cluster"].as_str()?.to_owned(),
-            tables: serde_json::from_value(value["tables"].clone()).ok()?,
-        })
+        serde_json::from_str(comment).ok()
     }
 
     /// The statement that labels a publication.
     pub(super) fn statement(&self, publication: &str) -> String {
-        let Self { pipe, cluster, tables } = self;
-        let comment = json!({ "keld.pipe": pipe, "keld.cluster": cluster, "tables": tables });
+        let comment = to_value(self);
         format!(
             "COMMENT ON PUBLICATION {} IS {}",
             quoted(publication),

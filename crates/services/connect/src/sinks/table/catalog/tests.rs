@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use keld_env::os::OsRuntime;
+use keld_object_store::{Backend, StoreConfig};
 use keld_tables::{CommitContext, OffsetRange, Row, TableChange, write_data_file};
 
 use super::*;
@@ -19,8 +20,14 @@ where
 {
     let root = tempfile::tempdir().expect("a directory");
     let runtime = OsRuntime::start(1, 1).expect("a runtime");
+    let config = StoreConfig {
+        backend: Backend::Directory(root.path().into()),
+        prefix: String::new(),
+        tls: keld_config::SslOptions::default(),
+        timeout: std::time::Duration::from_secs(600),
+    };
     let writer =
-        || Catalog::new(TableStorage::Directory { env: runtime.env(), root: root.path().into() });
+        || Catalog::new(keld_object_store::open(&runtime.env(), &config).expect("a store"));
     runtime.block_on(test(writer(), writer(), root.path().join("t"))).expect("the test passes");
 }
 

@@ -1,0 +1,62 @@
+//! The errors of parsing input and of changing the stored pipes.
+
+use keld_schemas::protobuf::wire::Malformed;
+
+/// The reason why a request body or a sample cannot be parsed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum InputError {
+    /// The body is not text in a supported encoding.
+    #[error("the body is not valid JSON: {0}")]
+    Encoding(String),
+    /// A value has a syntax error.
+    #[error("value {number} of the body is not valid JSON: {reason}")]
+    Json {
+        /// The value's position in the body, starting at 1.
+        number: usize,
+        /// The parser's message, with line and column.
+        reason: String,
+    },
+    /// The body is valid JSON, but of another kind.
+    #[error("the body is not an OTLP log request: `resourceLogs` is missing")]
+    NotOtlp,
+    /// The body is not a valid Protobuf message.
+    #[error("the body is not an OTLP log request in Protobuf encoding")]
+    Protobuf,
+}
+
+/// The reason why a change of pipes or classes is not allowed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ChangeError {
+    /// The pipe to pause, resume or delete does not exist.
+    #[error("pipe {name} does not exist{}", .similar.as_ref().map(|it| format!(": did you mean {it}?")).unwrap_or_default())]
+    NotFound {
+        /// The requested name.
+        name: String,
+        /// An existing pipe with a similar name.
+        similar: Option<String>,
+    },
+    /// A pipe of this name exists, and the change may not replace it.
+    #[error("pipe {0} already exists with different settings")]
+    AlreadyExists(String),
+    /// The settings are invalid. The message suggests a correction.
+    #[error("{0}")]
+    InvalidConfig(String),
+}
+
+impl From<Malformed> for InputError {
+    fn from(_: Malformed) -> Self {
+        Self::Protobuf
+    }
+}
+
+impl From<InputError> for String {
+    fn from(error: InputError) -> Self {
+        error.to_string()
+    }
+}
+
+impl From<ChangeError> for String {
+    fn from(error: ChangeError) -> Self {
+        error.to_string()
+    }
+}
