@@ -61,7 +61,7 @@ impl PipeStore {
             for record in &read.records {
                 let taken = self.state.apply(record.key.as_deref(), record.value.as_deref());
                 if let Err(reason) = taken {
-                    tracing::warn!(offset = %record.offset, reason, "a record of {TOPIC} is skipped");
+                    tracing::warn!(offset = %record.offset, reason, "skipped an unreadable record of {TOPIC}");
                 }
             }
             self.next = read.next;
@@ -93,13 +93,13 @@ impl PipeStore {
                 Ok(Append::Moved) => {}
                 Err(ClientError::Topic { .. }) => make_topic(&self.client, TOPIC).await?,
                 Err(error) if error.is_retriable() => {
-                    tracing::debug!(%error, "whether {TOPIC} was written to is not known");
+                    tracing::debug!(%error, "the outcome of a write to {TOPIC} is unknown");
                 }
                 Err(error) => return Err(error.into()),
             }
             timer::sleep(&*self.client.env().clock, RETRY_BACKOFF).await;
         }
-        let text = "too many others change pipes at the same time: try again".to_owned();
+        let text = "the change conflicted with too many concurrent changes: try again".to_owned();
         Err(Refused::Invalid(text))
     }
 }

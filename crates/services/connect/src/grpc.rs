@@ -32,18 +32,20 @@ pub(crate) fn message(
     body: &[u8],
     bytes_max: usize,
 ) -> Result<Vec<u8>, BodyError> {
-    let unfit = |status, reason: &str| BodyError(status, reason.to_owned());
-    let wrong = || unfit(StatusCode::BAD_REQUEST, "the call has not one whole message");
-    let ([is_packed, length @ ..], message) = body.split_first_chunk::<5>().ok_or_else(wrong)?;
+    let rejected = |status, reason: &str| BodyError(status, reason.to_owned());
+    let wrong =
+        || rejected(StatusCode::BAD_REQUEST, "the call must contain exactly one complete message");
+    let ([is_compressed, length @ ..], message) =
+        body.split_first_chunk::<5>().ok_or_else(wrong)?;
     if usize::try_from(u32::from_be_bytes(*length)) != Ok(message.len()) {
         return Err(wrong());
     }
-    match (is_packed, headers.get("grpc-encoding").map(HeaderValue::as_bytes)) {
+    match (is_compressed, headers.get("grpc-encoding").map(HeaderValue::as_bytes)) {
         (0, _) => Ok(message.to_vec()),
         (1, Some(b"gzip")) => unpacked(message, bytes_max),
         _ => {
-            let text = "messages come as they are, or by gzip";
-            Err(unfit(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
+            let text = "unsupported grpc-encoding: use gzip or identity";
+            Err(rejected(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
         }
     }
 }
@@ -92,7 +94,7 @@ mod tests {
     use futures_util::FutureExt as _;
 
     #[test]
-    fn what_may_come_again_is_told_so() {
+    fn retriable_failures_have_a_retriable_status() {
         let told = |response: &Response| {
             let body = answer(response).into_body().collect().now_or_never();
             let trailers = body.expect("it is there").expect("whole").trailers().cloned();

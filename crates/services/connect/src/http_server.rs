@@ -27,19 +27,19 @@ pub(crate) const TOKEN: Setting = Setting {
     name: "token",
     default: Some(""),
     form: Form::Secret,
-    about: "what senders have to show, as `Authorization: Bearer TOKEN`; nothing lets in everybody who reaches it",
+    about: "the token that clients must send as `Authorization: Bearer TOKEN`; if empty, no authentication is required",
 };
 pub(crate) const ORIGINS: Setting = Setting {
     name: "origins",
     default: Some(""),
     form: Form::Text,
-    about: "pages that may send from a browser, such as https://shop.example, comma separated",
+    about: "origins that may send from a browser (CORS), comma separated, such as https://shop.example",
 };
 pub(crate) const BODY: Setting = Setting {
     name: "body.bytes.max",
     default: Some("4194304"),
     form: Form::Number(1, 64 << 20),
-    about: "the longest body, unpacked",
+    about: "the maximum size of a request body in bytes, after decompression",
 };
 
 /// The maximum number of request bodies that are read concurrently.
@@ -85,20 +85,26 @@ impl RequestGuard {
             let page = String::from_utf8_lossy(origin.as_bytes());
             return Err(refusal(
                 StatusCode::FORBIDDEN,
-                &format!("pages of {page} may not send: add it to source.origins if they should"),
+                &format!("origin {page} is not allowed: add it to source.origins"),
             ));
         }
         if head.method == Method::OPTIONS {
             return Err(StatusCode::NO_CONTENT.into_response());
         }
         if !matches!(head.method, Method::POST | Method::PUT) {
-            return Err(refusal(StatusCode::METHOD_NOT_ALLOWED, "events are sent by POST"));
+            return Err(refusal(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "method not allowed: send events with POST",
+            ));
         }
         let token = self.flow.options.text(TOKEN.name);
         let shown = head.headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
         let shown = shown.and_then(|shown| shown.strip_prefix(b"Bearer ")).unwrap_or_default();
         if !token.is_empty() && !is_same(token.as_bytes(), shown) {
-            return Err(refusal(StatusCode::UNAUTHORIZED, "the token is missing, or another one"));
+            return Err(refusal(
+                StatusCode::UNAUTHORIZED,
+                "the bearer token is missing or invalid",
+            ));
         }
         // Wait before the body is buffered.
         self.flow.writer.ready().await.map_err(|refused| later(&refused))?;
@@ -108,14 +114,14 @@ impl RequestGuard {
         let read = whole_body(body, self.bytes_max);
         let read = timer::until(clock, clock.monotonic() + BODY_TIMEOUT, read).await;
         drop(reading);
-        let late = |_| refusal(StatusCode::REQUEST_TIMEOUT, "the body took too long to come");
+        let late = |_| refusal(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body");
         let body = read.map_err(late)?.ok_or_else(|| too_long(self.bytes_max))?;
         let packing = head.headers.get(header::CONTENT_ENCODING).map(HeaderValue::as_bytes);
         let body = match packing {
             None | Some(b"identity" | b"") => body,
             Some(b"gzip") => unpacked(&body, self.bytes_max)?,
             Some(_) => {
-                let text = "bodies come as they are, or by gzip";
+                let text = "unsupported Content-Encoding: use gzip or identity";
                 return Err(refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
             }
         };
@@ -148,7 +154,8 @@ impl From<BodyError> for Response {
 }
 
 fn too_long(bytes_max: usize) -> BodyError {
-    let text = format!("the body has not come whole, or is over {bytes_max} bytes");
+    let text =
+        format!("the body is incomplete, or larger than source.body.bytes.max ({bytes_max} bytes)");
     BodyError(StatusCode::PAYLOAD_TOO_LARGE, text)
 }
 
@@ -157,7 +164,7 @@ pub(crate) fn unpacked(packed: &[u8], bytes_max: usize) -> Result<Vec<u8>, BodyE
     let mut unpacked = Vec::new();
     let most = bytes_max as u64 + 1;
     let read = MultiGzDecoder::new(packed).take(most).read_to_end(&mut unpacked);
-    let wrong = |_| BodyError(StatusCode::BAD_REQUEST, "the body is no gzip".to_owned());
+    let wrong = |_| BodyError(StatusCode::BAD_REQUEST, "the body is not valid gzip".to_owned());
     read.map_err(wrong)?;
     if unpacked.len() > bytes_max { Err(too_long(bytes_max)) } else { Ok(unpacked) }
 }
@@ -232,11 +239,12 @@ async fn listen(flow: &SourceContext, routes: Router) -> Result<(), String> {
     let mut listeners = Vec::new();
     for text in flow.options.list("listen") {
         let listener = listener(text, "https", flow.place.https.as_ref())?;
-        if !listener.at.is_local() && listener.ssl.is_none() {
+        let has_token = !flow.options.text(TOKEN.name).is_empty();
+        if !listener.at.is_local() && listener.ssl.is_none() && !has_token {
             tracing::warn!(
                 pipe = flow.pipe.name,
-                "{text} lets in everybody who reaches it: write https:// and ssl.client.auth=required, or \
-                 set source.token"
+                "{text} accepts events without authentication: set source.token, or use https:// with \
+                 ssl.client.auth=required"
             );
         }
         listeners.push(listener);
@@ -255,15 +263,20 @@ pub(crate) fn listener(
     safe: &str,
     https: Option<&SslOptions>,
 ) -> Result<HttpListener, String> {
-    let at = HostPort::parse(text)
-        .ok_or_else(|| format!("source.listen: {text} is no address: write 127.0.0.1:8088"))?;
+    let at = HostPort::parse(text).ok_or_else(|| {
+        format!(
+            "source.listen: {text} is not a valid address: write HOST:PORT, such as 127.0.0.1:8088"
+        )
+    })?;
     let is_safe =
         text.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case(safe));
     let ssl = match (is_safe, https) {
         (false, _) => None,
         (true, Some(ssl)) => Some(ssl.clone()),
         (true, None) => {
-            return Err(format!("source.listen: {text} needs ssl.keystore.* of a node"));
+            return Err(format!(
+                "source.listen: {text} uses TLS, so the node needs ssl.keystore.location"
+            ));
         }
     };
     Ok(HttpListener { at, ssl })

@@ -53,7 +53,7 @@ pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, Strin
     match &pipe.way {
         PipeDirection::In { kind, options, .. } => match connector_types::source(kind) {
             Some(source) => (source.sample)(options, bytes, now_ns),
-            None => Err(format!("there is no source {}", kind.name)),
+            None => Err(format!("unknown source {}", kind.name)),
         },
         PipeDirection::Out { from, .. } => {
             let topic = from.first().cloned().unwrap_or_default();

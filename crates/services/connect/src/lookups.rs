@@ -166,7 +166,9 @@ async fn topics(client: &Client, pipe: &Pipe) -> Result<Topics, String> {
     let known = client.refresh_topics(names.iter().cloned(), false).await.map_err(told)?;
     let found = names.into_iter().map(|name| {
         let topic = known.topics.get(&name);
-        let topic = topic.ok_or_else(|| format!("`enrich` needs topic {name}: create it"))?;
+        let topic = topic.ok_or_else(|| {
+            format!("`enrich` needs topic {name}, which does not exist: create it")
+        })?;
         let partitions = topic.partitions.iter().map(|it| it.index);
         Ok((topic.id, partitions.map(|it| TopicPartition::new(name.clone(), it)).collect()))
     });
@@ -215,7 +217,7 @@ async fn registered(
     let id = schemas.latest(subject).await.map_err(|fault| fault.to_string())?;
     let id = id.and_then(|id| i32::try_from(id).ok()).ok_or_else(|| {
         format!(
-            "`convert` needs a schema of subject {subject}: keld schema register {subject} FILE"
+            "subject {subject} of `convert` has no schema: run keld schema register {subject} FILE"
         )
     })?;
     let schema = schemas.schema(id.into()).await.map_err(|fault| fault.to_string())?;
@@ -234,7 +236,7 @@ async fn plain(
     match decode(schemas, &mut item).await? {
         Ok(_) => Ok(Some(item)),
         Err(reason) => {
-            tracing::warn!(%topic, reason, "`enrich` cannot read a record, and passes it over");
+            tracing::warn!(%topic, reason, "`enrich` skipped a lookup record that it cannot decode");
             Ok(None)
         }
     }

@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::SslOptions;
 use keld_env::{Address, Env, Stream};
-use keld_pipes::postgres::{EPOCH_US, Type, literal, quoted};
+use keld_pipes::postgres::{EPOCH_US, Type, identifier, literal, quoted};
 use keld_pipes::{Form, Options, Setting};
 use keld_security::sasl::scram::ScramHash;
 use keld_security::sasl::{ClientCredentials, ClientExchange};
@@ -26,23 +26,30 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const READ_BYTES: usize = 64 * 1024;
 
+/// The SQLSTATE of a missing privilege.
+pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
 /// The first of the connection settings that the `postgres` source and sink share.
-pub(crate) const HOST: Setting =
-    Setting { name: "host", default: Some("127.0.0.1"), form: Form::Text, about: "the server" };
+pub(crate) const HOST: Setting = Setting {
+    name: "host",
+    default: Some("127.0.0.1"),
+    form: Form::Text,
+    about: "the host name or address of the PostgreSQL server",
+};
 pub(crate) const PORT: Setting = Setting {
     name: "port",
     default: Some("5432"),
     form: Form::Number(1, 65_535),
-    about: "its port",
+    about: "the port of the PostgreSQL server",
 };
 pub(crate) const TLS: Setting = Setting {
     name: "tls",
     default: Some("false"),
     form: Form::Word(&["true", "false"]),
-    about: "whether to speak TLS",
+    about: "whether to connect with TLS",
 };
 pub(crate) const DATABASE: Setting =
-    Setting { name: "database", default: None, form: Form::Text, about: "the database" };
+    Setting { name: "database", default: None, form: Form::Text, about: "the database name" };
 pub(crate) const PASSWORD: Setting = Setting {
     name: "password",
     default: Some(""),
@@ -71,6 +78,18 @@ impl PgConfig {
             user: options.text("user").to_owned(),
             password: options.text("password").to_owned(),
         })
+    }
+
+    /// Adds the statement that grants `privilege`, such as `SELECT ON orders`, to a privilege error.
+    /// Returns other errors unchanged.
+    pub(crate) fn suggest_grant(&self, error: String, privilege: &str) -> String {
+        if sqlstate(&error) != INSUFFICIENT_PRIVILEGE {
+            return error;
+        }
+        format!(
+            "{error}: as an administrator, run GRANT {privilege} TO {};",
+            identifier(&self.user)
+        )
     }
 }
 
@@ -113,33 +132,34 @@ fn server_error(content: &[u8]) -> String {
         let found = fields.find_map(|field| field.strip_prefix(&[wanted]));
         String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
     };
-    format!("PostgreSQL says: {} ({})", text(b'M'), text(b'C'))
+    format!("PostgreSQL error: {} ({})", text(b'M'), text(b'C'))
 }
 
 fn lost() -> String {
     "the connection to PostgreSQL was lost".to_owned()
 }
 
-fn cut() -> String {
-    "PostgreSQL's answer cannot be read".to_owned()
+fn malformed() -> String {
+    "received a malformed response from PostgreSQL".to_owned()
 }
 
 impl PgConnection {
     /// Connects and authenticates. `is_stream` opens a logical replication connection.
     pub(crate) async fn open(env: &Env, login: &PgConfig, is_stream: bool) -> Result<Self, String> {
         let told = |error: std::io::Error| error.to_string();
-        let stream = env.network.connect(login.address.clone()).await.map_err(told)?;
+        let stream = env.network.connect(login.address.clone()).await;
+        let stream = stream.map_err(|error| format!("cannot connect to PostgreSQL: {error}"))?;
         let mut wire = Self { stream, received: BytesMut::new() };
         if let Some(tls) = login.tls.clone() {
             wire.send(&message(None, &TLS_REQUEST.to_be_bytes())).await?;
             let mut answer = [0];
             poll_fn(|context| wire.stream.poll_read(context, &mut answer)).await.map_err(told)?;
             if answer != *b"S" {
-                return Err("the server has no TLS: set tls=false if that is right".to_owned());
+                return Err("the PostgreSQL server does not support TLS: enable ssl there, or set tls=false".to_owned());
             }
             let own = env.clone();
             let connector = env.block("TLS", move || TlsConnector::new(&own, &tls)).await;
-            let connector = connector.ok_or_else(cut)?.map_err(|error| error.to_string())?;
+            let connector = connector.ok_or_else(malformed)?.map_err(|error| error.to_string())?;
             let stream = connector.connect(wire.stream, &login.address).await.map_err(told)?;
             wire = Self { stream: Box::new(stream), received: BytesMut::new() };
         }
@@ -160,7 +180,10 @@ impl PgConnection {
         }
         start.push(0);
         wire.send(&message(None, &start)).await?;
-        wire.log_in(login, &env.random.uuid().to_string()).await?;
+        wire.log_in(login, &env.random.uuid().to_string()).await.map_err(|error| {
+            let connect = format!("CONNECT ON DATABASE {}", identifier(&login.database));
+            if is_stream { error } else { login.suggest_grant(error, &connect) }
+        })?;
         Ok(wire)
     }
 
@@ -170,7 +193,7 @@ impl PgConnection {
             let (kind, content) = self.next().await?;
             match kind {
                 b'R' => {
-                    let (step, rest) = content.split_at_checked(4).ok_or_else(cut)?;
+                    let (step, rest) = content.split_at_checked(4).ok_or_else(malformed)?;
                     match step {
                         [.., 0] => {}
                         [.., 3] if login.tls.is_some() => {
@@ -190,15 +213,15 @@ impl PgConnection {
                             exchange = Some(begun);
                         }
                         [.., 11 | 12] => {
-                            let exchange = exchange.as_mut().ok_or_else(cut)?;
+                            let exchange = exchange.as_mut().ok_or_else(malformed)?;
                             if let Some(answer) = exchange.answer(rest)? {
                                 self.send(&message(Some(b'p'), &answer)).await?;
                             }
                         }
                         _ => {
                             return Err(
-                                "PostgreSQL wants a password in a form that is not safe: set \
-                                        password_encryption=scram-sha-256 there and give it anew"
+                                "PostgreSQL requested an unsupported authentication method: use scram-sha-256 in \
+                                 pg_hba.conf and password_encryption, and set the user's password again"
                                     .to_owned(),
                             );
                         }
@@ -240,7 +263,9 @@ impl PgConnection {
     async fn receive(&mut self) -> Result<(u8, Bytes), String> {
         while !self.has_more() {
             if self.length().is_some_and(|length| length > MESSAGE_BYTES_MAX) {
-                return Err(format!("PostgreSQL has a row of more than {MESSAGE_BYTES_MAX} bytes"));
+                return Err(format!(
+                    "PostgreSQL sent a row larger than the limit of {MESSAGE_BYTES_MAX} bytes"
+                ));
             }
             let Self { stream, received } = self;
             let read = poll_fn(|context| stream.poll_read_buf(context, received, READ_BYTES)).await;
@@ -248,10 +273,11 @@ impl PgConnection {
                 return Err(lost());
             }
         }
-        let length = self.length().ok_or_else(cut)?;
+        let length = self.length().ok_or_else(malformed)?;
         let mut whole = self.received.split_to(length).freeze();
         let kind = whole.get_u8();
-        let content = whole.get(4..).map(|content| whole.slice_ref(content)).ok_or_else(cut)?;
+        let content =
+            whole.get(4..).map(|content| whole.slice_ref(content)).ok_or_else(malformed)?;
         Ok((kind, content))
     }
 
@@ -264,8 +290,8 @@ impl PgConnection {
         loop {
             let (kind, mut content) = self.next().await?;
             match kind {
-                b'T' => return columns(&mut content).map(Row::Columns).ok_or_else(cut),
-                b'D' => return values(&mut content).map(Row::Values).ok_or_else(cut),
+                b'T' => return columns(&mut content).map(Row::Columns).ok_or_else(malformed),
+                b'D' => return values(&mut content).map(Row::Values).ok_or_else(malformed),
                 b'Z' => return Ok(Row::End),
                 _ => {}
             }
@@ -279,7 +305,7 @@ impl PgConnection {
         loop {
             // A fatal error is followed by the end of the connection instead of `ReadyForQuery`.
             match self.receive().await.map_err(|lost| error.take().unwrap_or(lost))? {
-                (b'D', mut content) => rows.push(values(&mut content).ok_or_else(cut)?),
+                (b'D', mut content) => rows.push(values(&mut content).ok_or_else(malformed)?),
                 (b'E', content) => error = Some(server_error(&content)),
                 (b'Z', _) => return error.map_or(Ok(rows), Err),
                 _ => {}
@@ -294,7 +320,7 @@ impl PgConnection {
     ) -> Result<Vec<[String; N]>, String> {
         let row = |row: Vec<Option<String>>| {
             let texts: Vec<String> = row.into_iter().map(Option::unwrap_or_default).collect();
-            texts.try_into().map_err(|_row| cut())
+            texts.try_into().map_err(|_row| malformed())
         };
         self.rows(sql).await?.into_iter().map(row).collect()
     }
@@ -345,7 +371,7 @@ impl PgConnection {
         loop {
             match self.next().await? {
                 (b'd', content) => return Ok(content),
-                (b'c', _) => return Err("PostgreSQL has ended the stream of changes".to_owned()),
+                (b'c', _) => return Err("PostgreSQL ended the replication stream".to_owned()),
                 _ => {}
             }
         }

@@ -65,14 +65,14 @@ impl RestError {
     }
 }
 
-type Answer = Result<(StatusCode, Value), RestError>;
+type RestResult = Result<(StatusCode, Value), RestError>;
 
 async fn serve(client: &Client, about: &ConnectServerInfo, request: Request) -> Response {
     let answered = match request.headers().get(header::ORIGIN) {
         // Reject requests from browsers, to prevent cross-site request forgery.
         Some(_) => Err(RestError(
             StatusCode::FORBIDDEN,
-            "pages in a browser are not answered: consoles ask by their own servers".to_owned(),
+            "requests with an Origin header are not allowed: call this API from a server, not from a browser".to_owned(),
         )),
         None => handle(client, about, request).await,
     };
@@ -85,14 +85,14 @@ async fn serve(client: &Client, about: &ConnectServerInfo, request: Request) -> 
     }
 }
 
-async fn handle(client: &Client, about: &ConnectServerInfo, request: Request) -> Answer {
+async fn handle(client: &Client, about: &ConnectServerInfo, request: Request) -> RestResult {
     let (head, body) = request.into_parts();
     let path = head.uri.path().split('/').filter(|part| !part.is_empty());
     let path: Vec<String> = path.map(|part| unescaped(part, false)).collect();
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
     let body = whole_body(body, BODY_BYTES_MAX).await;
     let body =
-        body.ok_or_else(|| RestError::invalid("the body has not come whole, or is too long"))?;
+        body.ok_or_else(|| RestError::invalid("the body is incomplete or larger than 1 MiB"))?;
     let is_read_only = head.method == Method::GET || path.first() == Some(&"connector-plugins");
     let query = head.uri.query().unwrap_or_default();
     if !is_read_only && is_dry_run(query, &body).map_err(RestError::invalid)? {
@@ -100,7 +100,7 @@ async fn handle(client: &Client, about: &ConnectServerInfo, request: Request) ->
     }
     let read = || {
         serde_json::from_slice::<Value>(&body)
-            .map_err(|error| RestError::invalid(format!("the body is no JSON: {error}")))
+            .map_err(|error| RestError::invalid(format!("the body is not valid JSON: {error}")))
     };
     let known = async || {
         let mut store = PipeStore::new(client);
@@ -169,7 +169,7 @@ async fn of_connector(
     method: &Method,
     rest: &[&str],
     read: impl Fn() -> Result<Value, RestError>,
-) -> Answer {
+) -> RestResult {
     let ok = |value: Value| Ok((StatusCode::OK, value));
     let state = store.state();
     let own = name.to_owned();
@@ -242,8 +242,9 @@ fn text(value: &Value) -> String {
 }
 
 fn texts(config: &Value) -> Result<Settings, RestError> {
-    let members =
-        config.as_object().ok_or_else(|| RestError::invalid("there is no configuration"))?;
+    let members = config
+        .as_object()
+        .ok_or_else(|| RestError::invalid("the connector configuration must be a JSON object"))?;
     let there = members.iter().filter(|(_, value)| !value.is_null());
     Ok(there.map(|(key, value)| (key.clone(), text(value))).collect())
 }

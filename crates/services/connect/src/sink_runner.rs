@@ -126,7 +126,7 @@ impl SinkRunner<'_> {
         let offsets = safe.into_iter().map(|(partition, next)| (partition, offset(next)));
         if let Err(error) = self.consumer.commit_offsets(&offsets.collect()).await {
             // A later commit supersedes this one, or the records are redelivered after a rebalance.
-            tracing::debug!(pipe = self.job.pipe.name, %error, "offsets were not committed");
+            tracing::debug!(pipe = self.job.pipe.name, %error, "cannot commit offsets");
         }
     }
 

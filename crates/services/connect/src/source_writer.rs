@@ -74,9 +74,7 @@ pub(crate) enum WriteError {
 impl WriteError {
     pub(crate) fn reason(&self) -> String {
         match self {
-            Self::Busy => {
-                "there is no room for more events now: the cluster is slower than its senders"
-            }
+            Self::Busy => "the pipe's memory budget (memory.bytes) is exhausted: retry later",
             Self::Failed(reason) => reason,
         }
         .to_owned()
@@ -178,7 +176,7 @@ impl SourceWriter {
         let clock = &*self.client.env().clock;
         let ready =
             timer::until(clock, clock.monotonic() + WRITE_TIMEOUT, self.lookups.ready()).await;
-        let reason = "what `enrich` or `convert` need is still being read";
+        let reason = "the lookup data of `enrich` or `convert` is still loading: retry later";
         ready.map_err(|timer::Elapsed| WriteError::Failed(reason.to_owned()))
     }
 
@@ -312,7 +310,7 @@ impl SourceWriter {
         tally: &mut EventCounts,
     ) -> Result<(), WriteError> {
         if self.end.is_cancelled() {
-            return Err(WriteError::Failed("the pipe is paused, or gone".to_owned()));
+            return Err(WriteError::Failed("the pipe is paused or deleted".to_owned()));
         }
         let classes = self.classes();
         let mut sent = Vec::new();

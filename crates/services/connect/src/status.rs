@@ -136,7 +136,7 @@ impl StatusPublisher {
             };
             if let Err(error) = sent {
                 // The status is published again when it next changes.
-                tracing::debug!(%error, "how pipes do cannot be told");
+                tracing::debug!(%error, "cannot publish pipe status");
             }
         }
     }

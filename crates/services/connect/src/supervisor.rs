@@ -38,15 +38,11 @@ pub(crate) async fn supervise(job: PipeContext) {
         let reason = match ended {
             Ok(None) => return,
             Ok(Some(reason)) => reason,
-            Err(_panic) => "a fault of Keld's own has ended it: see the node's log".to_owned(),
+            Err(_panic) => "internal error: see the node's log".to_owned(),
         };
         let pause = restarts.failed(clock.monotonic() - began);
         let seconds = pause.as_secs();
-        tracing::warn!(
-            pipe = job.pipe.name,
-            reason,
-            "a pipe failed and begins again in {seconds} s"
-        );
+        tracing::warn!(pipe = job.pipe.name, reason, "pipe failed: restarting in {seconds} s");
         job.report.is("failed", &reason);
         tokio::select! {
             () = job.end.cancelled() => return,
@@ -69,7 +65,7 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
     match &job.pipe.way {
         PipeDirection::In { kind, options, .. } => {
             let Some(source) = source(kind) else {
-                return Some(format!("there is no {}", kind.name));
+                return Some(format!("unknown connector type {}", kind.name));
             };
             let writer = Arc::new(SourceWriter::new(job, lookups));
             let PipeContext { place, pipe, report, .. } = job.clone();
@@ -84,7 +80,9 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
             }
         }
         PipeDirection::Out { from, kind, options } => {
-            let Some(sink) = sink(kind) else { return Some(format!("there is no {}", kind.name)) };
+            let Some(sink) = sink(kind) else {
+                return Some(format!("unknown connector type {}", kind.name));
+            };
             let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
             let flow = SinkContext { place, pipe, options: options.clone() };
             let opened = async {
@@ -115,7 +113,7 @@ async fn run_as_leader(
         Ok(consumer) => consumer,
         Err(error) => return Some(error.to_string()),
     };
-    flow.report.is("waiting", "another node runs it");
+    flow.report.is("waiting", "another node runs the pipe");
     let mut running: Option<SourceFuture> = None;
     let ended = loop {
         let run = async {
@@ -144,7 +142,7 @@ async fn run_as_leader(
         }
         match running {
             Some(_) => flow.report.is("running", ""),
-            None => flow.report.is("waiting", "another node runs it"),
+            None => flow.report.is("waiting", "another node runs the pipe"),
         }
     };
     drop(running);

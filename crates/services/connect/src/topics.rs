@@ -85,9 +85,10 @@ impl Topics {
         let altered = self.admin.alter_configs(&[(topic, changes)].into(), false).await?;
         match altered.into_values().find_map(Result::err) {
             None => Ok(()),
-            Some(error) => {
-                Err(ClientError::Api { what: format!("settings of topic {name}"), error })
-            }
+            Some(error) => Err(ClientError::Api {
+                what: format!("changing the configuration of topic {name}"),
+                error,
+            }),
         }
     }
 }

@@ -58,7 +58,9 @@ impl PipeWorker {
         let stopped =
             timer::until(clock, clock.monotonic() + STOP_TIMEOUT, self.tasks.wait()).await;
         if stopped.is_err() {
-            tracing::warn!("not all pipes have ended: others take them over when they are missed");
+            tracing::warn!(
+                "some pipes did not stop in time: other nodes take over after the session timeout"
+            );
         }
     }
 
@@ -91,9 +93,9 @@ impl PipeWorker {
             return failures;
         }
         format!(
-            "# HELP keld_pipe_events What became of events, by class, or by topic where a pipe goes out.\n\
+            "# HELP keld_pipe_events Events by outcome, and by class for a source or by topic for a sink.\n\
              # TYPE keld_pipe_events counter\n{events}\
-             # HELP keld_pipe_failed Whether a pipe fails on this node.\n\
+             # HELP keld_pipe_failed 1 if the pipe has failed on this node, otherwise 0.\n\
              # TYPE keld_pipe_failed gauge\n{failures}"
         )
     }
@@ -167,7 +169,7 @@ async fn follow(place: WorkerContext, running: PipeWorker) {
             Ok(true) => {}
             Ok(false) => timer::sleep(&*clock, RETRY_BACKOFF).await,
             Err(error) => {
-                tracing::debug!(%error, "the pipes of the cluster cannot be read");
+                tracing::debug!(%error, "cannot read the pipe configurations");
                 timer::sleep(&*clock, RETRY_BACKOFF).await;
                 continue;
             }
@@ -233,7 +235,7 @@ async fn publish_statuses(
     let mut publisher = match StatusPublisher::new(&place.client, &place.name) {
         Ok(publisher) => publisher,
         Err(error) => {
-            tracing::error!(%error, "nobody can be told how pipes do");
+            tracing::error!(%error, "cannot create the producer that publishes pipe status");
             return;
         }
     };

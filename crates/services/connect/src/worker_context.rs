@@ -27,7 +27,7 @@ pub(crate) const CA_CERTIFICATES: Setting = Setting {
     name: "tls.authorities",
     default: Some(""),
     form: Form::Text,
-    about: "a file with the certificates of authorities that count; without it those that the machine trusts",
+    about: "a file of trusted CA certificates; if empty, the system's CAs",
 };
 
 impl WorkerContext {
@@ -68,8 +68,8 @@ impl AllowedDirectories {
             return Ok(());
         }
         Err(format!(
-            "{} is in none of the folders that pipes of this node may use: add one to keld.pipes.folders, \
-             or run the pipe where the files are, by `keld pipe run`",
+            "{} is outside the directories that pipes on this node may use: add its directory to \
+             keld.pipes.folders, or run the pipe with `keld pipe run`",
             path.display()
         ))
     }

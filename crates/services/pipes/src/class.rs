@@ -72,7 +72,7 @@ trait Named: Sized + Copy + PartialEq + 'static {
         let known = Self::ALL.iter().find(|(_, name)| *name == text).map(|(value, _)| *value);
         known.ok_or_else(|| {
             let names: Vec<&str> = Self::ALL.iter().map(|(_, name)| *name).collect();
-            format!("is none of {}", names.join(", "))
+            format!("must be one of {}", names.join(", "))
         })
     }
 }
@@ -147,11 +147,13 @@ impl Classes {
         let usual = Class { levels: Vec::new(), ..classes.get(DEFAULT_CLASS).clone() };
         for (key, value) in settings {
             let (name, property) = key.split_once('.').ok_or_else(|| {
-                format!("{key} is no setting of a class: write CLASS.acks and its like")
+                format!("{key} is not a class setting: write CLASS.SETTING, such as critical.acks")
             })?;
             let is_good = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
             if name.is_empty() || name.len() > 50 || !name.chars().all(is_good) {
-                return Err(format!("{key}: a class has letters, digits, - and _ in its name"));
+                return Err(format!(
+                    "{key}: a class name must have 1 to 50 letters, digits, - or _"
+                ));
             }
             let place = classes.0.iter().position(|class| class.name == name);
             let place = place.unwrap_or_else(|| {
@@ -165,7 +167,7 @@ impl Classes {
             }
         }
         if classes.0.len() > CLASSES_MAX {
-            return Err(format!("there are more than {CLASSES_MAX} classes"));
+            return Err(format!("at most {CLASSES_MAX} classes are allowed"));
         }
         classes.settle(settings)?;
         Ok(classes)
@@ -179,7 +181,10 @@ impl Classes {
         for class in self.0.iter().filter(|class| is_given(class)) {
             for level in &class.levels {
                 if let Some(other) = given.insert(level.clone(), class.name.clone()) {
-                    return Err(format!("the level {level} is of {other} and of {}", class.name));
+                    return Err(format!(
+                        "level {level} is assigned to both {other} and {}",
+                        class.name
+                    ));
                 }
             }
         }
@@ -246,7 +251,7 @@ impl Class {
     fn set(&mut self, property: &str, value: &str) -> Result<(), String> {
         let number = |least: i64, most: i64| {
             let number = value.parse::<i64>().ok().filter(|number| (least..=most).contains(number));
-            number.ok_or_else(|| format!("is no number from {least} to {most}"))
+            number.ok_or_else(|| format!("must be a number from {least} to {most}"))
         };
         match property {
             "levels" => {
@@ -255,7 +260,7 @@ impl Class {
             }
             "acks" => self.acks = Named::parse(value)?,
             "durability" if DURABILITIES.contains(&value) => self.durability = value.to_owned(),
-            "durability" => return Err(format!("is none of {}", DURABILITIES.join(", "))),
+            "durability" => return Err(format!("must be one of {}", DURABILITIES.join(", "))),
             "min.insync.replicas" => {
                 self.replicas_min = u16::try_from(number(1, 100)?).unwrap_or(1);
             }
@@ -264,7 +269,10 @@ impl Class {
             "overload" => self.overload = Named::parse(value)?,
             _ => {
                 let names: Vec<&str> = self.settings().map(|(name, _)| name).into();
-                return Err(format!("is not known: {}", did_you_mean("", property, &names)));
+                return Err(format!(
+                    "is not a known setting: {}",
+                    did_you_mean("", property, &names)
+                ));
             }
         }
         Ok(())
@@ -346,13 +354,13 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_refused_with_what_would() {
         for (text, reason) in [
-            ("levels=error", "write CLASS.acks"),
+            ("levels=error", "write CLASS.SETTING"),
             ("critical.akcs=all", "did you mean acks?"),
-            ("critical.acks=2", "is none of all, 1, 0"),
+            ("critical.acks=2", "must be one of all, 1, 0"),
             ("critical.durability=disk", "fsync"),
-            ("critical.retention.ms=-2", "is no number from -1"),
-            ("a.levels=error b.levels=error", "the level error is of a and of b"),
-            ("a/b.acks=all", "has letters, digits"),
+            ("critical.retention.ms=-2", "must be a number from -1"),
+            ("a.levels=error b.levels=error", "level error is assigned to both a and b"),
+            ("a/b.acks=all", "1 to 50 letters, digits"),
         ] {
             let refused = parse(text).expect_err(text);
             assert!(refused.contains(reason), "{text}: {refused}");

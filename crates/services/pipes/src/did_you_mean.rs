@@ -7,5 +7,5 @@ pub(crate) fn did_you_mean(prefix: &str, name: &str, known: &[&str]) -> String {
         return format!("did you mean {prefix}{near}?");
     }
     let all: Vec<String> = known.iter().map(|known| format!("{prefix}{known}")).collect();
-    format!("there are {}", all.join(", "))
+    format!("choose from {}", all.join(", "))
 }

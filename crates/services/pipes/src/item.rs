@@ -52,12 +52,15 @@ impl Item {
     pub fn json(&mut self) -> Result<&mut Value, String> {
         if let Payload::Bytes(bytes) = &self.value {
             let read = serde_json::from_slice(bytes);
-            self.value =
-                Payload::Json(read.map_err(|error| format!("the value is no JSON: {error}"))?);
+            self.value = Payload::Json(
+                read.map_err(|error| format!("the value is not valid JSON: {error}"))?,
+            );
         }
         match &mut self.value {
             Payload::Json(value) => Ok(value),
-            Payload::Nothing | Payload::Bytes(_) => Err("there is no value".to_owned()),
+            Payload::Nothing | Payload::Bytes(_) => {
+                Err("the record is a tombstone and has no value".to_owned())
+            }
         }
     }
 

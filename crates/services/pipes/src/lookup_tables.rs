@@ -49,8 +49,8 @@ impl LookupTables {
         }
         if self.bytes > self.bytes_max {
             return Err(format!(
-                "`enrich` would keep more than {} bytes in memory, of topic {topic} among others: raise \
-                 enrich.bytes.max if there is room",
+                "the lookup tables of `enrich` exceed {} bytes while loading topic {topic}: raise \
+                 enrich.bytes.max",
                 self.bytes_max
             ));
         }

@@ -77,11 +77,13 @@ impl Form {
             Self::Number(least, most) => {
                 let number = value.parse::<u64>().ok();
                 let fits = number.is_some_and(|number| (least..=most).contains(&number));
-                if fits { Ok(()) } else { Err(format!("is no number from {least} to {most}")) }
+                if fits { Ok(()) } else { Err(format!("must be a number from {least} to {most}")) }
             }
             Self::Word(words) if words.contains(&value) => Ok(()),
-            Self::Word(words) => Err(format!("is none of {}", words.join(", "))),
-            Self::Pattern => Regex::new(value).map(drop).map_err(|_| "is no pattern".to_owned()),
+            Self::Word(words) => Err(format!("must be one of {}", words.join(", "))),
+            Self::Pattern => Regex::new(value)
+                .map(drop)
+                .map_err(|_| "is not a valid regular expression".to_owned()),
         }
     }
 }
@@ -220,7 +222,9 @@ impl Pipe {
         let bytes = |key: &str, usual: u64| match get(key).map(|text| (text, text.parse())) {
             None => Ok(usual),
             Some((_, Ok(bytes @ MEMORY_BYTES_MIN..))) => Ok(bytes),
-            Some((text, _)) => Err(format!("{key}={text} is no number from {MEMORY_BYTES_MIN} on")),
+            Some((text, _)) => {
+                Err(format!("{key}={text} must be a number of at least {MEMORY_BYTES_MIN}"))
+            }
         };
         let (prefix, way) = match (get("source"), get("sink")) {
             (Some(source), None) => {
@@ -243,7 +247,7 @@ impl Pipe {
             }
             (Some(_), Some(_)) => {
                 let text =
-                    "a pipe has a source or a sink, not both: a topic stands between two pipes";
+                    "a pipe has a source or a sink, not both: connect two pipes through a topic";
                 return Err(text.to_owned());
             }
             (None, None) => {
@@ -266,9 +270,9 @@ impl Pipe {
             if !is_known && !key.starts_with(prefix) && !key.starts_with("step.") {
                 return Err(match keld_config::nearest(key, COMMON) {
                     Some(near) if near != key => {
-                        format!("{key} is not known: did you mean {near}?")
+                        format!("unknown setting {key}: did you mean {near}?")
                     }
-                    _ => format!("{key} is no setting of such a pipe"),
+                    _ => format!("setting {key} does not apply to this kind of pipe"),
                 });
             }
         }
@@ -282,17 +286,16 @@ impl Pipe {
         if matches!(way, PipeDirection::Out { .. })
             && steps.iter().any(|step| step.subject().is_some())
         {
-            let text =
-                "`convert` is for pipes with a source: a sink gets values as their schemas say";
+            let text = "`convert` is for pipes with a source: sinks decode values by their schemas";
             return Err(text.to_owned());
         }
         let latest_bytes_max = bytes("enrich.bytes.max", LATEST_BYTES_MAX)?;
         let errors = get("errors.topic").map_or_else(|| format!("{name}-errors"), str::to_owned);
         check_topic(&errors, "errors.topic")?;
         let nodes = get("nodes").unwrap_or_default().split(',').map(str::trim);
-        let nodes = nodes.filter(|node| !node.is_empty()).map(|node| {
-            node.parse::<i32>().map_err(|_| format!("nodes: {node} is no number of a node"))
-        });
+        let nodes = nodes
+            .filter(|node| !node.is_empty())
+            .map(|node| node.parse::<i32>().map_err(|_| format!("nodes: {node} is not a node ID")));
         let nodes = nodes.collect::<Result<_, _>>()?;
         let settings = settings.clone();
         let name = name.to_owned();
@@ -310,7 +313,7 @@ impl Pipe {
             None => Ok(()),
             Some(name) => {
                 let known: Vec<&str> = classes.iter().map(|class| &*class.name).collect();
-                Err(format!("there is no class {name}: there are {}", known.join(", ")))
+                Err(format!("unknown class {name}: choose from {}", known.join(", ")))
             }
         }
     }
@@ -409,7 +412,7 @@ fn find(name: &str, kinds: &[&'static Kind], what: &str) -> Result<&'static Kind
     let found = kinds.iter().find(|kind| kind.name.eq_ignore_ascii_case(name)).copied();
     found.ok_or_else(|| {
         let names: Vec<&str> = kinds.iter().map(|kind| kind.name).collect();
-        format!("there is no {what} {name}: {}", did_you_mean("", name, &names))
+        format!("unknown {what} {name}: {}", did_you_mean("", name, &names))
     })
 }
 
@@ -423,7 +426,7 @@ fn options(
         let Some(name) = key.strip_prefix(prefix) else { continue };
         let setting = kind.setting(name).ok_or_else(|| {
             let names: Vec<&str> = kind.settings.iter().map(|setting| setting.name).collect();
-            format!("{key} is not known: {}", did_you_mean(prefix, name, &names))
+            format!("unknown setting {key}: {}", did_you_mean(prefix, name, &names))
         })?;
         let value = setting.form.spelled(value.trim());
         setting.form.check(value).map_err(|reason| match setting.form {
@@ -450,7 +453,7 @@ fn check_name(name: &str) -> Result<(), String> {
     let is_good = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     if name.is_empty() || name.len() > 100 || !name.chars().all(is_good) || name.starts_with('.') {
         return Err(format!(
-            "`{name}` is no name of a pipe: take up to 100 letters, digits, and . _ - between them"
+            "invalid pipe name `{name}`: use 1 to 100 letters, digits, `.`, `_` or `-`, and do not start with `.`"
         ));
     }
     Ok(())
@@ -465,7 +468,7 @@ fn topics(text: &str) -> Result<Vec<String>, String> {
 fn check_topic(topic: &str, what: &str) -> Result<(), String> {
     topic.parse::<keld_types::TopicName>().map_err(|error| format!("{what}={topic}: {error}"))?;
     if topic.starts_with("__") {
-        return Err(format!("{what}={topic}: topics with __ in front are the brokers' own"));
+        return Err(format!("{what}={topic}: topics that start with __ are internal"));
     }
     Ok(())
 }
@@ -540,23 +543,23 @@ mod tests {
             ("", "needs source= (web) or sink= (web)"),
             ("source=web|sink=web", "not both"),
             ("source=wbe", "did you mean web?"),
-            ("source=kafka", "there are web"),
+            ("source=kafka", "choose from web"),
             ("source=web", "source.listen is missing: where to listen."),
             ("source=web|source.listen=a|source.sice=5", "did you mean source.size?"),
             (
                 "source=web|source.listen=a|source.size=10",
-                "source.size=10 is no number from 1 to 9",
+                "source.size=10 must be a number from 1 to 9",
             ),
-            ("source=web|source.listen=a|from=b", "from is no setting of such a pipe"),
+            ("source=web|source.listen=a|from=b", "setting from does not apply"),
             ("source=web|source.listen=a|too=b", "did you mean to?"),
             ("source=web|source.listen=a|to=a b", "to=a b: "),
-            ("source=web|source.listen=a|to=__consumer_offsets", "the brokers' own"),
-            ("source=web|source.listen=a|step.1=fliter", "step.1: there is no step"),
+            ("source=web|source.listen=a|to=__consumer_offsets", "are internal"),
+            ("source=web|source.listen=a|step.1=fliter", "step.1: unknown transform"),
             ("source=web|source.listen=a|step.a=filter .a", "write step.1"),
             ("source=web|source.listen=a|step.1=route __x", "route=__x"),
-            ("source=web|source.listen=a|nodes=one", "one is no number"),
-            ("source=web|source.listen=a|memory.bytes=5", "from 65536 on"),
-            ("source=web|source.listen=a|enrich.bytes.max=5", "from 65536 on"),
+            ("source=web|source.listen=a|nodes=one", "one is not a node ID"),
+            ("source=web|source.listen=a|memory.bytes=5", "at least 65536"),
+            ("source=web|source.listen=a|enrich.bytes.max=5", "at least 65536"),
             ("source=web|source.listen=a|step.1=enrich __x by .a as .b", "enrich=__x"),
             ("source=web|source.listen=a|step.1=convert a|step.2=key .a", "make it the last step"),
             ("sink=web|sink.listen=a|from=a|step.1=convert a", "is for pipes with a source"),
@@ -566,9 +569,9 @@ mod tests {
             assert!(refused.contains(reason), "{text}: {refused}");
         }
         let refused = Pipe::parse("a/b", &BTreeMap::new(), KINDS).expect_err("a name");
-        assert!(refused.contains("is no name of a pipe"), "{refused}");
+        assert!(refused.contains("invalid pipe name"), "{refused}");
         let pipe = parse("source=web|source.listen=a|class=urgent").expect("valid");
         let refused = pipe.check_classes(&Classes::default()).expect_err("no such class");
-        assert_eq!(refused, "there is no class urgent: there are critical, normal, debug");
+        assert_eq!(refused, "unknown class urgent: choose from critical, normal, debug");
     }
 }

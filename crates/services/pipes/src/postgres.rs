@@ -33,7 +33,7 @@ pub fn quoted(name: &str) -> String {
 }
 
 /// Quotes a single SQL identifier, which may contain dots.
-pub(crate) fn identifier(name: &str) -> String {
+pub fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 

@@ -19,7 +19,8 @@ pub struct RegisteredSchema {
 impl RegisteredSchema {
     /// Serializes a JSON value. Fails if it does not match the schema.
     pub(crate) fn write(&self, text: &str) -> Result<Bytes, String> {
-        let value = Json::parse(text).map_err(|error| format!("the value is no JSON: {error}"))?;
+        let value =
+            Json::parse(text).map_err(|error| format!("the value is not valid JSON: {error}"))?;
         let data = self.schema.write_data(&value);
         let data = data.map_err(|error| format!("schema {}: {error}", self.id))?;
         Ok([&[0], &self.id.to_be_bytes()[..], &data].concat().into())

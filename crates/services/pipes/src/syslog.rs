@@ -28,7 +28,7 @@ const MONTHS: [&str; 12] =
 
 /// The error for a frame that announces more than [`MESSAGE_BYTES_MAX`] bytes.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a message of syslog cannot be {0} bytes long: {MESSAGE_BYTES_MAX} are the most")]
+#[error("a syslog frame announces {0} bytes, which exceeds the limit")]
 pub struct TooLong(pub String);
 
 /// Splits a TCP stream into syslog messages.

@@ -64,7 +64,8 @@ impl Transform {
         let text = text.trim();
         let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         let rest = rest.trim();
-        let wrong = |example: &str| format!("`{text}` is no step: write such as `{example}`");
+        let wrong =
+            |example: &str| format!("invalid transform `{text}`: for example, write `{example}`");
         let condition =
             |text: &str| Condition::parse(text, false).map_err(|error| error.to_string());
         let paths = |example: &str| match rest {
@@ -84,7 +85,9 @@ impl Transform {
             "project" => {
                 let paths: Vec<JsonPath> = paths("project .ts .msg .attrs.user")?;
                 if paths.iter().any(JsonPath::has_items) {
-                    return Err(format!("`{text}`: only members can stay, not items of lists"));
+                    return Err(format!(
+                        "`{text}`: `project` keeps only fields, not array elements"
+                    ));
                 }
                 Action::Project(paths)
             }
@@ -118,7 +121,7 @@ impl Transform {
             }
             _ => {
                 return Err(format!(
-                    "there is no step `{word}`: {}",
+                    "unknown transform `{word}`: {}",
                     did_you_mean("", word, &ACTIONS)
                 ));
             }
@@ -217,7 +220,7 @@ impl Transform {
                     Some(found) => place.put(value, found)?,
                     None if *is_needed => {
                         let key = asked.unwrap_or(&Value::Null);
-                        return Err(format!("topic {topic} has no record of the key {key}"));
+                        return Err(format!("topic {topic} has no record with key {key}"));
                     }
                     None => {}
                 }
@@ -302,15 +305,15 @@ pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Transform
             number.parse().map_err(|_| format!("{key}: write step.1, step.2 and so on"))?;
         let step = Transform::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
         if numbered.insert(place, step).is_some() {
-            return Err(format!("{key}: there are two steps of this number"));
+            return Err(format!("{key}: two steps have this number"));
         }
     }
     if numbered.len() > STEPS_MAX {
-        return Err(format!("there are more than {STEPS_MAX} steps"));
+        return Err(format!("at most {STEPS_MAX} steps are allowed"));
     }
     if let Some((place, _)) = numbered.iter().rev().skip(1).find(|(_, it)| it.subject().is_some()) {
         return Err(format!(
-            "step.{place}: what `convert` leaves is no JSON: make it the last step"
+            "step.{place}: the output of `convert` is not JSON: make it the last step"
         ));
     }
     Ok(numbered.into_values().collect())

@@ -50,7 +50,7 @@ impl TargetTable {
                 row.iter().flat_map(Map::keys).find(|name| self.kind(name).is_none())
             {
                 return Err(UpsertError::Table(format!(
-                    "the table {} has no column {name}: add it, or leave it out by a step, `remove .{name}`",
+                    "table {} has no column {name}: add it, or drop the field with the transform `remove .{name}`",
                     self.name
                 )));
             }
@@ -82,7 +82,7 @@ impl TargetTable {
             Payload::Nothing => Value::Null,
             Payload::Json(value) => value.clone(),
             Payload::Bytes(bytes) => serde_json::from_slice(bytes)
-                .map_err(|error| format!("the value is no JSON: {error}"))?,
+                .map_err(|error| format!("the value is not valid JSON: {error}"))?,
         };
         let (row, before) = match value {
             Value::Null => (None, Map::new()),
@@ -94,13 +94,16 @@ impl TargetTable {
                     _ => None,
                 };
                 if members["op"] == "t" {
-                    return Err("the other table was emptied, and this one is not".to_owned());
+                    return Err(
+                        "the source table was truncated, which is not applied to the target"
+                            .to_owned(),
+                    );
                 }
                 let before = object(members.shift_remove("before")).unwrap_or_default();
                 (object(members.shift_remove("after")), before)
             }
             Value::Object(members) => (Some(members), Map::new()),
-            _ => return Err("the value is no object".to_owned()),
+            _ => return Err("the value is not a JSON object".to_owned()),
         };
         let told = item.key.as_deref().map(|key| {
             let text = || String::from_utf8_lossy(key).into_owned().into();
@@ -112,11 +115,16 @@ impl TargetTable {
             let of_row = row.as_ref().and_then(|row| row.get(name));
             let of_key = told.as_ref().and_then(|told| told.get(name)).or(alone);
             let found = of_row.or(of_key).or_else(|| before.get(name)).filter(|it| !it.is_null());
-            let reason = || format!("neither key nor value has {name}, the key of {}", self.name);
+            let reason = || {
+                format!(
+                    "the record has no field {name}, which is in the primary key of {}",
+                    self.name
+                )
+            };
             key.insert(name.clone(), self.cell(name, found.ok_or_else(reason)?.clone()));
         }
         if row.is_none() && self.keys.is_empty() {
-            return Err(format!("{} has no primary key by which rows are deleted", self.name));
+            return Err(format!("{} has no primary key, so a row cannot be deleted", self.name));
         }
         let row = row.map(|row| {
             let there = row.into_iter().filter(|(_, value)| *value != UNCHANGED);
@@ -241,9 +249,9 @@ mod tests {
         };
         assert!(reason.contains("has no column colour: add it"), "{reason}");
         for (key, value, expected) in [
-            (Value::Null, json!({ "note": "x" }), "neither key nor value has id"),
-            (json!(1), json!([1]), "the value is no object"),
-            (json!(1), json!({ "op": "t", "after": null }), "was emptied"),
+            (Value::Null, json!({ "note": "x" }), "the record has no field id"),
+            (json!(1), json!([1]), "the value is not a JSON object"),
+            (json!(1), json!({ "op": "t", "after": null }), "was truncated"),
         ] {
             let UpsertError::Item(0, reason) = told(key, value) else { panic!("{expected}") };
             assert!(reason.contains(expected), "{reason}");

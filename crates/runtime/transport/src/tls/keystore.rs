@@ -173,7 +173,7 @@ fn content(
         // Magic numbers of JKS and JCEKS.
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
             return Err(wrong(format!(
-                "Java keystores (JKS) are not supported: convert it with `keytool \
+                "Java keystores (JKS) are not supported: convert the file with `keytool \
                  -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`"
             )));
         }

@@ -267,7 +267,7 @@ fn a_connection_outlives_its_certificates_and_the_next_one_is_refused() {
         assert_eq!(first, (Ok(Some("CN=anna".to_owned())), Ok(())));
         for told in [served.map(drop), asked] {
             let told = told.expect_err("too late");
-            assert!(told.ends_with("side's certificate has expired"), "{told}");
+            assert!(told.ends_with(" certificate has expired"), "{told}");
         }
     }
 }

@@ -107,8 +107,8 @@ pub(super) fn described(class: &str) -> Result<Value, String> {
         definition(name, required, None, Form::Text, about)
     };
     let common = match is_source {
-        true => text("to", false, "The topic; {class} stands for the class of each event."),
-        false => text("topics", true, "The topics, comma separated."),
+        true => text("to", false, "The target topic. {class} is replaced by each event's class."),
+        false => text("topics", true, "The topics to read, comma separated."),
     };
     let prefix = end_of(is_source);
     let own = kind.settings.iter().map(|setting: &Setting| {

@@ -38,7 +38,7 @@ pub(super) fn keep(there: &Pipe, wanted: &mut Settings) -> Result<(), String> {
         match there.settings.get(key) {
             Some(known) if shown.get(key) == Some(&*value) => value.clone_from(known),
             _ if is_among(key, &URLS) => {
-                return Err(format!("{key} has {HIDDEN} in it: give all of a URL that changes"));
+                return Err(format!("{key} contains {HIDDEN}: send the complete URL to change it"));
             }
             _ => continue,
         }
@@ -51,7 +51,7 @@ pub(super) fn keep(there: &Pipe, wanted: &mut Settings) -> Result<(), String> {
     let is_of_receiver = |key: &&String| is_among(key, &URLS) || is_among(key, &RECEIVER);
     let mut keys = there.settings.keys().chain(wanted.keys()).filter(is_of_receiver);
     match keys.find(|key| there.settings.get(*key) != wanted.get(*key)) {
-        Some(changed) => Err(format!("{kept} has to be given again, because {changed} changes")),
+        Some(changed) => Err(format!("{kept} must be sent again, because {changed} changes")),
         None => Ok(()),
     }
 }

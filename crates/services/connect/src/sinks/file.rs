@@ -21,12 +21,12 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
 const KIND: Kind = Kind {
     name: "file",
-    about: "Writes each value as a line of FOLDER/TOPIC-PARTITION.jsonl, each once.",
+    about: "Appends each value as a line to TOPIC-PARTITION.jsonl, exactly once.",
     settings: &[Setting {
         name: "folder",
         default: None,
         form: Form::Text,
-        about: "the folder of the files, which must be there",
+        about: "the output directory, which must exist",
     }],
 };
 
@@ -67,7 +67,9 @@ impl Sink for FileSink {
             let disk = Arc::clone(&self.place.env.disk);
             let opened =
                 self.place.env.block("open a sink's file", move || cut(&*disk, path, length));
-            let opened = opened.await.unwrap_or_else(|| Err(io::Error::other("it has failed")));
+            let opened = opened
+                .await
+                .unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
             let opened = opened.map_err(|error| error.to_string())?;
             self.open.insert(partition.clone(), opened);
             Ok(())
@@ -77,7 +79,9 @@ impl Sink for FileSink {
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
         Box::pin(async move {
             let held = self.open.get(&batch.partition).cloned();
-            let held = held.ok_or_else(|| format!("{} was not begun", batch.partition))?;
+            let held = held.ok_or_else(|| {
+                format!("partition {} is not assigned to this sink", batch.partition)
+            })?;
             let mut text = Vec::new();
             for item in &batch.items {
                 text.extend_from_slice(line(item).as_bytes());
@@ -86,7 +90,8 @@ impl Sink for FileSink {
             let disk = Arc::clone(&self.place.env.disk);
             let write = move || append(&*disk, held, &text);
             let written = self.place.env.block("write a sink's file", write).await;
-            let written = written.unwrap_or_else(|| Err(io::Error::other("it has failed")));
+            let written =
+                written.unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
             let written = written.map_err(|error| error.to_string())?;
             let note = format!("{} {}", self.place.name, written.length);
             self.open.insert(batch.partition.clone(), written);
@@ -131,7 +136,7 @@ fn append(disk: &dyn Disk, mut held: OutputFile, text: &[u8]) -> io::Result<Outp
     if let Err(error) = written.and_then(|()| held.file.sync_data()) {
         // Remove the partial write, which a shorter retry would not overwrite.
         held.file.truncate(held.length).ok();
-        let text = format!("{} cannot be written: {error}", held.path.display());
+        let text = format!("cannot write {}: {error}", held.path.display());
         return Err(io::Error::new(error.kind(), text));
     }
     held.length += text.len() as u64;

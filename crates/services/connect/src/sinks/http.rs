@@ -21,31 +21,31 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
 const KIND: Kind = Kind {
     name: "http",
-    about: "Posts values to a URL, several in one request.",
+    about: "Posts values to a URL in batches, at least once.",
     settings: &[
         Setting {
             name: "url",
             default: None,
             form: Form::Text,
-            about: "where to send them, https:// or http://",
+            about: "the http:// or https:// URL to post to",
         },
         Setting {
             name: "format",
             default: Some("json"),
             form: Form::Word(&["json", "ndjson", "cloudevents"]),
-            about: "a list of values; a line each; or a batch of CloudEvents, whose ids tell repeated ones",
+            about: "the request body: a JSON array, one value per line, or a CloudEvents batch whose IDs identify duplicates",
         },
         Setting {
             name: "batch",
             default: Some("100"),
             form: Form::Number(1, 1000),
-            about: "how many values a request has at most",
+            about: "the maximum number of values per request",
         },
         Setting {
             name: "timeout.ms",
             default: Some("30000"),
             form: Form::Number(1, 240_000),
-            about: "how long an answer may take",
+            about: "the request timeout in milliseconds",
         },
         HEADER,
         CA_CERTIFICATES,
@@ -57,11 +57,11 @@ pub(super) const HEADER: Setting = Setting {
     name: "header.",
     default: None,
     form: Form::Secret,
-    about: "a header of each request, such as sink.header.Authorization=Bearer ...",
+    about: "a header to send with each request, such as sink.header.Authorization=Bearer TOKEN",
 };
 
 /// The maximum size of a response body.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 struct HttpSink {
     endpoint: Endpoint,
@@ -116,7 +116,7 @@ pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
         let is_name =
             name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         if !is_name || value.contains(|letter: char| letter.is_control()) {
-            return Err(format!("sink.header.{name} is no header"));
+            return Err(format!("sink.header.{name} is not a valid HTTP header"));
         }
         head.push_str(&format!("{name}: {value}\r\n"));
     }
@@ -134,34 +134,34 @@ pub(super) async fn endpoint(
     // This blocks while it reads certificates.
     let open = move || Endpoint::new(&env, &url, &tls);
     let endpoint = place.env.block("open a URL", open).await;
-    let endpoint = endpoint.ok_or_else(|| format!("{setting} cannot be opened"))?;
+    let endpoint = endpoint.ok_or_else(|| format!("internal error while opening {setting}"))?;
     endpoint.map_err(|error| format!("{setting}: {error}"))
 }
 
 /// The outcome of one request of the `http` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum DeliveryOutcome {
-    Taken,
-    Refused(String),
-    Again(String),
+    Delivered,
+    Rejected(String),
+    Retry(String),
 }
 
 /// Summarizes a response for an error message.
-pub(super) fn said(answer: &Answer) -> String {
+pub(super) fn summary(answer: &Answer) -> String {
     let text = String::from_utf8_lossy(&answer.body);
     let text: String = text.chars().filter(|letter| !letter.is_control()).take(200).collect();
-    format!("it answers {}: {text}", answer.status)
+    format!("HTTP {}: {text}", answer.status)
 }
 
-fn judge(answer: &Answer) -> DeliveryOutcome {
+fn classify(answer: &Answer) -> DeliveryOutcome {
     match answer.status {
-        200..300 => DeliveryOutcome::Taken,
-        400 | 413 | 422 => DeliveryOutcome::Refused(said(answer)),
-        300..400 => DeliveryOutcome::Again(format!(
-            "it answers {} and points elsewhere, where nothing is sent: name that URL if it is right",
+        200..300 => DeliveryOutcome::Delivered,
+        400 | 413 | 422 => DeliveryOutcome::Rejected(summary(answer)),
+        300..400 => DeliveryOutcome::Retry(format!(
+            "HTTP {}: redirects are not followed; set sink.url to the final URL",
             answer.status
         )),
-        _ => DeliveryOutcome::Again(said(answer)),
+        _ => DeliveryOutcome::Retry(summary(answer)),
     }
 }
 
@@ -183,12 +183,12 @@ impl HttpSink {
             method: "POST",
             head: &head,
             body: body.as_bytes(),
-            answer_bytes_max: ANSWER_BYTES_MAX,
+            answer_bytes_max: RESPONSE_BYTES_MAX,
             timeout: self.timeout,
         };
         match self.endpoint.ask(request).await {
-            Ok(answer) => judge(&answer),
-            Err(error) => DeliveryOutcome::Again(error.to_string()),
+            Ok(answer) => classify(&answer),
+            Err(error) => DeliveryOutcome::Retry(error.to_string()),
         }
     }
 
@@ -243,8 +243,8 @@ impl Sink for HttpSink {
             left.reverse();
             while let Some((place, items)) = left.pop() {
                 match (self.post(items).await, items) {
-                    (DeliveryOutcome::Taken, _) => {}
-                    (DeliveryOutcome::Again(reason), _) => {
+                    (DeliveryOutcome::Delivered, _) => {}
+                    (DeliveryOutcome::Retry(reason), _) => {
                         let partition = batch.partition.clone();
                         self.begun = Some(PartialDelivery {
                             partition,
@@ -254,8 +254,8 @@ impl Sink for HttpSink {
                         });
                         return Err(format!("{}: {reason}", self.shown));
                     }
-                    (DeliveryOutcome::Refused(reason), [_] | []) => refused.push((place, reason)),
-                    (DeliveryOutcome::Refused(_), items) => {
+                    (DeliveryOutcome::Rejected(reason), [_] | []) => refused.push((place, reason)),
+                    (DeliveryOutcome::Rejected(_), items) => {
                         let (first, second) = items.split_at(items.len() / 2);
                         left.push((place + first.len(), second));
                         left.push((place, first));
@@ -274,12 +274,12 @@ mod tests {
     #[test]
     fn only_what_is_wrong_with_the_values_refuses_them() {
         let judged = |status: u16| {
-            judge(&Answer { status, body: b"no\r\nway".to_vec(), ..Answer::default() })
+            classify(&Answer { status, body: b"no\r\nway".to_vec(), ..Answer::default() })
         };
-        assert_eq!(judged(204), DeliveryOutcome::Taken);
-        assert_eq!(judged(422), DeliveryOutcome::Refused("it answers 422: noway".to_owned()));
+        assert_eq!(judged(204), DeliveryOutcome::Delivered);
+        assert_eq!(judged(422), DeliveryOutcome::Rejected("HTTP 422: noway".to_owned()));
         for status in [301, 401, 404, 429, 500, 503] {
-            assert!(matches!(judged(status), DeliveryOutcome::Again(_)), "{status}");
+            assert!(matches!(judged(status), DeliveryOutcome::Retry(_)), "{status}");
         }
     }
 }

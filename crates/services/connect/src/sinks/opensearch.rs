@@ -16,7 +16,7 @@ use keld_pipes::{Form, Item, Kind, Payload, Setting};
 use keld_transport::https::{Endpoint, Request};
 use serde_json::{Value, json};
 
-use super::http::{HEADER, endpoint, head, said, value};
+use super::http::{HEADER, endpoint, head, summary, value};
 use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::CA_CERTIFICATES;
 
@@ -24,25 +24,25 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
 const KIND: Kind = Kind {
     name: "opensearch",
-    about: "Writes documents to OpenSearch or Elasticsearch, many in one request.",
+    about: "Indexes records in OpenSearch or Elasticsearch with the bulk API.",
     settings: &[
         Setting {
             name: "url",
             default: Some("http://127.0.0.1:9200"),
             form: Form::Text,
-            about: "the server, https:// or http://",
+            about: "the http:// or https:// URL of the server",
         },
         Setting {
             name: "index",
             default: Some("{topic}"),
             form: Form::Text,
-            about: "the index; {topic} stands for the topic's name, in small letters",
+            about: "the index or data stream; {topic} is replaced by the topic name in lower case",
         },
         Setting {
             name: "id",
             default: Some("offset"),
             form: Form::Word(&["offset", "key"]),
-            about: "a document for each record, or for each key, whose last record counts and may delete it",
+            about: "the document ID: offset writes one document per record; key writes one per key, which a tombstone deletes",
         },
         HEADER,
         CA_CERTIFICATES,
@@ -84,11 +84,12 @@ fn open(flow: SinkContext) -> SinkFuture {
 /// retried.
 fn judge(answer: &Value, count: usize) -> Result<Vec<(usize, String)>, String> {
     let items = answer["items"].as_array().filter(|items| items.len() == count);
-    let items = items.ok_or("it does not answer as its bulk API does")?;
+    let items = items.ok_or("the response is not a bulk API response: check sink.url")?;
     let mut refused = Vec::new();
     for (place, item) in items.iter().enumerate() {
         let told = item.as_object().and_then(|item| item.iter().next());
-        let (action, told) = told.ok_or("it does not answer as its bulk API does")?;
+        let (action, told) =
+            told.ok_or("the response is not a bulk API response: check sink.url")?;
         let reason = || {
             let part = |name: &str| told["error"][name].as_str().unwrap_or_default().to_owned();
             format!("{}: {}", part("type"), part("reason"))
@@ -111,7 +112,9 @@ impl OpenSearchSink {
         let id = match (self.is_by_key, &item.key) {
             (false, _) => place(),
             (true, Some(key)) => String::from_utf8_lossy(key).into_owned(),
-            (true, None) => return Err("the record has no key, by which documents go".to_owned()),
+            (true, None) => {
+                return Err("the record has no key, which sink.id=key requires".to_owned());
+            }
         };
         let about = json!({ "_index": index, "_id": id });
         if self.is_by_key && item.value == Payload::Nothing {
@@ -135,7 +138,7 @@ impl OpenSearchSink {
         let told = |reason: String| format!("{}: {reason}", self.url);
         let answer = self.endpoint.ask(request).await.map_err(|error| told(error.to_string()))?;
         if answer.status != 200 {
-            return Err(told(said(&answer)));
+            return Err(told(summary(&answer)));
         }
         let text = String::from_utf8_lossy(&answer.body);
         judge(&serde_json::from_str(&text).unwrap_or_default(), count).map_err(told)

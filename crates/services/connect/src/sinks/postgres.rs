@@ -21,7 +21,7 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
 const KIND: Kind = Kind {
     name: "postgres",
-    about: "Keeps tables of PostgreSQL as the records say: new rows by key, deletions by empty values.",
+    about: "Upserts records into PostgreSQL tables by primary key. A tombstone deletes the row.",
     settings: &[
         postgres::HOST,
         postgres::PORT,
@@ -32,14 +32,14 @@ const KIND: Kind = Kind {
             name: "user",
             default: None,
             form: Form::Text,
-            about: "a user who may write to the tables, and make one for offsets",
+            about: "a user that can write to the tables and create the table keld_offsets",
         },
         postgres::PASSWORD,
         Setting {
             name: "table",
             default: Some(""),
             form: Form::Text,
-            about: "the table; {topic} stands for the topic's name, whose last part is meant when empty",
+            about: "the target table; {topic} is replaced by the topic name; if empty, the last part of the topic name",
         },
     ],
 };
@@ -85,8 +85,35 @@ impl PostgresSink {
         let mut wire = PgConnection::open(&self.env, &self.login, false).await?;
         // `literal` relies on standard string quoting, whatever the server's default is.
         wire.rows("SET standard_conforming_strings = on").await?;
-        wire.rows(OFFSETS).await?;
+        let schema = wire.value("SELECT quote_ident(coalesce(current_schema(), 'public'))").await?;
+        let create = format!("USAGE, CREATE ON SCHEMA {schema}");
+        wire.rows(OFFSETS).await.map_err(|error| self.login.suggest_grant(error, &create))?;
         Ok(wire)
+    }
+
+    fn table_of(&self, topic: &TopicName) -> String {
+        match &*self.table {
+            "" => topic.as_str().rsplit('.').next().unwrap_or_default().to_owned(),
+            table => table.replace("{topic}", topic.as_str()),
+        }
+    }
+
+    /// Adds the missing grant to a privilege error from writing a topic's records.
+    fn explain(&self, topic: &TopicName, error: String) -> String {
+        let table = self.table_of(topic);
+        let privilege = match table.split_once('.') {
+            Some((schema, _)) if error.contains("for schema") => {
+                format!("USAGE ON SCHEMA {}", quoted(schema))
+            }
+            _ if error.contains("for sequence") => {
+                let schema = table.split_once('.').map_or("public", |(schema, _)| schema);
+                format!("USAGE ON ALL SEQUENCES IN SCHEMA {}", quoted(schema))
+            }
+            _ if error.contains("row-level security") => return error,
+            _ if error.contains("keld_offsets") => "SELECT, INSERT, UPDATE ON keld_offsets".into(),
+            _ => format!("SELECT, INSERT, UPDATE, DELETE ON {}", quoted(&table)),
+        };
+        self.login.suggest_grant(error, &privilege)
     }
 
     /// The columns and key of a topic's target table, cached until a write fails.
@@ -98,10 +125,7 @@ impl PostgresSink {
         if let Some(target) = self.targets.get(topic) {
             return Ok(target.clone());
         }
-        let name = match &*self.table {
-            "" => topic.as_str().rsplit('.').next().unwrap_or_default().to_owned(),
-            table => table.replace("{topic}", topic.as_str()),
-        };
+        let name = self.table_of(topic);
         let columns = format!(
             "SELECT attname, atttypid, atttypmod FROM pg_attribute WHERE attrelid = {}::regclass AND attnum > 0 \
              AND NOT attisdropped AND attgenerated = ''",
@@ -257,7 +281,7 @@ impl Sink for PostgresSink {
                 // altered.
                 Err(_) => self.targets.clear(),
             }
-            written
+            written.map_err(|error| self.explain(&batch.partition.topic, error))
         })
     }
 }

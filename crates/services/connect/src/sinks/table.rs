@@ -27,61 +27,56 @@ pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
 const KIND: Kind = Kind {
     name: "table",
-    about: "Writes each topic as a table of Apache Iceberg: Parquet files, for analysis without a broker.",
+    about: "Writes each topic to an Apache Iceberg table of Parquet files, exactly once.",
     settings: &[
         Setting {
             name: "location",
             default: None,
             form: Form::Text,
-            about: "a folder, or s3://BUCKET/PREFIX; the tables are below it, by the names of their topics",
+            about: "a directory or s3://BUCKET/PREFIX, under which each table is stored by topic name",
         },
         Setting {
             name: "interval.ms",
             default: Some("60000"),
             form: Form::Number(100, 3_600_000),
-            about: "how often records go into the table",
+            about: "the commit interval in milliseconds",
         },
         Setting {
             name: "file.bytes",
             default: Some("67108864"),
             form: Form::Number(1 << 20, 1 << 30),
-            about: "small files are merged up to this size, in memory",
+            about: "the size in bytes up to which small files are compacted, in memory",
         },
         Setting {
             name: "history.ms",
             default: Some("3600000"),
             form: Form::Number(60_000, i64::MAX as u64),
-            about: "how long whoever reads the table finds what has been replaced since",
+            about: "how long replaced snapshots and files are kept for running queries, in milliseconds",
         },
         Setting {
             name: "column.",
             default: None,
             form: Form::Word(&keld_tables::ColumnType::NAMES),
-            about: "what a new column holds, such as sink.column.total=double; else its first values tell",
+            about: "the type of a new column, such as sink.column.total=double; by default inferred from its first values",
         },
         Setting {
             name: "s3.endpoint",
             default: Some(""),
             form: Form::Text,
-            about: "the URL of the object store; Amazon's of the region when empty",
+            about: "the URL of the object store; if empty, Amazon S3 in sink.s3.region",
         },
         Setting {
             name: "s3.region",
             default: Some("us-east-1"),
             form: Form::Text,
-            about: "its region",
+            about: "the region of the bucket",
         },
-        Setting {
-            name: "s3.key",
-            default: Some(""),
-            form: Form::Text,
-            about: "the id of the access key",
-        },
+        Setting { name: "s3.key", default: Some(""), form: Form::Text, about: "the access key ID" },
         Setting {
             name: "s3.secret",
             default: Some(""),
             form: Form::Secret,
-            about: "the access key",
+            about: "the secret access key",
         },
         Setting {
             name: "s3.session.token",
@@ -194,7 +189,7 @@ impl TableSink {
             break;
         }
         if !is_there {
-            return Err(format!("too many others write to the table {topic} at the same time"));
+            return Err(format!("commits to table {topic} keep conflicting with other writers"));
         }
         let mut safe = Vec::new();
         for (partition, held) in &mut self.held {
@@ -206,7 +201,7 @@ impl TableSink {
         for (partition, _) in &safe {
             if let Err(reason) = self.merge(partition).await {
                 // Compaction is optional, and is retried after the next commit.
-                tracing::warn!(%partition, reason, "small files of a table were not merged");
+                tracing::warn!(%partition, reason, "cannot compact the data files of a table");
             }
         }
         Ok(safe)
@@ -235,7 +230,8 @@ impl TableSink {
                 file.map(|file| (file, columns))
             };
             let file = self.place.env.block("write a table's file", write).await;
-            let ((file, bytes), grown) = file.ok_or("a table's file was not written")??;
+            let ((file, bytes), grown) =
+                file.ok_or("internal error while encoding a data file")??;
             columns = grown;
             self.catalog.put(topic, &file.path, bytes).await?;
             made.push(file);
@@ -303,14 +299,15 @@ impl TableSink {
         let mut parts = Vec::with_capacity(due.len());
         for file in due {
             let bytes = self.catalog.get(topic, &file.path).await?;
-            parts.push((file, bytes.ok_or("one of them is missing")?));
+            parts.push((file, bytes.ok_or("a data file is missing")?));
         }
         let merged_paths = parts.iter().map(|(file, _)| file.path.clone()).collect();
         let path = OffsetRange { next: last.next, ..first }.path(&self.token());
         let columns = table.columns();
         let merge = move || merge_data_files(path, &columns, &parts).map(|file| (file, columns));
         let file = self.place.env.block("merge a table's files", merge).await.flatten();
-        let ((file, bytes), columns) = file.ok_or("one of them cannot be read")?;
+        let ((file, bytes), columns) =
+            file.ok_or("a data file does not match its manifest entry")?;
         self.catalog.put(topic, &file.path, bytes).await?;
         let made = PendingFiles {
             columns,
@@ -365,8 +362,9 @@ impl Sink for TableSink {
             (self.kinds, self.schema) = (Arc::new(kinds), Some(Arc::clone(schema)));
         }
         let held = self.held.get_mut(&batch.partition);
-        let written =
-            held.ok_or_else(|| format!("{} was not begun", batch.partition)).map(|held| {
+        let written = held
+            .ok_or_else(|| format!("partition {} is not assigned to this sink", batch.partition))
+            .map(|held| {
                 let rows = Arc::make_mut(&mut held.rows);
                 for item in batch.items.iter().filter(|item| item.offset >= held.next) {
                     let (key, value) = (item.key.clone(), item.bytes());

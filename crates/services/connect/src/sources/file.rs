@@ -30,32 +30,32 @@ pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, s
 
 const KIND: Kind = Kind {
     name: "file",
-    about: "Follows files on each node that runs it, an event a line.",
+    about: "Follows log files on each node that runs the pipe, with one event per line.",
     settings: &[
         Setting {
             name: "paths",
             default: None,
             form: Form::Text,
-            about: "files, comma separated; * stands for any letters of a name, as in /var/log/shop/*.log",
+            about: "absolute file paths, comma separated; * matches any characters in a name, as in /var/log/shop/*.log",
         },
         Setting {
             name: "events",
             default: Some("lines"),
             form: Form::Text,
-            about: "where an event begins: with each of the lines; with each that is not indented (traces); or \
-                    with each that matches a pattern, such as ^[0-9]{4}-",
+            about: "where an event starts: at every line (lines), at every unindented line (traces), or at \
+                    every line that matches a regular expression, such as ^[0-9]{4}-",
         },
         Setting {
             name: "from",
             default: Some("start"),
             form: Form::Word(&["start", "end"]),
-            about: "where files are read from that are there when the pipe first runs",
+            about: "where to start reading files that exist when the pipe first runs",
         },
         Setting {
             name: "event.bytes.max",
             default: Some("524288"),
             form: Form::Number(1024, 900_000),
-            about: "longer lines become several events, with attrs.part",
+            about: "the maximum event size in bytes; a longer line is split into events with attrs.part",
         },
     ],
 };
@@ -93,9 +93,9 @@ fn begins(options: &Options) -> Result<MultilineStart, String> {
         "traces" => Ok(MultilineStart::Unindented),
         pattern => match regex::Regex::new(pattern) {
             Ok(pattern) => Ok(MultilineStart::Matching(pattern)),
-            Err(_) => {
-                Err(format!("source.events={pattern} is none of lines, traces, and no pattern"))
-            }
+            Err(_) => Err(format!(
+                "source.events={pattern} must be lines, traces or a valid regular expression"
+            )),
         },
     }
 }
@@ -141,7 +141,7 @@ fn run(flow: SourceContext) -> SourceFuture {
                 let globs = Arc::clone(&globs);
                 let work = move || scan(&*disk, &globs, &folders, there, lost);
                 let found = env.block("look for files", work).await;
-                let found = found.ok_or("files cannot be looked for")?;
+                let found = found.ok_or("internal error while scanning for files")?;
                 flow.report.is("running", found.problems.first().map_or("", |problem| problem));
                 for (id, file) in &mut files {
                     let path = found.paths.get(id);
@@ -174,7 +174,7 @@ fn run(flow: SourceContext) -> SourceFuture {
             turn = (turn + 1) % wanted.len().max(1);
             wanted.rotate_left(turn);
             let reads = env.block("read files", move || read(wanted)).await;
-            for (id, bytes) in reads.ok_or("files cannot be read")? {
+            for (id, bytes) in reads.ok_or("internal error while reading files")? {
                 if let Some(file) = files.get_mut(&id) {
                     file.take(bytes, now);
                 }

@@ -13,19 +13,19 @@ pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sa
 
 const KIND: Kind = Kind {
     name: "generate",
-    about: "Makes numbered events of every level, on one node at a time.",
+    about: "Generates numbered test events of every log level, on one node at a time.",
     settings: &[
         Setting {
             name: "rate",
             default: Some("10"),
             form: Form::Number(1, 100_000),
-            about: "events a second",
+            about: "the number of events per second",
         },
         Setting {
             name: "count",
             default: Some("0"),
             form: Form::Number(0, u64::MAX),
-            about: "how many there are in all; 0 for no end",
+            about: "the total number of events; 0 means no limit",
         },
     ],
 };

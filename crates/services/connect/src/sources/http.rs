@@ -26,19 +26,19 @@ pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, s
 
 const KIND: Kind = Kind {
     name: "http",
-    about: "Takes events by POST: JSON, lines of JSON, CloudEvents, forms, plain text.",
+    about: "Accepts events by HTTP POST: JSON, NDJSON, CloudEvents, forms or plain text.",
     settings: &[
         Setting {
             name: "listen",
             default: Some("127.0.0.1:8088"),
             form: Form::Text,
-            about: "addresses, comma separated; https://host:port for TLS",
+            about: "addresses to listen on, comma separated; write https://HOST:PORT for TLS",
         },
         Setting {
             name: "envelope",
             default: Some("true"),
             form: Form::Word(&["true", "false"]),
-            about: "whether each becomes an event with ts, level, msg and so on; false keeps JSON as it is",
+            about: "whether to normalize each value to a log event with ts, level and msg; false keeps the JSON as sent",
         },
         http_server::TOKEN,
         http_server::ORIGINS,

@@ -15,13 +15,13 @@ pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, s
 
 const KIND: Kind = Kind {
     name: "otlp",
-    about: "Takes logs of OpenTelemetry's exporters, by gRPC and over HTTP at /v1/logs.",
+    about: "Accepts OpenTelemetry logs (OTLP) over gRPC, and over HTTP at /v1/logs.",
     settings: &[
         Setting {
             name: "listen",
             default: Some("127.0.0.1:4318"),
             form: Form::Text,
-            about: "addresses, comma separated, each for both ways; https://host:port for TLS",
+            about: "addresses to listen on, comma separated, each for both gRPC and HTTP; write https://HOST:PORT for TLS",
         },
         http_server::TOKEN,
         http_server::ORIGINS,
@@ -56,7 +56,7 @@ async fn take(gate: Arc<RequestGuard>, request: Request) -> Response {
 
 async fn taken(gate: &RequestGuard, request: Request, is_call: bool) -> Result<Response, Response> {
     if request.uri().path() != if is_call { CALL } else { PATH } {
-        let text = "only logs are taken, at /v1/logs and by gRPC";
+        let text = "only logs are accepted: use /v1/logs or the gRPC LogsService";
         return Err(refusal(StatusCode::NOT_FOUND, text));
     }
     let (headers, mut body) = gate.read(request).await?;

@@ -11,6 +11,7 @@
 
 mod catalog;
 mod checkpoint;
+mod privileges;
 mod publications;
 mod slot;
 mod snapshot;
@@ -36,7 +37,7 @@ pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sa
 
 const KIND: Kind = Kind {
     name: "postgres",
-    about: "Follows tables of PostgreSQL, with Debezium's envelope, on one node at a time.",
+    about: "Captures changes from PostgreSQL tables (CDC) in Debezium's format, on one node at a time.",
     settings: &[
         postgres::HOST,
         postgres::PORT,
@@ -47,20 +48,20 @@ const KIND: Kind = Kind {
             name: "user",
             default: None,
             form: Form::Text,
-            about: "a user with REPLICATION who may read the tables",
+            about: "a user with the REPLICATION attribute and SELECT on the tables",
         },
         postgres::PASSWORD,
         Setting {
             name: "tables",
             default: Some(""),
             form: Form::Text,
-            about: "tables, comma separated, such as public.orders; all when empty, which needs a superuser",
+            about: "tables to capture, comma separated, such as public.orders; if empty, all tables, which needs a superuser",
         },
         Setting {
             name: "prefix",
             default: Some(""),
             form: Form::Text,
-            about: "what topics begin with, PREFIX.SCHEMA.TABLE; the pipe's name when empty",
+            about: "the prefix of the topics, which are named PREFIX.SCHEMA.TABLE; if empty, the pipe's name",
         },
     ],
 };
@@ -78,11 +79,14 @@ const CONTROL_SETTINGS: &str =
     "SET lock_timeout = '1500ms'; SET idle_in_transaction_session_timeout = '5s'; SET jit = off";
 
 fn sample(_options: &Options, _body: &[u8], _now_ns: i64) -> Result<Vec<Item>, String> {
-    Err("changes of a database have no sample: try the steps on a record of its topic".to_owned())
+    Err("the postgres source takes no sample input: test the transforms with a sink pipe on a record of its topic".to_owned())
 }
 
 fn run(flow: SourceContext) -> SourceFuture {
-    Box::pin(async move { Session::open(&flow).await?.run().await })
+    Box::pin(async move {
+        let Err(error) = async { Session::open(&flow).await?.run().await }.await;
+        Err(privileges::explain(&flow, error).await)
+    })
 }
 
 /// A running `postgres` source.

@@ -26,12 +26,12 @@ pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, s
 
 const KIND: Kind = Kind {
     name: "syslog",
-    about: "Takes messages of syslog, RFC 5424 and 3164, by UDP, TCP and TLS.",
+    about: "Accepts syslog messages (RFC 5424 and RFC 3164) over UDP, TCP and TLS.",
     settings: &[Setting {
         name: "listen",
         default: Some("udp://127.0.0.1:5514,tcp://127.0.0.1:5514"),
         form: Form::Text,
-        about: "addresses, comma separated, with udp://, tcp:// or tls:// in front",
+        about: "addresses to listen on, comma separated, each starting with udp://, tcp:// or tls://",
     }],
 };
 
@@ -105,7 +105,7 @@ fn run(flow: SourceContext) -> SourceFuture {
         flow.report.listens(at);
         match try_join_all(tasks).await {
             Err(reason) => Err(reason),
-            Ok(_) => Err("nothing is listened at any more".to_owned()),
+            Ok(_) => Err("all listeners have stopped".to_owned()),
         }
     })
 }
@@ -150,7 +150,7 @@ async fn receive(
             biased;
             Some(()) = writes.next(), if !writes.is_empty() => continue,
             came = came, if writes.len() < WRITES_MAX => {
-                came.map_err(|error| format!("datagrams cannot be read: {error}"))?;
+                came.map_err(|error| format!("cannot receive datagrams: {error}"))?;
             }
         }
         writes.push(write(flow, items));
@@ -167,7 +167,7 @@ async fn accept(
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::debug!(%error, "a connection of syslog cannot be accepted");
+                tracing::debug!(%error, "cannot accept a syslog connection");
                 timer::sleep(&*flow.place.env.clock, RETRY_BACKOFF).await;
                 continue;
             }
@@ -187,7 +187,7 @@ async fn accept(
                 }
             };
             if let Err(reason) = read(&flow, stream).await {
-                tracing::warn!(pipe = flow.pipe.name, %peer, reason, "a connection of syslog was ended");
+                tracing::warn!(pipe = flow.pipe.name, %peer, reason, "closed a syslog connection");
             }
         };
         spawn.spawn("syslog", Box::pin(serve));

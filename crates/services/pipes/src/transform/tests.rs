@@ -74,7 +74,7 @@ fn what_is_no_json_can_be_filtered_and_nothing_else() {
     };
     assert_eq!(apply("filter value ~ lai", &mut plain), Ok(true));
     let refused = apply("remove .a", &mut plain);
-    assert!(refused.expect_err("no JSON").starts_with("the value is no JSON: "));
+    assert!(refused.expect_err("no JSON").starts_with("the value is not valid JSON: "));
     assert_eq!(plain, item_of("plain"), "as it came");
 }
 
@@ -91,7 +91,7 @@ fn an_event_gets_what_a_topic_says_of_its_key() {
     for (key, told) in [(".attrs.card", "41111234"), (".attrs.missing", "null")] {
         let step = Transform::parse(&format!("enrich customers by {key} as .customer or fail"));
         let refused = step.expect("valid").apply(&mut item(), &customers());
-        let reason = format!("topic customers has no record of the key {told}");
+        let reason = format!("topic customers has no record with key {told}");
         assert_eq!(refused, Err(reason));
     }
 }
@@ -109,7 +109,7 @@ fn a_value_is_written_by_its_schema_or_stays_as_it_came() {
     for (value, reason) in [
         ("{\"n\":\"3\"}", "long is expected"),
         ("{\"n\":3,\"m\":4}", "there is no field m"),
-        ("plain", "the value is no JSON"),
+        ("plain", "the value is not valid JSON"),
     ] {
         let (refused, item) = converted(item_of(value));
         assert!(refused.as_ref().is_err_and(|it| it.contains(reason)), "{refused:?}");
@@ -121,18 +121,18 @@ fn a_value_is_written_by_its_schema_or_stays_as_it_came() {
 fn what_is_no_step_is_told_with_an_example() {
     for (text, reason) in [
         ("fliter .a", "did you mean filter?"),
-        ("filter", "write such as `filter .level != trace`"),
+        ("filter", "for example, write `filter .level != trace`"),
         ("filter a = 1", "is none of key"),
-        ("rename .a", "write such as `rename"),
-        ("project a", "write such as `project"),
-        ("mask", "write such as `mask"),
-        ("mask .a keep x", "write such as `mask"),
+        ("rename .a", "for example, write `rename"),
+        ("project a", "for example, write `project"),
+        ("mask", "for example, write `mask"),
+        ("mask .a keep x", "for example, write `mask"),
         ("mask .a (", "is no pattern"),
-        ("route", "write such as `route NAME if"),
-        ("convert", "write such as `convert"),
-        ("key .a .b", "write such as `key"),
-        ("enrich customers by id as .customer", "write such as `enrich customers by ."),
-        ("enrich customers by .id as .customer or", "write such as `enrich"),
+        ("route", "for example, write `route NAME if"),
+        ("convert", "for example, write `convert"),
+        ("key .a .b", "for example, write `key"),
+        ("enrich customers by id as .customer", "for example, write `enrich customers by ."),
+        ("enrich customers by .id as .customer or", "for example, write `enrich"),
     ] {
         let refused = Transform::parse(text).expect_err(text);
         assert!(refused.contains(reason), "{text}: {refused}");

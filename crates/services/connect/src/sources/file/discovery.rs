@@ -162,9 +162,9 @@ pub(super) fn scan(
             continue;
         }
         if known.len() + found.new.len() >= FILES_MAX {
-            found
-                .problems
-                .push(format!("there are more than {FILES_MAX} files: {shown} is not read"));
+            found.problems.push(format!(
+                "source.paths matches more than {FILES_MAX} files: {shown} is not read"
+            ));
             break;
         }
         match open(disk, &path, folders) {
@@ -199,7 +199,7 @@ fn open(
     let head = head(&*file).map_err(told)?;
     if let Err(InvalidText::Other(what)) = Text::decode(head.clone()) {
         // Typically a compressed rotated log, whose lines were read before it was compressed.
-        tracing::debug!(path = %path.display(), "not followed: it is {what}");
+        tracing::debug!(path = %path.display(), "skipped a file that is {what}");
         return Ok(None);
     }
     let length = file.len().map_err(told)?;

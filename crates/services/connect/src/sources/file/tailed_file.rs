@@ -141,14 +141,14 @@ impl TailedFile {
                 }
             }
             ReadResult::Truncated => {
-                tracing::info!(path = self.path, "a file was emptied, and is read from its start");
+                tracing::info!(path = self.path, "file was truncated: reading it from the start");
                 let head = self.file.as_ref().and_then(|file| discovery::head(&**file).ok());
                 self.head = head.unwrap_or_default();
                 let (encoding, mark) = Encoding::of_head(&self.head);
                 self.begin_again(encoding, mark as u64);
             }
             ReadResult::Failed(error) => {
-                tracing::debug!(path = self.path, %error, "a file cannot be read")
+                tracing::debug!(path = self.path, %error, "cannot read file")
             }
         }
     }

@@ -20,7 +20,7 @@ use super::catalog::{self, HAS_IDENTITY, Publication, PublishedTable};
 use super::checkpoint::Checkpoint;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
 use super::trigger;
-use crate::postgres::{PgConnection, sqlstate};
+use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection, sqlstate};
 
 /// How often the split checks whether older transactions have ended.
 const TRANSACTION_POLL: Duration = Duration::from_millis(200);
@@ -83,7 +83,7 @@ impl Publications {
                 }
                 match this.split(control, checkpoint, &inserts, &full).await {
                     Ok(()) => {}
-                    Err(error) if sqlstate(&error) == "42501" => {
+                    Err(error) if sqlstate(&error) == INSUFFICIENT_PRIVILEGE => {
                         this.notes.push(format!("cannot manage publication {slot}: {error}"));
                         return Ok(this);
                     }

@@ -30,7 +30,8 @@ pub(super) fn parse_lsn(text: &str) -> Result<u64, String> {
     lsn.ok_or_else(|| format!("PostgreSQL returned an invalid LSN: {text}"))
 }
 
-fn default_name(pipe: &str) -> String {
+/// The name of the slot and publication of a pipe, unless another pipe has it.
+pub(super) fn default_name(pipe: &str) -> String {
     let letters = pipe.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     format!("keld_{letters}").chars().take(NAME_BYTES_MAX).collect()
 }
@@ -122,7 +123,7 @@ impl Slot {
             if is_own == Some(false) || slot.as_ref().is_some_and(|[is_here, _]| is_here != "t") {
                 tracing::warn!(
                     pipe = owner.pipe,
-                    owner = ?label,
+                    owner = label.as_ref().map(|label| &*label.pipe),
                     "slot name {name} belongs to another pipe or database: using {unique}"
                 );
                 checkpoint.reset("the slot belongs to another pipe").await?;

@@ -72,7 +72,7 @@ fn calls_by_grpc_are_answered_and_events_get_what_a_topic_says_of_their_keys() {
     assert_eq!(events.len(), cities.len(), "an event is there twice");
     let letters = read(&node, "calls-errors", "%h\n");
     assert_eq!(letters.len(), 20);
-    assert!(letters[0].contains("topic customers has no record of the key 2"), "{letters:?}");
+    assert!(letters[0].contains("topic customers has no record with key 2"), "{letters:?}");
 
     // The lookup topic changes while the pipe runs. An unknown key leaves the event unchanged.
     let step = "step.1=enrich customers by .attrs.by as .attrs.customer";

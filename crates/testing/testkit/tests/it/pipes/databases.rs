@@ -158,7 +158,7 @@ fn a_reading_anew_that_fails_is_not_taken_for_done() {
          CREATE USER reader REPLICATION PASSWORD '{PASSWORD}'; GRANT SELECT ON orders TO reader"
     ));
     let mut node = node(root.path());
-    database.follow(&node, "shop", &["source.user=reader"]);
+    database.follow(&node, "shop", &["source.user=reader", "source.tables=public.orders"]);
     let await_row = |node: &keld_testkit::TestNode, id: i64| {
         eventually("the row is there", || {
             let (rows, _) = added_up(&try_read(node, "shop.public.orders", "%k\t%s\n")?);
@@ -174,7 +174,7 @@ fn a_reading_anew_that_fails_is_not_taken_for_done() {
     node.start().unwrap_or_else(|error| panic!("{error:#}"));
     eventually("the reading fails", || {
         let said = node.output();
-        said.contains("permission denied").then_some(()).ok_or(said)
+        said.contains("run GRANT SELECT ON public.orders TO reader;").then_some(()).ok_or(said)
     });
     database.sql("GRANT SELECT ON orders TO reader");
     await_row(&node, 3);

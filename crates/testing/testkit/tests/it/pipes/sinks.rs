@@ -157,7 +157,7 @@ fn check(node: &TestNode, at: &str, certs: &Path, taken: &Mutex<Vec<i64>>) -> St
     for part in [
         "{\"n\":13}",
         "__connect.errors.offset=13",
-        "__connect.errors.exception.message=it answers 422",
+        "__connect.errors.exception.message=HTTP 422",
     ] {
         assert!(letters[0].contains(part), "no {part} in {letters:?}");
     }
