@@ -66,6 +66,7 @@ pub(super) fn to_io_error(error: &rustls::Error) -> io::Error {
                     words(alert)
                 ));
             }
+            AlertDescription::Unknown(code) => format!("the peer sent TLS alert {code}"),
             other => format!("the peer rejected the TLS handshake: {}", words(other)),
         },
         rustls::Error::PeerIncompatible(reason) => format!(
@@ -171,6 +172,7 @@ mod tests {
             text(PkiError::PathLenConstraintViolated),
             "the peer's certificate is invalid: path len constraint violated"
         );
-        assert_eq!(words(&AlertDescription::Unknown(200)), "unknown");
+        let alert = rustls::Error::AlertReceived(AlertDescription::Unknown(200));
+        assert_eq!(to_io_error(&alert).to_string(), "the peer sent TLS alert 200");
     }
 }
