@@ -2,42 +2,105 @@
 
 use bytes::Bytes;
 use keld_client::ProducerRecord;
-use keld_pipes::{Item, Pipe};
+use keld_pipes::{Item, Pipe, PipeDirection};
 use keld_record::Header;
 use keld_types::TopicName;
 
-/// Dead-letter values are truncated to this size, so that they fit into a record.
-const VALUE_BYTES_MAX: usize = 512 * 1024;
+use crate::topics::batch_bytes;
 
-/// The dead-letter record for an item that failed at `stage`. It has the item as transformed so
-/// far.
-pub(crate) fn dead_letter(pipe: &Pipe, item: &Item, stage: &str, reason: &str) -> ProducerRecord {
-    let mut headers: Vec<Header> = item
-        .headers
-        .iter()
-        .map(|(key, value)| Header { key: key.clone(), value: value.clone() })
-        .collect();
-    let is_read = !item.topic.is_empty();
-    for (name, value) in [
-        ("topic", is_read.then(|| item.topic.clone())),
-        ("partition", is_read.then(|| item.partition.to_string())),
-        ("offset", is_read.then(|| item.offset.to_string())),
-        ("connector.name", Some(pipe.name.clone())),
-        ("class.name", Some(pipe.kind().name.to_owned())),
-        ("stage", Some(stage.to_owned())),
-        ("exception.message", Some(reason.to_owned())),
-    ] {
-        if let Some(value) = value {
-            headers.push(Header::new(format!("__connect.errors.{name}"), value));
+/// The maximum length of the reason, which may quote the record.
+const REASON_CHARS_MAX: usize = 1000;
+
+/// The header of a truncated record, with its original size in bytes.
+const TRUNCATED: &str = "__connect.errors.truncated";
+
+/// An item that cannot be delivered.
+#[derive(Debug)]
+pub(crate) struct DeadLetter {
+    /// The item as transformed so far.
+    pub(crate) item: Item,
+    /// Where it failed: `schema`, `step.N`, `produce` or `sink`.
+    pub(crate) stage: String,
+    pub(crate) reason: String,
+}
+
+impl DeadLetter {
+    /// The record for the pipe's dead-letter topic, truncated if it would exceed `bytes_max`.
+    pub(crate) fn into_record(self, pipe: &Pipe, bytes_max: usize) -> ProducerRecord {
+        let Self { item, stage, reason } = self;
+        let value = item.bytes();
+        let own_headers = item.headers.len();
+        let mut headers: Vec<Header> =
+            item.headers.into_iter().map(|(key, value)| Header { key, value }).collect();
+        let is_consumed = matches!(pipe.way, PipeDirection::Out { .. });
+        for (name, value) in [
+            ("topic", Some(item.topic).filter(|topic| !topic.is_empty())),
+            ("partition", is_consumed.then(|| item.partition.to_string())),
+            ("offset", is_consumed.then(|| item.offset.to_string())),
+            ("connector.name", Some(pipe.name.clone())),
+            ("class.name", Some(pipe.kind().name.to_owned())),
+            ("stage", Some(stage)),
+            ("exception.message", Some(reason.chars().take(REASON_CHARS_MAX).collect())),
+        ] {
+            headers.extend(value.map(|it| Header::new(format!("__connect.errors.{name}"), it)));
         }
+        let topic = TopicName::new(pipe.errors.as_str());
+        let mut record = ProducerRecord {
+            topic,
+            partition: None,
+            timestamp: None,
+            key: item.key,
+            value,
+            headers,
+        };
+        let bytes = batch_bytes(&record);
+        if bytes > bytes_max {
+            record.headers.push(Header::new(TRUNCATED, bytes.to_string()));
+            truncate(&mut record, own_headers, bytes_max);
+        }
+        record
     }
-    let value = item.bytes().map(|bytes| bytes.slice(..bytes.len().min(VALUE_BYTES_MAX)));
-    ProducerRecord {
-        topic: TopicName::new(pipe.errors.as_str()),
-        partition: None,
-        timestamp: None,
-        key: item.key.clone().filter(|key: &Bytes| key.len() <= VALUE_BYTES_MAX / 2),
-        value,
-        headers,
+}
+
+/// Shortens the value. Only if that is not enough, drops the item's own headers and shortens the key.
+fn truncate(record: &mut ProducerRecord, own_headers: usize, bytes_max: usize) {
+    let shorten = |bytes: &mut Option<Bytes>, excess: usize| {
+        bytes.iter_mut().for_each(|bytes| bytes.truncate(bytes.len().saturating_sub(excess)));
+    };
+    if batch_bytes(record) - record.value.as_ref().map_or(0, Bytes::len) > bytes_max {
+        record.headers.drain(..own_headers);
+    }
+    let excess = batch_bytes(record).saturating_sub(bytes_max);
+    shorten(&mut record.value, excess);
+    let excess = batch_bytes(record).saturating_sub(bytes_max);
+    shorten(&mut record.key, excess);
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_pipes::Payload;
+
+    use super::*;
+
+    #[test]
+    fn a_dead_letter_fits_whichever_part_is_large() {
+        let settings = [("source".to_owned(), "http".to_owned())].into();
+        let pipe = Pipe::parse("web", &settings, crate::KINDS).expect("valid");
+        let filler = |length: usize| Bytes::from(vec![b'x'; length]);
+        for [key, value, header, reason] in
+            [[1, 9000, 1, 1], [9000, 1, 1, 1], [1, 1, 9000, 1], [9000; 4], [1, 1, 1, 9000]]
+        {
+            let item = Item {
+                key: Some(filler(key)),
+                value: Payload::Bytes(filler(value)),
+                headers: vec![("own".into(), Some(filler(header)))],
+                ..Item::default()
+            };
+            let letter = DeadLetter { item, stage: "sink".to_owned(), reason: "r".repeat(reason) };
+            let record = letter.into_record(&pipe, 5000);
+            assert!(batch_bytes(&record) <= 5000, "{key} {value} {header} {reason}");
+            let is_marked = record.headers.iter().any(|header| header.key == TRUNCATED);
+            assert_eq!(is_marked, key + value + header > 3);
+        }
     }
 }

@@ -15,9 +15,6 @@ use crate::http_server::{BodyError, Reason, field, unpacked};
 /// The ASCII characters that are percent-encoded in `grpc-message`.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
-/// An empty gRPC message.
-const EMPTY_MESSAGE: [u8; 5] = [0; 5];
-
 /// The gRPC status `OK`.
 const STATUS_OK: u16 = 0;
 
@@ -52,7 +49,7 @@ pub(crate) fn message(
 
 /// Maps an HTTP status to a gRPC status. OpenTelemetry exporters retry after 4
 /// (`DEADLINE_EXCEEDED`) and 14 (`UNAVAILABLE`).
-fn status(answer: StatusCode) -> u16 {
+pub(crate) fn status(answer: StatusCode) -> u16 {
     match answer.as_u16() {
         200 => STATUS_OK,
         400 => 3,
@@ -66,8 +63,8 @@ fn status(answer: StatusCode) -> u16 {
     }
 }
 
-/// Converts an HTTP response to the equivalent gRPC response.
-pub(crate) fn answer(response: &Response) -> Response {
+/// Converts the status of an HTTP response to a gRPC response, which has `message` if it is a success.
+pub(crate) fn answer(response: &Response, message: &[u8]) -> Response {
     let status = status(response.status());
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", status.into());
@@ -81,7 +78,10 @@ pub(crate) fn answer(response: &Response) -> Response {
         (header::CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
         (header::HeaderName::from_static("grpc-accept-encoding"), HeaderValue::from_static("gzip")),
     ];
-    let body = Full::from(if status == STATUS_OK { &EMPTY_MESSAGE[..] } else { &[] });
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
+    let frame =
+        if status == STATUS_OK { [&[0], &length[..], message].concat() } else { Vec::new() };
+    let body = Full::<bytes::Bytes>::from(frame);
     let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
     (head, Body::new(body)).into_response()
 }
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn retriable_failures_have_a_retriable_status() {
         let told = |response: &Response| {
-            let body = answer(response).into_body().collect().now_or_never();
+            let body = answer(response, &[]).into_body().collect().now_or_never();
             let trailers = body.expect("it is there").expect("whole").trailers().cloned();
             let trailers = trailers.expect("trailers");
             let text = |name: &str| trailers[name].to_str().expect("text").to_owned();

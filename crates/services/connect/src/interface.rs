@@ -5,9 +5,10 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_pipes::{Item, Kind, Options, Pipe};
+use keld_pipes::{Form, Item, Kind, LevelScale, Options, Pipe, Setting};
 use keld_schemas::Schema;
 use keld_types::{Offset, TopicPartition};
 
@@ -27,6 +28,14 @@ pub(crate) struct Source {
     /// Runs the source until it fails. Dropping the future stops it.
     pub(crate) run: fn(SourceContext) -> SourceFuture,
 }
+
+/// The setting of sources that read log levels from JSON.
+pub(crate) const LEVEL_SCALE: Setting = Setting {
+    name: "level.scale",
+    default: Some("auto"),
+    form: Form::Word(&LevelScale::NAMES),
+    about: "the meaning of numeric log levels; auto reads 0 to 7 as syslog's and 10 to 60 as Bunyan's",
+};
 
 type Sample = fn(&Options, &[u8], i64) -> Result<Vec<Item>, String>;
 
@@ -86,9 +95,9 @@ pub(crate) trait Sink: Send {
     /// Called when partitions are revoked or lost. The sink discards their buffered records.
     fn leave(&mut self, _partitions: &[TopicPartition]) {}
 
-    /// Writes a batch. On success every item is durable, unless it is reported as refused or
-    /// buffered. After an error the same batch is retried.
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>>;
+    /// Writes a batch. On success every item is durable, unless it is reported as refused,
+    /// deferred or buffered. After an error the same batch is retried.
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>>;
 
     /// Flushes the buffers that are due, or all if `is_last`, and returns the offsets to commit.
     /// Called at least once per second.
@@ -107,8 +116,8 @@ pub(crate) struct Batch {
     pub(crate) items: Vec<Item>,
     /// The offset after the batch.
     pub(crate) next: Offset,
-    /// The Schema Registry schema of the last item that has one.
-    pub(crate) schema: Option<Arc<Schema>>,
+    /// The Schema Registry schema of each item's value, if it has one.
+    pub(crate) schemas: Vec<Option<Arc<Schema>>>,
 }
 
 /// The result of writing a batch to a sink.
@@ -118,6 +127,23 @@ pub(crate) struct WriteOutcome {
     pub(crate) note: String,
     /// Permanently rejected items: their index in the batch, and the reason.
     pub(crate) refused: Vec<(usize, String)>,
+    /// The index of the first item that must wait for records of other partitions, and the reason. It
+    /// and all later items are not written, and are redelivered.
+    pub(crate) deferred: Option<(usize, String)>,
     /// Whether the batch was only buffered. [`Sink::settle`] then reports when it is durable.
     pub(crate) is_buffered: bool,
+}
+
+/// A failure of the destination, not of a record. The batch is retried.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct SinkError {
+    pub(crate) reason: String,
+    /// The shortest backoff that the destination asks for.
+    pub(crate) retry_after: Duration,
+}
+
+impl From<String> for SinkError {
+    fn from(reason: String) -> Self {
+        Self { reason, retry_after: Duration::ZERO }
+    }
 }

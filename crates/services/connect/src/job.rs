@@ -31,7 +31,12 @@ pub(crate) struct PipeContext {
     pub(crate) end: CancellationToken,
 }
 
-/// Joins the pipe's consumer group, `keld-pipe-NAME`. The caller commits offsets.
+/// The pipe's consumer group, `keld-pipe-NAME`.
+pub(crate) fn group_id(pipe: &Pipe) -> GroupId {
+    GroupId::new(format!("keld-pipe-{}", pipe.name))
+}
+
+/// Joins the pipe's consumer group. The caller commits offsets.
 pub(crate) fn join(
     client: &Client,
     pipe: &Pipe,
@@ -39,7 +44,7 @@ pub(crate) fn join(
     config: ConsumerConfig,
 ) -> Result<Consumer, ClientError> {
     let config = ConsumerConfig {
-        group: Some(GroupId::new(format!("keld-pipe-{}", pipe.name))),
+        group: Some(group_id(pipe)),
         auto_commit: false,
         session_timeout: SESSION_TIMEOUT,
         heartbeat_interval: HEARTBEAT,

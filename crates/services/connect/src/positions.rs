@@ -19,6 +19,7 @@ use serde_json::Value;
 use crate::config_store::make_topic;
 use crate::interface::SourceContext;
 use crate::source_writer::{BATCH_BYTES, EventCounts, TURN_EVENTS};
+use crate::topics::RECORD_BYTES_MAX;
 
 /// The compacted single-partition topic of source positions.
 const TOPIC: &str = "__keld_pipe_positions";
@@ -77,6 +78,7 @@ impl Positions {
         let config = ProducerConfig {
             create_topics: false,
             batch_bytes: BATCH_BYTES,
+            request_bytes_max: RECORD_BYTES_MAX,
             ..ProducerConfig::default()
         };
         let producer =
@@ -158,7 +160,10 @@ impl Drop for Positions {
 }
 
 /// Reads the committed positions whose keys start with `prefix`.
-async fn read(client: &Client, prefix: &str) -> Result<BTreeMap<String, Value>, ClientError> {
+pub(crate) async fn read(
+    client: &Client,
+    prefix: &str,
+) -> Result<BTreeMap<String, Value>, ClientError> {
     let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
     let log = SharedLog::new(client, partition.clone());
     let (mut next, end) = (log.start().await?, log.end().await?);

@@ -5,14 +5,17 @@
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::SslOptions;
-use keld_env::{Address, Env, Stream};
+use keld_env::{Address, Clock, Env, Stream};
 use keld_pipes::postgres::{EPOCH_US, Type, identifier, literal, quoted};
 use keld_pipes::{Form, Options, Setting};
 use keld_security::sasl::scram::ScramHash;
 use keld_security::sasl::{ClientCredentials, ClientExchange};
+use keld_transport::timer;
 use keld_transport::tls::TlsConnector;
 
 use crate::worker_context::WorkerContext;
@@ -25,6 +28,9 @@ const TLS_REQUEST: u32 = 80_877_103;
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const READ_BYTES: usize = 64 * 1024;
+
+/// The timeout for connecting, and by default for each response.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The SQLSTATE of a missing privilege.
 pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
@@ -97,6 +103,9 @@ impl PgConfig {
 pub(crate) struct PgConnection {
     stream: Box<dyn Stream>,
     received: BytesMut,
+    clock: Arc<dyn Clock>,
+    /// How long the server may stay silent or not read. `None` for statements that can take any time.
+    pub(crate) timeout: Option<Duration>,
 }
 
 /// One element of a streamed query result.
@@ -118,10 +127,11 @@ pub(crate) fn sqlstate(error: &str) -> &str {
     error.rsplit_once('(').map_or("", |(_, code)| code.trim_end_matches(')'))
 }
 
-/// Whether a server error is a data exception or constraint violation, which a retry cannot fix.
+/// Whether a server error is caused by the rows: a cardinality violation, data exception, constraint
+/// violation, or a value too large for an index.
 pub(crate) fn is_data_error(server_error: &str) -> bool {
     let code = sqlstate(server_error);
-    code.starts_with("22") || code.starts_with("23")
+    ["21", "22", "23", "54000"].iter().any(|class| code.starts_with(class))
 }
 
 /// Formats an `ErrorResponse`, whose fields each have a type byte and a string.
@@ -135,6 +145,19 @@ fn server_error(content: &[u8]) -> String {
     format!("PostgreSQL error: {} ({})", text(b'M'), text(b'C'))
 }
 
+/// Runs an exchange with the server within `timeout`, if there is one.
+async fn within<T>(
+    clock: &dyn Clock,
+    timeout: Option<Duration>,
+    exchange: impl Future<Output = T>,
+) -> Result<T, String> {
+    let Some(timeout) = timeout else { return Ok(exchange.await) };
+    let result = timer::until(clock, clock.monotonic() + timeout, exchange).await;
+    result.map_err(|timer::Elapsed| {
+        format!("PostgreSQL did not respond within {} s", timeout.as_secs())
+    })
+}
+
 fn lost() -> String {
     "the connection to PostgreSQL was lost".to_owned()
 }
@@ -146,10 +169,19 @@ fn malformed() -> String {
 impl PgConnection {
     /// Connects and authenticates. `is_stream` opens a logical replication connection.
     pub(crate) async fn open(env: &Env, login: &PgConfig, is_stream: bool) -> Result<Self, String> {
+        within(&*env.clock, Some(TIMEOUT), Self::connect(env, login, is_stream)).await?
+    }
+
+    async fn connect(env: &Env, login: &PgConfig, is_stream: bool) -> Result<Self, String> {
         let told = |error: std::io::Error| error.to_string();
         let stream = env.network.connect(login.address.clone()).await;
         let stream = stream.map_err(|error| format!("cannot connect to PostgreSQL: {error}"))?;
-        let mut wire = Self { stream, received: BytesMut::new() };
+        let mut wire = Self {
+            stream,
+            received: BytesMut::new(),
+            clock: Arc::clone(&env.clock),
+            timeout: Some(TIMEOUT),
+        };
         if let Some(tls) = login.tls.clone() {
             wire.send(&message(None, &TLS_REQUEST.to_be_bytes())).await?;
             let mut answer = [0];
@@ -161,7 +193,7 @@ impl PgConnection {
             let connector = env.block("TLS", move || TlsConnector::new(&own, &tls)).await;
             let connector = connector.ok_or_else(malformed)?.map_err(|error| error.to_string())?;
             let stream = connector.connect(wire.stream, &login.address).await.map_err(told)?;
-            wire = Self { stream: Box::new(stream), received: BytesMut::new() };
+            wire.stream = Box::new(stream);
         }
         let mut start = VERSION.to_be_bytes().to_vec();
         let mut parameters = vec![
@@ -184,6 +216,8 @@ impl PgConnection {
             let connect = format!("CONNECT ON DATABASE {}", identifier(&login.database));
             if is_stream { error } else { login.suggest_grant(error, &connect) }
         })?;
+        // The database's own defaults could round floats, or change the text of `bytea` values.
+        wire.rows("SET extra_float_digits = 3; SET bytea_output = hex").await?;
         Ok(wire)
     }
 
@@ -234,9 +268,11 @@ impl PgConnection {
     }
 
     async fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.stream.write_all(bytes).await.map_err(|error| match error.kind() {
-            ErrorKind::WriteZero => lost(),
-            _ => error.to_string(),
+        within(&*self.clock, self.timeout, self.stream.write_all(bytes)).await?.map_err(|error| {
+            match error.kind() {
+                ErrorKind::WriteZero => lost(),
+                _ => error.to_string(),
+            }
         })
     }
 
@@ -267,8 +303,9 @@ impl PgConnection {
                     "PostgreSQL sent a row larger than the limit of {MESSAGE_BYTES_MAX} bytes"
                 ));
             }
-            let Self { stream, received } = self;
-            let read = poll_fn(|context| stream.poll_read_buf(context, received, READ_BYTES)).await;
+            let Self { stream, received, clock, timeout } = self;
+            let read = poll_fn(|context| stream.poll_read_buf(context, received, READ_BYTES));
+            let read = within(&**clock, *timeout, read).await?;
             if read.map_err(|error| error.to_string())? == 0 {
                 return Err(lost());
             }
@@ -345,18 +382,45 @@ impl PgConnection {
     }
 
     /// The primary key columns of the named table.
-    pub(crate) async fn keys(&mut self, table: &str) -> Result<Vec<String>, String> {
-        self.keys_of(&literal(&quoted(table))).await
+    pub(crate) async fn primary_key(&mut self, table: &str) -> Result<Vec<String>, String> {
+        self.index_columns(&format!("{}::regclass", literal(&quoted(table))), "i.indisprimary")
+            .await
     }
 
-    /// The primary key columns of a relation, given as SQL that casts to `regclass`, such as an
-    /// OID.
-    pub(crate) async fn keys_of(&mut self, relation: &str) -> Result<Vec<String>, String> {
-        let keys = format!(
-            "SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND \
-             a.attnum = ANY (i.indkey) WHERE i.indisprimary AND i.indrelid = {relation}::regclass"
+    /// The columns of a table's record keys: its replica identity index, or else its primary key.
+    pub(crate) async fn record_key(&mut self, oid: u32) -> Result<Vec<String>, String> {
+        let is_key = "CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END";
+        self.index_columns(&oid.to_string(), is_key).await
+    }
+
+    /// The key columns of the index that satisfies `condition`, without its `INCLUDE` columns.
+    async fn index_columns(
+        &mut self,
+        relation: &str,
+        condition: &str,
+    ) -> Result<Vec<String>, String> {
+        let query = format!(
+            "SELECT a.attname FROM pg_class c JOIN pg_index i ON i.indrelid = c.oid \
+             JOIN pg_attribute a ON a.attrelid = c.oid \
+             AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]) \
+             WHERE c.oid = {relation} AND {condition}"
         );
-        Ok(self.rows(&keys).await?.into_iter().flatten().flatten().collect())
+        Ok(self.rows(&query).await?.into_iter().flatten().flatten().collect())
+    }
+
+    /// Replaces a domain by its base type, as the server does in query results.
+    pub(crate) async fn resolve_domain(&mut self, of: &mut Type) -> Result<(), String> {
+        while !of.is_built_in() {
+            let query = format!(
+                "SELECT typbasetype, typtypmod FROM pg_type WHERE typtype = 'd' AND oid = {}",
+                of.id
+            );
+            let Some([id, modifier]) = self.texts(&query).await?.pop() else { break };
+            let (id, modifier) =
+                id.parse().ok().zip(modifier.parse().ok()).ok_or_else(malformed)?;
+            *of = Type { id, modifier };
+        }
+        Ok(())
     }
 
     /// Runs a replication command that starts `CopyBoth` mode. Read the stream with

@@ -6,10 +6,11 @@
 //! | `connector.class` | `HttpSource`, `TableSink` and so on, instead of `source=http` and `sink=table` |
 //! | `topics`, `errors.deadletterqueue.topic.name` | `from`, `errors.topic` |
 //! | a task | a node that runs the pipe |
-//! | paused, stopped | paused |
+//! | paused, stopped | paused, with a mark for stopped |
 //!
 //! Secrets are redacted (`secrets.rs`).
 
+mod offsets;
 mod plugins;
 mod secrets;
 
@@ -20,7 +21,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use keld_client::Client;
+use keld_client::{Client, ClientError};
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, unescaped, whole_body};
 use keld_pipes::{Change, Pipe, PipeDirection, Refused, State, Status};
 use serde_json::{Map, Value, json};
@@ -146,8 +147,10 @@ async fn handle(client: &Client, about: &ConnectServerInfo, request: Request) ->
                 return Err(RestError(StatusCode::CONFLICT, text));
             }
             declare(&mut store, &name, &config).await?;
-            if matches!(wanted["initial_state"].as_str(), Some("PAUSED" | "STOPPED")) {
-                change(&mut store, Change::Pause(name.clone())).await?;
+            match wanted["initial_state"].as_str() {
+                Some("PAUSED") => change(&mut store, Change::Pause(name.clone())).await?,
+                Some("STOPPED") => change(&mut store, Change::Stop(name.clone())).await?,
+                _ => {}
             }
             Ok((StatusCode::CREATED, info(store.state(), &name)?))
         }
@@ -156,6 +159,17 @@ async fn handle(client: &Client, about: &ConnectServerInfo, request: Request) ->
             let is_there = store.state().pipes.contains_key(*name);
             if !is_there && (method != Method::PUT || rest != ["config"]) {
                 return Err(RestError::missing(name));
+            }
+            match (method.as_str(), rest) {
+                ("GET", ["offsets"]) => {
+                    let offsets = offsets::read(client, &pipe(store.state(), name)?).await;
+                    let failed = |error: ClientError| {
+                        RestError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+                    };
+                    return ok(json!({ "offsets": offsets.map_err(failed)? }));
+                }
+                ("POST", ["restart"]) => return restart(&mut store, name, query).await,
+                _ => {}
             }
             of_connector(&mut store, name, &method, rest, read).await
         }
@@ -217,24 +231,42 @@ async fn of_connector(
             change(store, Change::Delete(own)).await?;
             Ok((StatusCode::NO_CONTENT, Value::Null))
         }
-        ("PUT", ["pause" | "stop"]) => {
-            change(store, Change::Pause(own)).await?;
+        ("PUT", [action @ ("pause" | "stop")]) => {
+            change(store, if *action == "stop" { Change::Stop(own) } else { Change::Pause(own) })
+                .await?;
             Ok((StatusCode::ACCEPTED, Value::Null))
         }
         ("PUT", ["resume"]) => {
             change(store, Change::Resume(own)).await?;
             Ok((StatusCode::ACCEPTED, Value::Null))
         }
-        ("POST", ["restart"] | ["tasks", _, "restart"]) => {
-            let is_paused = state.pipes.get(name).is_some_and(|pipe| pipe.is_paused);
-            if !is_paused {
-                change(store, Change::Pause(own.clone())).await?;
-                change(store, Change::Resume(own)).await?;
-            }
-            Ok((StatusCode::NO_CONTENT, Value::Null))
-        }
+        ("POST", ["tasks", _, "restart"]) => restart(store, name, "").await,
         _ => Err(RestError(StatusCode::NOT_FOUND, "HTTP 404 Not Found".to_owned())),
     }
+}
+
+/// Restarts a pipe. With `includeTasks` or `onlyFailed`, the response has its states (KIP-745).
+async fn restart(store: &mut PipeStore, name: &str, query: &str) -> RestResult {
+    let is_set = |flag: &str| {
+        pairs(query).any(|(key, value)| key == flag && value.eq_ignore_ascii_case("true"))
+    };
+    let (includes_tasks, is_only_failed) = (is_set("includeTasks"), is_set("onlyFailed"));
+    let state = store.state();
+    let mut states = status(state, name)?;
+    let is_paused = state.pipes.get(name).is_some_and(|pipe| pipe.is_paused);
+    let has_failed = nodes(state, name).iter().any(|(_, status)| status.state == "failed");
+    if !is_paused && (has_failed || !is_only_failed) {
+        change(store, Change::Pause(name.to_owned())).await?;
+        change(store, Change::Resume(name.to_owned())).await?;
+        states["connector"]["state"] = "RESTARTING".into();
+        for task in states["tasks"].as_array_mut().into_iter().flatten() {
+            task["state"] = "RESTARTING".into();
+        }
+    }
+    Ok(match includes_tasks || is_only_failed {
+        true => (StatusCode::ACCEPTED, states),
+        false => (StatusCode::NO_CONTENT, Value::Null),
+    })
 }
 
 fn text(value: &Value) -> String {
@@ -291,9 +323,12 @@ fn is_source(pipe: &Pipe) -> bool {
     matches!(pipe.way, PipeDirection::In { .. })
 }
 
-/// The pipe's status on each node.
+/// The pipe's status on each node. A stopped pipe has none.
 fn nodes<'a>(state: &'a State, name: &str) -> Vec<(&'a str, &'a Status)> {
-    let own = state.statuses.iter().filter(|((pipe, _), _)| pipe == name);
+    let own = state
+        .statuses
+        .iter()
+        .filter(|((pipe, _), _)| pipe == name && !state.stopped.contains(name));
     own.map(|((_, node), status)| (node.as_str(), status)).collect()
 }
 
@@ -328,6 +363,7 @@ fn status(state: &State, name: &str) -> Result<Value, RestError> {
         _ => "RUNNING",
     };
     let all = match nodes.iter().map(|(_, status)| of(status)).max() {
+        _ if state.stopped.contains(name) => "STOPPED",
         _ if is_paused => "PAUSED",
         Some(state) => state,
         None => "UNASSIGNED",

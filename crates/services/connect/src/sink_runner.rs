@@ -12,23 +12,26 @@ use keld_client::{
     Assignor, ClientError, Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata,
     OffsetReset, Producer, ProducerConfig, RebalanceEvent, Schemas,
 };
-use keld_pipes::{Item, Payload, RestartBackoff};
+use keld_env::Monotonic;
+use keld_pipes::{Counts, Item, Payload, RestartBackoff};
 use keld_transport::timer;
 use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 
-use crate::dead_letters::dead_letter;
+use crate::dead_letters::DeadLetter;
 use crate::decoding::decode;
-use crate::interface::{Batch, Sink, WriteOutcome};
+use crate::interface::{Batch, Sink, SinkError, WriteOutcome};
 use crate::job::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::lookups::Lookups;
-use crate::source_writer::EventCounts;
-use crate::topics::Topics;
+use crate::topics::{RECORD_BYTES_MAX, TopicRole, Topics};
 
 /// The consumer's poll timeout.
 const POLL: Duration = Duration::from_secs(1);
 
 /// The maximum number of records per poll.
 const RECORDS_MAX: usize = 1000;
+
+/// How long a partition is paused after the sink has deferred one of its records.
+const DEFERRAL: Duration = Duration::from_millis(500);
 
 struct SinkRunner<'a> {
     job: &'a PipeContext,
@@ -38,6 +41,8 @@ struct SinkRunner<'a> {
     topics: Topics,
     dead_letters: Option<Producer>,
     schemas: Schemas,
+    /// The partitions whose next record is deferred, each with the end of its pause.
+    deferred: BTreeMap<TopicPartition, Monotonic>,
 }
 
 /// Runs a sink. Returns the error if it failed, or `None` if it was cancelled.
@@ -63,8 +68,16 @@ pub(crate) async fn drain(
     };
     let topics = Topics::new(&job.place.client);
     let schemas = Schemas::new(&job.place.client);
-    let mut drain =
-        SinkRunner { job, lookups, consumer, sink, topics, dead_letters: None, schemas };
+    let mut drain = SinkRunner {
+        job,
+        lookups,
+        consumer,
+        sink,
+        topics,
+        dead_letters: None,
+        schemas,
+        deferred: BTreeMap::new(),
+    };
     let ended = tokio::select! {
         biased;
         () = job.end.cancelled() => None,
@@ -87,6 +100,7 @@ pub(crate) async fn drain(
 impl SinkRunner<'_> {
     async fn run(&mut self) -> Result<Infallible, String> {
         loop {
+            self.resume_deferred();
             let records = self.consumer.poll(POLL).await.map_err(|error| error.to_string())?;
             self.take_partitions().await?;
             for batch in batches(records) {
@@ -99,6 +113,28 @@ impl SinkRunner<'_> {
         }
     }
 
+    fn resume_deferred(&mut self) {
+        let now = self.job.place.env.clock.monotonic();
+        for (partition, _) in self.deferred.iter().filter(|(_, until)| **until <= now) {
+            // This fails only if the partition has just been revoked.
+            self.consumer.resume(std::slice::from_ref(partition)).ok();
+        }
+    }
+
+    /// Pauses a partition, and reads it again from `offset` afterwards.
+    fn defer(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Offset,
+        reason: &str,
+    ) -> Result<(), ClientError> {
+        self.consumer.seek(partition, offset)?;
+        self.consumer.pause(std::slice::from_ref(partition))?;
+        self.deferred.insert(partition.clone(), self.job.place.env.clock.monotonic() + DEFERRAL);
+        self.job.report.warn(&format!("{partition} is waiting at offset {offset}: {reason}"));
+        Ok(())
+    }
+
     /// Flushes the sink's due buffers and commits their offsets. Retries until that succeeds or the
     /// group rebalances.
     async fn settle(&mut self) -> Result<(), String> {
@@ -107,7 +143,7 @@ impl SinkRunner<'_> {
             match self.sink.settle(false).await {
                 Ok(safe) => break safe,
                 Err(reason) => {
-                    if !self.rest_after(&reason, &mut restarts).await? {
+                    if !self.back_off(reason.into(), &mut restarts).await? {
                         return Ok(());
                     }
                 }
@@ -139,6 +175,8 @@ impl SinkRunner<'_> {
                 RebalanceEvent::Assigned(partitions) => partitions,
                 RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
                     self.sink.leave(&partitions);
+                    self.deferred.retain(|partition, _| !partitions.contains(partition));
+                    self.job.report.warn("");
                     continue;
                 }
             };
@@ -156,64 +194,73 @@ impl SinkRunner<'_> {
     /// Transforms and writes a batch, retrying indefinitely. Returns false if the group rebalanced
     /// meanwhile.
     async fn carry(&mut self, mut batch: Batch) -> Result<bool, String> {
-        let mut tally = EventCounts::new();
-        let counts = tally.entry(batch.partition.topic.to_string()).or_default();
-        let mut dead_letters = Vec::new();
-        let mut items = Vec::with_capacity(batch.items.len());
+        let (mut dead_letters, mut filtered) = (Vec::new(), Vec::new());
         for mut item in std::mem::take(&mut batch.items) {
-            match decode(&mut self.schemas, &mut item).await? {
-                Ok(schema) => batch.schema = schema.or(batch.schema),
-                Err(reason) => {
-                    dead_letters.push(dead_letter(&self.job.pipe, &item, "schema", &reason));
-                    continue;
+            let transformed = decode(&mut self.schemas, &mut item)
+                .await?
+                .map_err(|reason| ("schema".to_owned(), reason))
+                .and_then(|schema| Ok((self.lookups.carry(&mut item)?, schema)));
+            match transformed {
+                Ok((true, schema)) => {
+                    batch.items.push(item);
+                    batch.schemas.push(schema);
                 }
-            }
-            match self.lookups.carry(&mut item) {
-                Ok(true) => items.push(item),
-                Ok(false) => counts.filtered += 1,
-                Err((stage, reason)) => {
-                    dead_letters.push(dead_letter(&self.job.pipe, &item, &stage, &reason));
-                }
+                Ok((false, _)) => filtered.push(item.offset),
+                Err((stage, reason)) => dead_letters.push(DeadLetter { item, stage, reason }),
             }
         }
-        batch.items = items;
         let mut restarts = RestartBackoff::default();
-        let WriteOutcome { note, refused, is_buffered } = loop {
+        let WriteOutcome { note, refused, deferred, is_buffered } = loop {
             match self.sink.write(&batch).await {
                 Ok(written) => break written,
-                Err(reason) => {
-                    if !self.rest_after(&reason, &mut restarts).await? {
+                Err(error) => {
+                    if !self.back_off(error, &mut restarts).await? {
                         return Ok(false);
                     }
                 }
             }
         };
         self.job.report.is("running", "");
-        for (place, reason) in &refused {
-            if let Some(item) = batch.items.get(*place) {
-                dead_letters.push(dead_letter(&self.job.pipe, item, "sink", reason));
+        let mut next = batch.next;
+        if let Some((index, reason)) = deferred
+            && let Some(item) = batch.items.get(index)
+        {
+            next = Offset::new(item.offset);
+            batch.items.truncate(index);
+            dead_letters.retain(|letter| letter.item.offset < next.get());
+            filtered.retain(|offset| *offset < next.get());
+            self.defer(&batch.partition, next, &reason).map_err(|error| error.to_string())?;
+        } else if self.deferred.remove(&batch.partition).is_some() && self.deferred.is_empty() {
+            self.job.report.warn("");
+        }
+        let mut written = batch.items.len() as u64;
+        for (index, reason) in refused {
+            if let Some(item) = batch.items.get(index).cloned() {
+                dead_letters.push(DeadLetter { item, stage: "sink".to_owned(), reason });
+                written -= 1;
             }
         }
-        counts.written += (batch.items.len() - refused.len()) as u64;
-        counts.errors += dead_letters.len() as u64;
+        let (filtered, errors) = (filtered.len() as u64, dead_letters.len() as u64);
+        let counts = Counts { written, filtered, errors, ..Counts::default() };
         if !dead_letters.is_empty() {
             self.post(dead_letters).await.map_err(|error| error.to_string())?;
         }
+        let topic = batch.partition.topic.to_string();
         if !is_buffered {
-            self.commit(vec![(batch.partition, batch.next)], &note).await;
+            self.commit(vec![(batch.partition, next)], &note).await;
         }
-        self.job.report.count(tally);
+        self.job.report.count([(topic, counts)].into());
         Ok(true)
     }
 
     /// Reports a sink failure and backs off. Returns false if the group rebalanced meanwhile.
-    async fn rest_after(
+    async fn back_off(
         &mut self,
-        reason: &str,
+        error: SinkError,
         restarts: &mut RestartBackoff,
     ) -> Result<bool, String> {
-        self.job.report.is("failed", reason);
-        let is_same = self.rest(restarts.failed(Duration::ZERO)).await?;
+        self.job.report.is("failed", &error.reason);
+        let is_same = self.rest(restarts.failed(Duration::ZERO).max(error.retry_after)).await?;
         if is_same {
             self.job.report.restarted();
         }
@@ -248,24 +295,27 @@ impl SinkRunner<'_> {
         Ok(true)
     }
 
-    async fn post(
-        &mut self,
-        dead_letters: Vec<keld_client::ProducerRecord>,
-    ) -> Result<(), ClientError> {
-        let classes = Arc::clone(&self.job.classes.borrow());
-        if !self.topics.has(&self.job.pipe.errors) {
-            self.topics.ensure(&self.job.pipe.errors, &classes.strictest(), false).await?;
-        }
+    /// Writes to the dead-letter topic, and waits for the acknowledgements.
+    async fn post(&mut self, dead_letters: Vec<DeadLetter>) -> Result<(), ClientError> {
+        let (pipe, class) = (&self.job.pipe, self.job.classes.borrow().strictest());
+        let limits = match self.topics.limits(&pipe.errors) {
+            Some(limits) => limits,
+            None => self.topics.ensure(&pipe.errors, &class, TopicRole::DeadLetters).await?,
+        };
         let producer = match &self.dead_letters {
             Some(producer) => producer.clone(),
             None => {
-                let config = ProducerConfig { create_topics: false, ..ProducerConfig::default() };
+                let config = ProducerConfig {
+                    create_topics: false,
+                    request_bytes_max: RECORD_BYTES_MAX,
+                    ..ProducerConfig::default()
+                };
                 self.dead_letters.insert(Producer::new(&self.job.place.client, config)?).clone()
             }
         };
         let mut sent = Vec::with_capacity(dead_letters.len());
         for dead_letter in dead_letters {
-            sent.push(producer.send(dead_letter).await?);
+            sent.push(producer.send(dead_letter.into_record(pipe, limits.record_bytes_max)).await?);
         }
         for delivery in sent {
             delivery.await?;
@@ -282,7 +332,12 @@ fn batches(records: Vec<ConsumerRecord>) -> Vec<Batch> {
         let place = *places.entry(record.partition.clone()).or_insert(batches.len());
         if place == batches.len() {
             let partition = record.partition.clone();
-            batches.push(Batch { partition, items: Vec::new(), next: record.offset, schema: None });
+            batches.push(Batch {
+                partition,
+                items: Vec::new(),
+                next: record.offset,
+                schemas: Vec::new(),
+            });
         }
         if let Some(batch) = batches.get_mut(place) {
             batch.next = record.offset + 1;

@@ -16,16 +16,16 @@ use keld_pipes::{
 };
 use keld_record::Header;
 use keld_transport::timer;
-use keld_types::{RequiredAcks, TopicName};
+use keld_types::{ErrorCode, RequiredAcks, TopicName};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::dead_letters::dead_letter;
+use crate::dead_letters::DeadLetter;
 use crate::fair_queue::FairQueue;
 use crate::job::PipeContext;
 use crate::lookups::Lookups;
 use crate::status::StatusReporter;
-use crate::topics::Topics;
+use crate::topics::{RECORD_BYTES_MAX, TopicRole, Topics};
 
 /// The timeout for reserving memory, and again for delivery. Clients typically give up after a
 /// minute.
@@ -220,6 +220,7 @@ impl SourceWriter {
             // volume.
             linger: Duration::from_millis(if class.overload == Overload::Wait { 0 } else { 5 }),
             batch_bytes: BATCH_BYTES,
+            request_bytes_max: RECORD_BYTES_MAX,
             block_max: WRITE_TIMEOUT,
             delivery_timeout: WRITE_TIMEOUT,
             create_topics: false,
@@ -234,7 +235,7 @@ impl SourceWriter {
     }
 
     /// Applies the transforms and builds the record. Returns `None` if the item is filtered out,
-    /// and a dead-letter record if a transform fails.
+    /// and a dead-letter record if a transform fails or the topic would reject the record.
     pub(crate) async fn prepare(
         &self,
         classes: &Classes,
@@ -244,53 +245,56 @@ impl SourceWriter {
         self.lookups.ready().await;
         let carried = self.lookups.carry(&mut item);
         let class = self.pipe.class_of(classes, &item);
-        match carried {
-            Ok(true) => {}
+        let topics = Arc::clone(&self.class_state().topics);
+        let (stage, reason) = match carried {
+            Ok(true) => {
+                let (topic, is_of_class) = self.pipe.topic_of(class, &item);
+                let limits = match topics.limits(&topic) {
+                    Some(limits) => limits,
+                    None if is_of_class => {
+                        topics.ensure(&topic, class, TopicRole::OneClass).await?
+                    }
+                    None => {
+                        topics.ensure(&topic, &self.mixed_class(classes), TopicRole::Mixed).await?
+                    }
+                };
+                let headers =
+                    item.headers.iter().cloned().map(|(key, value)| Header { key, value });
+                let record = ProducerRecord {
+                    topic: TopicName::new(topic),
+                    partition: None,
+                    timestamp: Some(item.timestamp_ms),
+                    key: item.key.clone(),
+                    value: item.bytes(),
+                    headers: headers.collect(),
+                };
+                match topics.violation(limits, &record).await {
+                    None => return Ok(Some(PreparedRecord { class: class.name.clone(), record })),
+                    Some(reason) => ("produce".to_owned(), reason),
+                }
+            }
             Ok(false) => {
                 tally.entry(class.name.clone()).or_default().filtered += 1;
                 return Ok(None);
             }
-            Err((stage, reason)) => {
-                tally.entry(class.name.clone()).or_default().errors += 1;
-                let record = dead_letter(&self.pipe, &item, &stage, &reason);
-                self.ensure(record.topic.as_str(), classes, None).await?;
-                return Ok(Some(PreparedRecord { class: String::new(), record }));
-            }
-        }
-        let (topic, is_of_class) = self.pipe.topic_of(class, &item);
-        self.ensure(&topic, classes, is_of_class.then_some(class)).await?;
-        let value = item.bytes();
-        let headers = item.headers.into_iter().map(|(key, value)| Header { key, value });
-        let record = ProducerRecord {
-            topic: TopicName::new(topic),
-            partition: None,
-            timestamp: Some(item.timestamp_ms),
-            key: item.key,
-            value,
-            headers: headers.collect(),
+            Err(failure) => failure,
         };
-        Ok(Some(PreparedRecord { class: class.name.clone(), record }))
+        tally.entry(class.name.clone()).or_default().errors += 1;
+        let topic = &self.pipe.errors;
+        let limits = match topics.limits(topic) {
+            Some(limits) => limits,
+            None => {
+                topics.ensure(topic, &self.mixed_class(classes), TopicRole::DeadLetters).await?
+            }
+        };
+        let record =
+            DeadLetter { item, stage, reason }.into_record(&self.pipe, limits.record_bytes_max);
+        Ok(Some(PreparedRecord { class: String::new(), record }))
     }
 
-    /// Creates a topic if it is missing. `class` is given if the topic is dedicated to that class.
-    async fn ensure(
-        &self,
-        topic: &str,
-        classes: &Classes,
-        class: Option<&Class>,
-    ) -> Result<(), WriteError> {
-        let topics = Arc::clone(&self.class_state().topics);
-        if topics.has(topic) {
-            return Ok(());
-        }
-        let class_state = match class {
-            Some(class) => topics.ensure(topic, class, true).await,
-            None if !self.class.is_empty() => {
-                topics.ensure(topic, classes.get(&self.class), false).await
-            }
-            None => topics.ensure(topic, &classes.strictest(), false).await,
-        };
-        Ok(class_state?)
+    /// The configuration of a topic that is not dedicated to one class.
+    fn mixed_class(&self, classes: &Classes) -> Class {
+        if self.class.is_empty() { classes.strictest() } else { classes.get(&self.class).clone() }
     }
 
     /// Writes events, and waits until each is acknowledged as its class requires.
@@ -337,12 +341,12 @@ impl SourceWriter {
             let class = if is_dead_letter {
                 // A dead-letter record is the only trace of its event, so it gets the strictest
                 // guarantees.
-                strictest = classes.strictest();
+                strictest = Class { overload: Overload::Wait, ..classes.strictest() };
                 &strictest
             } else {
                 classes.get(&class)
             };
-            if early.is_none() && !self.keeps(class, is_slow, tally) {
+            if early.is_none() && !is_dead_letter && !self.keeps(class, is_slow, tally) {
                 continue;
             }
             let size = record.key.as_ref().map_or(0, |key| key.len())
@@ -427,6 +431,11 @@ impl SourceWriter {
         let mut failure = None;
         for InFlightRecord { class, overload, delivery, _lease } in sent.drain(..) {
             let written = delivery.await;
+            let code = written.as_ref().err().and_then(ClientError::code);
+            if matches!(code, Some(ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::INVALID_RECORD)) {
+                // The topic's limits have changed. A retry sends the record to the dead-letter topic.
+                self.class_state().topics.forget();
+            }
             if class.is_empty() {
                 failure = failure.or(written.err());
                 continue;

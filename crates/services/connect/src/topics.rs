@@ -1,11 +1,16 @@
-//! Creates the output topics of pipes with the configs of their event classes.
+//! Creates the output topics of pipes with the configs of their event classes, and checks records
+//! against their limits.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use bytes::Bytes;
 use keld_client::{
     Admin, Client, ClientError, ConfigOperation, ConfigResource, ConfigResourceType, NewTopic,
+    ProducerRecord,
 };
+use keld_env::Monotonic;
 use keld_pipes::Class;
 use keld_types::{ErrorCode, TopicName};
 
@@ -19,11 +24,68 @@ pub(crate) async fn create(admin: &Admin, new: NewTopic) -> Result<bool, ClientE
     }
 }
 
-/// Creates output topics on demand, and remembers those that are ready.
+/// The largest record that a pipe writes, whatever its topic allows. Also the `max.message.bytes` of
+/// the dead-letter topics that it creates, so that they keep oversized records whole.
+pub(crate) const RECORD_BYTES_MAX: usize = 16 << 20;
+
+/// The limit of a topic whose configuration cannot be read: just below Kafka's default.
+const DEFAULT_RECORD_BYTES_MAX: usize = 1 << 20;
+
+/// The most that a batch adds to the key and value of a single record, and to each header, in bytes.
+const RECORD_OVERHEAD: usize = 100;
+const HEADER_OVERHEAD: usize = 10;
+
+/// Limits that reject a record are read again if they are older than this, in case they were raised.
+const LIMITS_AGE_MAX: Duration = Duration::from_secs(1);
+
+const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+
+/// The size of a batch with only this record, at most.
+pub(crate) fn batch_bytes(record: &ProducerRecord) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers =
+        record.headers.iter().map(|it| HEADER_OVERHEAD + it.key.len() + length(&it.value));
+    RECORD_OVERHEAD + length(&record.key) + length(&record.value) + headers.sum::<usize>()
+}
+
+/// The configuration by which a broker would reject a record. It is checked before the record is sent,
+/// because one rejected record fails its whole transaction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TopicLimits {
+    pub(crate) record_bytes_max: usize,
+    is_compacted: bool,
+    read_at: Monotonic,
+}
+
+impl TopicLimits {
+    fn violation(&self, record: &ProducerRecord) -> Option<String> {
+        let (bytes, bytes_max, topic) = (batch_bytes(record), self.record_bytes_max, &record.topic);
+        if bytes > bytes_max {
+            return Some(format!(
+                "the record has {bytes} bytes, and the limit for topic {topic} is {bytes_max}: raise \
+                 its {MAX_MESSAGE_BYTES}, up to {RECORD_BYTES_MAX}"
+            ));
+        }
+        let needs_key = self.is_compacted && record.key.is_none();
+        needs_key.then(|| format!("the record has no key, which compacted topic {topic} requires"))
+    }
+}
+
+/// What a pipe writes to a topic, which decides the topic's configuration.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum TopicRole {
+    /// Events of one class. An existing topic is updated to that class's configs.
+    OneClass,
+    /// Events of any class.
+    Mixed,
+    DeadLetters,
+}
+
+/// Creates output topics on demand, and remembers the limits of those that are ready.
 #[derive(Debug)]
 pub(crate) struct Topics {
     admin: Admin,
-    known: Mutex<BTreeSet<String>>,
+    known: Mutex<BTreeMap<String, TopicLimits>>,
 }
 
 impl Topics {
@@ -31,22 +93,46 @@ impl Topics {
         Self { admin: Admin::new(client.clone()), known: Mutex::default() }
     }
 
-    /// Whether `ensure` has already succeeded for this topic.
-    pub(crate) fn has(&self, name: &str) -> bool {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).contains(name)
+    fn known(&self) -> MutexGuard<'_, BTreeMap<String, TopicLimits>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Creates a topic if it is missing. If `is_of_class`, an existing topic is also updated to the
-    /// class's configs.
+    /// The limits of a topic, if `ensure` has already succeeded for it.
+    pub(crate) fn limits(&self, name: &str) -> Option<TopicLimits> {
+        self.known().get(name).copied()
+    }
+
+    /// Forgets all topics, after a broker has rejected a record that their limits allowed.
+    pub(crate) fn forget(&self) {
+        self.known().clear();
+    }
+
+    /// The reason why the broker would reject a record, if there is one.
+    pub(crate) async fn violation(
+        &self,
+        limits: TopicLimits,
+        record: &ProducerRecord,
+    ) -> Option<String> {
+        let reason = limits.violation(record)?;
+        if self.admin.client().env().clock.monotonic() < limits.read_at + LIMITS_AGE_MAX {
+            return Some(reason);
+        }
+        self.read_limits(record.topic.as_str(), limits.record_bytes_max).await.violation(record)
+    }
+
+    /// Creates a topic with the configs of `class` if it is missing.
     pub(crate) async fn ensure(
         &self,
         name: &str,
         class: &Class,
-        is_of_class: bool,
-    ) -> Result<(), ClientError> {
+        role: TopicRole,
+    ) -> Result<TopicLimits, ClientError> {
         let topic = TopicName::new(name);
         let brokers = self.admin.describe_cluster(false).await?.brokers.len();
-        let configs = class.of_topic(brokers);
+        let mut configs = class.of_topic(brokers);
+        if role == TopicRole::DeadLetters {
+            configs.insert(MAX_MESSAGE_BYTES.to_owned(), RECORD_BYTES_MAX.to_string());
+        }
         // One replica more than `min.insync.replicas`, to tolerate one failed broker.
         let replicas = match class.replicas_min {
             ..2 => None,
@@ -58,22 +144,50 @@ impl Topics {
             ..NewTopic::new(topic.clone())
         };
         let is_new = create(&self.admin, new).await?;
-        if is_of_class && !is_new {
+        if role == TopicRole::OneClass && !is_new {
             self.set(name, configs).await?;
         }
         // Wait until the topic appears in the metadata.
         self.admin.client().topic(&topic, true).await?;
-        self.known.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
-        Ok(())
+        let is_large = is_new && role == TopicRole::DeadLetters;
+        Ok(self
+            .read_limits(name, if is_large { RECORD_BYTES_MAX } else { DEFAULT_RECORD_BYTES_MAX })
+            .await)
+    }
+
+    /// Reads and remembers a topic's limits. A pipe may lack `DESCRIBE_CONFIGS`, so a failure only
+    /// means that `assumed_bytes_max` applies.
+    async fn read_limits(&self, name: &str, assumed_bytes_max: usize) -> TopicLimits {
+        let topic = ConfigResource::new(ConfigResourceType::Topic, name);
+        let configs = self.configs(&topic).await.unwrap_or_default();
+        let config = |name: &str| configs.get(name)?.as_deref();
+        let bytes_max = config(MAX_MESSAGE_BYTES).and_then(|text| text.parse().ok());
+        let limits = TopicLimits {
+            record_bytes_max: bytes_max.unwrap_or(assumed_bytes_max).min(RECORD_BYTES_MAX),
+            is_compacted: config("cleanup.policy").is_some_and(|it| it.contains("compact")),
+            read_at: self.admin.client().env().clock.monotonic(),
+        };
+        self.known().insert(name.to_owned(), limits);
+        limits
+    }
+
+    async fn configs(
+        &self,
+        topic: &ConfigResource,
+    ) -> Result<BTreeMap<String, Option<String>>, ClientError> {
+        let described =
+            self.admin.describe_configs(std::slice::from_ref(topic), false, false).await?;
+        Ok(described
+            .into_values()
+            .flatten()
+            .flatten()
+            .map(|entry| (entry.name, entry.value))
+            .collect())
     }
 
     async fn set(&self, name: &str, configs: BTreeMap<String, String>) -> Result<(), ClientError> {
         let topic = ConfigResource::new(ConfigResourceType::Topic, name);
-        let described =
-            self.admin.describe_configs(std::slice::from_ref(&topic), false, false).await?;
-        let there = described.into_values().flatten().flatten();
-        let there: BTreeMap<String, Option<String>> =
-            there.map(|entry| (entry.name, entry.value)).collect();
+        let there = self.configs(&topic).await?;
         let changes: Vec<(String, ConfigOperation)> = configs
             .into_iter()
             .filter(|(name, value)| there.get(name).is_some_and(|it| it.as_ref() != Some(value)))

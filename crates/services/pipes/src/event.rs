@@ -7,7 +7,7 @@
 use serde_json::{Map, Value};
 
 use crate::item::Item;
-use crate::level::{Level, SEVERITIES};
+use crate::level::{Level, LevelScale, SEVERITIES};
 use crate::time;
 
 /// A normalized log event. Missing string fields are empty.
@@ -43,6 +43,7 @@ const TIMES: [&str; 8] =
     ["ts", "time", "timestamp", "@timestamp", "datetime", "eventTime", "created", "date"];
 const LEVELS: [&str; 7] =
     ["level", "severity", "levelname", "log.level", "severityText", "severitytext", "lvl"];
+const SEVERITY_NUMBERS: [&str; 2] = ["severityNumber", "severity_number"];
 const LOGGERS: [&str; 5] = ["logger", "logger_name", "loggerName", "log.logger", "target"];
 const MESSAGES: [&str; 4] = ["message", "msg", "body", "text"];
 const SERVICES: [&str; 4] = ["service", "service.name", "service_name", "application"];
@@ -61,38 +62,43 @@ impl Event {
 
     /// Normalizes a JSON event, using the field names of common logging libraries.
     pub fn of_json(value: Value, now_ns: i64) -> Self {
-        let mut members = match value {
-            Value::Object(members) => members,
+        Self::of_json_scaled(value, now_ns, LevelScale::Auto)
+    }
+
+    /// Like [`Self::of_json`], with the scale of numeric levels.
+    pub fn of_json_scaled(value: Value, now_ns: i64, scale: LevelScale) -> Self {
+        let mut fields = match value {
+            Value::Object(fields) => fields,
             Value::String(text) => return Self::of_text(text, now_ns),
             other => return Self::of_text(other.to_string(), now_ns),
         };
-        if members.contains_key("specversion") {
-            return Self::of_cloud_event(members, now_ns);
+        if fields.contains_key("specversion") {
+            return Self::of_cloud_event(fields, now_ns, scale);
         }
-        if members.contains_key(JOURNAL_TIME) {
-            return Self::of_journal(members, now_ns);
+        if fields.contains_key(JOURNAL_TIME) {
+            return Self::of_journal(fields, now_ns, scale);
         }
         let mut event = Self { ts_ns: now_ns, ..Self::default() };
         // Detect Python's format before `take_level` removes `levelname`.
-        let is_python = members.contains_key("levelname");
-        event.level = take_level(&mut members);
-        event.ts_ns = take(&mut members, &TIMES, time_of).unwrap_or(now_ns);
-        event.logger = take(&mut members, &LOGGERS, text_of).unwrap_or_default();
+        let is_python = fields.contains_key("levelname");
+        event.level = take_level(&mut fields, scale);
+        event.ts_ns = take(&mut fields, &TIMES, time_of).unwrap_or(now_ns);
+        event.logger = take(&mut fields, &LOGGERS, text_of).unwrap_or_default();
         if is_python && event.logger.is_empty() {
-            event.logger = take(&mut members, &["name"], text_of).unwrap_or_default();
+            event.logger = take(&mut fields, &["name"], text_of).unwrap_or_default();
         }
-        event.msg = take(&mut members, &MESSAGES, text_of).unwrap_or_default();
-        event.service = take(&mut members, &SERVICES, name_of).unwrap_or_default();
-        event.trace_id = take(&mut members, &TRACES, text_of).unwrap_or_default();
-        event.span_id = take(&mut members, &SPANS, text_of).unwrap_or_default();
+        event.msg = take(&mut fields, &MESSAGES, text_of).unwrap_or_default();
+        event.service = take(&mut fields, &SERVICES, name_of).unwrap_or_default();
+        event.trace_id = take(&mut fields, &TRACES, text_of).unwrap_or_default();
+        event.span_id = take(&mut fields, &SPANS, text_of).unwrap_or_default();
         for name in MORE {
-            if members.get(name).is_some_and(Value::is_object)
-                && let Some(Value::Object(more)) = members.shift_remove(name)
+            if fields.get(name).is_some_and(Value::is_object)
+                && let Some(Value::Object(more)) = fields.shift_remove(name)
             {
                 event.attrs.extend(more);
             }
         }
-        event.attrs.extend(members);
+        event.attrs.extend(fields);
         event
     }
 
@@ -100,12 +106,14 @@ impl Event {
     /// event.
     pub fn level_of(value: &Value) -> Option<&str> {
         let level = LEVELS.iter().find_map(|name| value.get(name))?.as_str()?.trim();
-        (!level.is_empty() && level.is_ascii()).then_some(level)
+        let is_name = level.is_ascii() && level.starts_with(char::is_alphabetic);
+        let has_number = SEVERITY_NUMBERS.iter().any(|name| value.get(name).is_some());
+        (is_name && !has_number).then_some(level)
     }
 
     /// Normalizes `journalctl -o json` output, which encodes numbers as strings and binary text as
     /// byte arrays.
-    fn of_journal(mut members: Map<String, Value>, now_ns: i64) -> Self {
+    fn of_journal(mut fields: Map<String, Value>, now_ns: i64, scale: LevelScale) -> Self {
         let severity =
             |value: &Value| SEVERITIES.get(text_of(value)?.parse::<usize>().ok()?).copied();
         let message = |value: &Value| {
@@ -113,35 +121,35 @@ impl Event {
             let bytes = bytes.iter().map(|byte| u8::try_from(byte.as_u64()?).ok());
             Some(keld_config::Text::of_bytes(bytes.collect::<Option<_>>()?).text)
         };
-        let mut level = take_level(&mut members);
+        let mut level = take_level(&mut fields, scale);
         if level.is_empty() {
-            level += take(&mut members, &["PRIORITY"], severity).unwrap_or_default();
+            level += take(&mut fields, &["PRIORITY"], severity).unwrap_or_default();
         }
         Self {
-            ts_ns: take(&mut members, &[JOURNAL_TIME], time_of).unwrap_or(now_ns),
+            ts_ns: take(&mut fields, &[JOURNAL_TIME], time_of).unwrap_or(now_ns),
             level,
-            logger: take(&mut members, &["_SYSTEMD_UNIT"], text_of).unwrap_or_default(),
-            msg: take(&mut members, &["MESSAGE"], message).unwrap_or_default(),
-            service: take(&mut members, &["SYSLOG_IDENTIFIER", "_COMM"], text_of)
+            logger: take(&mut fields, &["_SYSTEMD_UNIT"], text_of).unwrap_or_default(),
+            msg: take(&mut fields, &["MESSAGE"], message).unwrap_or_default(),
+            service: take(&mut fields, &["SYSLOG_IDENTIFIER", "_COMM"], text_of)
                 .unwrap_or_default(),
-            attrs: members,
+            attrs: fields,
             ..Self::default()
         }
     }
 
     /// Normalizes a CloudEvent: `type` becomes the logger and `source` the service.
-    fn of_cloud_event(mut members: Map<String, Value>, now_ns: i64) -> Self {
+    fn of_cloud_event(mut fields: Map<String, Value>, now_ns: i64, scale: LevelScale) -> Self {
         let mut event = Self {
-            ts_ns: take(&mut members, &["time"], time_of).unwrap_or(now_ns),
-            level: take_level(&mut members),
-            logger: take(&mut members, &["type"], text_of).unwrap_or_default(),
-            service: take(&mut members, &["source"], text_of).unwrap_or_default(),
+            ts_ns: take(&mut fields, &["time"], time_of).unwrap_or(now_ns),
+            level: take_level(&mut fields, scale),
+            logger: take(&mut fields, &["type"], text_of).unwrap_or_default(),
+            service: take(&mut fields, &["source"], text_of).unwrap_or_default(),
             ..Self::default()
         };
-        if let Some(Value::String(_)) = members.get("data") {
-            event.msg = take(&mut members, &["data"], text_of).unwrap_or_default();
+        if let Some(Value::String(_)) = fields.get("data") {
+            event.msg = take(&mut fields, &["data"], text_of).unwrap_or_default();
         }
-        event.attrs = members;
+        event.attrs = fields;
         event
     }
 
@@ -153,9 +161,9 @@ impl Event {
             None if self.level.is_empty() => Level::Info.name().to_owned(),
             None => self.level.to_lowercase(),
         };
-        let mut members = Map::with_capacity(7);
-        members.insert("ts".to_owned(), time::text(self.ts_ns).into());
-        members.insert("level".to_owned(), level.into());
+        let mut fields = Map::with_capacity(7);
+        fields.insert("ts".to_owned(), time::text(self.ts_ns).into());
+        fields.insert("level".to_owned(), level.into());
         for (name, text) in [
             ("logger", self.logger),
             ("msg", self.msg),
@@ -164,13 +172,13 @@ impl Event {
             ("span_id", self.span_id),
         ] {
             if !text.is_empty() {
-                members.insert(name.to_owned(), text.into());
+                fields.insert(name.to_owned(), text.into());
             }
         }
         if !self.attrs.is_empty() {
-            members.insert("attrs".to_owned(), self.attrs.into());
+            fields.insert("attrs".to_owned(), self.attrs.into());
         }
-        members.into()
+        fields.into()
     }
 
     /// Converts the event to an [`Item`]. The record timestamp is the event time if that is
@@ -186,40 +194,39 @@ impl Event {
 
 /// Removes and returns the first field in `names` that `read` can parse.
 fn take<T>(
-    members: &mut Map<String, Value>,
+    fields: &mut Map<String, Value>,
     names: &[&str],
     read: fn(&Value) -> Option<T>,
 ) -> Option<T> {
     names.iter().find_map(|name| {
-        let found = read(members.get(*name)?)?;
-        members.shift_remove(*name);
+        let found = read(fields.get(*name)?)?;
+        fields.shift_remove(*name);
         Some(found)
     })
 }
 
-/// Removes and returns the log level. The field's name decides how a numeric level is interpreted.
-fn take_level(members: &mut Map<String, Value>) -> String {
-    let number = |value: &Value| {
-        value.as_i64().or_else(|| value.as_str().and_then(|digits| digits.trim().parse().ok()))
-    };
-    let python = members.shift_remove("levelno").as_ref().and_then(number);
-    let open_telemetry =
-        ["severityNumber", "severity_number"].iter().find_map(|name| members.shift_remove(*name));
+/// Removes and returns the log level. OpenTelemetry's severity number wins over any level field.
+fn take_level(fields: &mut Map<String, Value>, scale: LevelScale) -> String {
+    let python = take(fields, &["levelno"], integer_of).map(Level::of_python);
+    let severity = take(fields, &SEVERITY_NUMBERS, integer_of).and_then(Level::of_open_telemetry);
     for name in LEVELS {
-        let level = match members.get(name) {
-            Some(Value::String(text)) if !text.trim().is_empty() => text.trim().to_owned(),
-            Some(value @ Value::Number(_)) => match number(value) {
-                Some(number) => Level::of_bunyan(number).name().to_owned(),
-                None => continue,
-            },
-            _ => continue,
+        let Some(value) = fields.get(name) else { continue };
+        let text = match integer_of(value) {
+            Some(number) => scale.level(name, number).map(Level::name),
+            None => value.as_str().map(str::trim).filter(|text| !text.is_empty()),
         };
-        members.shift_remove(name);
-        return level;
+        // A field that is unreadable or contradicts the severity number stays an attribute.
+        let text = text.filter(|text| severity.is_none() || Level::of_name(text) == severity);
+        if let Some(text) = text.map(str::to_owned) {
+            fields.shift_remove(name);
+            return text;
+        }
     }
-    let python = python.map(Level::of_python);
-    let level = python.or_else(|| Level::of_open_telemetry(number(&open_telemetry?)?));
-    level.map_or_else(String::new, |level| level.name().to_owned())
+    severity.or(python).map_or_else(String::new, |level| level.name().to_owned())
+}
+
+fn integer_of(value: &Value) -> Option<i64> {
+    value.as_i64().or_else(|| value.as_str()?.trim().parse().ok())
 }
 
 fn time_of(value: &Value) -> Option<i64> {
@@ -243,7 +250,7 @@ fn text_of(value: &Value) -> Option<String> {
 /// Reads a string, or an object with only a `name` field, as in the Elastic Common Schema.
 fn name_of(value: &Value) -> Option<String> {
     match value {
-        Value::Object(members) if members.len() == 1 => text_of(members.get("name")?),
+        Value::Object(fields) if fields.len() == 1 => text_of(fields.get("name")?),
         other => text_of(other),
     }
 }
@@ -330,5 +337,34 @@ mod tests {
         for wrong in ["1970-01-01T00:00:00Z", "2031-01-01T00:00:00Z"] {
             assert_eq!(at(wrong), now_ms, "{wrong}");
         }
+    }
+
+    #[test]
+    fn numeric_errors_of_every_library_are_errors() {
+        for (scale, sent) in [
+            ("auto", json!({ "level": 3 })),
+            ("auto", json!({ "level": "3" })),
+            ("auto", json!({ "level": 50 })),
+            ("auto", json!({ "severity": 17 })),
+            ("auto", json!({ "severityNumber": 17, "severityText": "E" })),
+            ("syslog", json!({ "level": 3 })),
+            ("otel", json!({ "level": 17 })),
+            ("python", json!({ "level": 40 })),
+            ("bunyan", json!({ "level": 50 })),
+            ("log4j", json!({ "level": 200 })),
+            ("slog", json!({ "level": 8 })),
+            ("zap", json!({ "level": 2 })),
+        ] {
+            assert_eq!(Event::level_of(&sent), None, "{sent}");
+            let event = Event::of_json_scaled(sent.clone(), NOON, LevelScale::of_name(scale));
+            assert_eq!(event.level, "error", "{scale}: {sent}");
+        }
+    }
+
+    #[test]
+    fn numbers_keep_all_their_digits() {
+        let attrs =
+            r#"{"a":123456789012345678901,"b":1234567890.123456789,"c":51.248178375505404}"#;
+        assert_eq!(read(attrs.parse().expect("JSON"))["attrs"].to_string(), attrs);
     }
 }

@@ -42,6 +42,15 @@ pub enum Payload {
     Json(Value),
 }
 
+/// Bytes as text. Bytes that are not UTF-8 become `base64:` and their encoding, so that different
+/// keys and values stay different.
+pub fn lossless_text(bytes: &[u8]) -> Cow<'_, str> {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => Cow::Borrowed(text),
+        Err(_) => Cow::Owned(format!("base64:{}", keld_types::base64::encode(bytes))),
+    }
+}
+
 impl Item {
     /// An item with only a value and a timestamp.
     pub fn new(value: Value, timestamp_ms: i64) -> Self {
@@ -74,21 +83,23 @@ impl Item {
         }
     }
 
-    /// The value as text for display.
+    /// The value as text, as [`lossless_text`] encodes it.
     pub fn text(&self) -> Cow<'_, str> {
         match &self.value {
             Payload::Nothing => Cow::Borrowed("null"),
-            Payload::Bytes(bytes) => String::from_utf8_lossy(bytes),
+            Payload::Bytes(bytes) => lossless_text(bytes),
             Payload::Json(value) => Cow::Owned(value.to_string()),
         }
     }
 
+    /// The value of the last header with this name.
+    pub(crate) fn header(&self, name: &[u8]) -> Option<&[u8]> {
+        self.headers.iter().rev().find(|(known, _)| **known == *name)?.1.as_deref()
+    }
+
     /// Whether the item satisfies `condition`.
     pub fn is(&self, condition: &Condition) -> bool {
-        let header = |name: &[u8]| {
-            let mut headers = self.headers.iter().rev();
-            headers.find(|(known, _)| **known == *name)?.1.as_deref()
-        };
+        let header = |name: &[u8]| self.header(name);
         condition.holds(&RecordView {
             topic: &self.topic,
             partition: self.partition,

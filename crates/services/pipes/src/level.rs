@@ -103,6 +103,71 @@ impl Level {
     }
 }
 
+/// The meaning of a numeric log level, which differs between logging libraries.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum LevelScale {
+    /// Syslog's for 0 to 7. For larger numbers, OpenTelemetry's in a `severity` field and otherwise
+    /// Bunyan's.
+    #[default]
+    Auto,
+    /// 0 (emergency) to 7 (debug), also in GELF.
+    Syslog,
+    /// 1 (trace) to 24 (fatal).
+    OpenTelemetry,
+    /// 10 (debug) to 50 (critical).
+    Python,
+    /// 10 (trace) to 60 (fatal), also in Pino.
+    Bunyan,
+    /// 100 (fatal) to 600 (trace).
+    Log4j,
+    /// Go's `log/slog`: −4 (debug) to 8 (error).
+    Slog,
+    /// Go's zap: −1 (debug) to 5 (fatal).
+    Zap,
+}
+
+impl LevelScale {
+    /// The values of `source.level.scale`.
+    pub const NAMES: [&'static str; 8] =
+        ["auto", "syslog", "otel", "python", "bunyan", "log4j", "slog", "zap"];
+
+    /// Parses one of [`Self::NAMES`]. Any other name gives [`Self::Auto`].
+    pub fn of_name(name: &str) -> Self {
+        match name {
+            "syslog" => Self::Syslog,
+            "otel" => Self::OpenTelemetry,
+            "python" => Self::Python,
+            "bunyan" => Self::Bunyan,
+            "log4j" => Self::Log4j,
+            "slog" => Self::Slog,
+            "zap" => Self::Zap,
+            _ => Self::Auto,
+        }
+    }
+
+    /// The level of a number in the named field, or `None` if the scale does not have it.
+    pub(crate) fn level(self, field: &str, number: i64) -> Option<Level> {
+        Some(match (self, number) {
+            (Self::Auto | Self::Syslog, 0..=7) => {
+                Level::of_name(SEVERITIES.get(usize::try_from(number).ok()?)?)?
+            }
+            (Self::Syslog, _) => return None,
+            (Self::OpenTelemetry, _) => Level::of_open_telemetry(number)?,
+            (Self::Auto, 8..=24) if field == "severity" => Level::of_open_telemetry(number)?,
+            (Self::Auto, ..0) => Level::Debug,
+            (Self::Auto, 8..10) => Level::Error,
+            (Self::Auto | Self::Bunyan, _) => Level::of_bunyan(number),
+            (Self::Python, _) => Level::of_python(number),
+            (Self::Log4j, ..=100) | (Self::Zap, 3..) => Level::Fatal,
+            (Self::Log4j, 101..=200) | (Self::Slog, 8..) | (Self::Zap, 2) => Level::Error,
+            (Self::Log4j, 201..=300) | (Self::Slog, 4..8) | (Self::Zap, 1) => Level::Warn,
+            (Self::Log4j, 301..=400) | (Self::Slog, 0..4) | (Self::Zap, 0) => Level::Info,
+            (Self::Log4j, 401..=500) | (Self::Slog | Self::Zap, ..0) => Level::Debug,
+            (Self::Log4j, 501..) => Level::Trace,
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

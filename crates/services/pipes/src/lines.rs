@@ -6,6 +6,9 @@ use bytes::{Buf as _, BytesMut};
 use keld_config::{ByteOrder, Text};
 use regex::Regex;
 
+const LF: u16 = 0x0a;
+const CR: u16 = 0x0d;
+
 /// The text encoding of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Encoding {
@@ -33,14 +36,22 @@ impl Encoding {
         }
     }
 
-    /// The index of the first newline.
+    /// The index of the first line feed or carriage return.
     fn end(self, bytes: &[u8]) -> Option<usize> {
         match self {
-            Self::Utf8 => memchr::memchr(b'\n', bytes),
+            Self::Utf8 => memchr::memchr2(b'\n', b'\r', bytes),
             Self::Utf16(order) => {
                 let (units, _) = bytes.as_chunks::<2>();
-                units.iter().position(|unit| order.unit(*unit) == 0x0a).map(|at| at * 2)
+                units.iter().position(|unit| matches!(order.unit(*unit), LF | CR)).map(|at| at * 2)
             }
+        }
+    }
+
+    /// The code unit at the byte index `at`, if it has arrived.
+    fn unit(self, bytes: &[u8], at: usize) -> Option<u16> {
+        match self {
+            Self::Utf8 => bytes.get(at).copied().map(u16::from),
+            Self::Utf16(order) => Some(order.unit(*bytes.get(at..)?.first_chunk()?)),
         }
     }
 
@@ -128,13 +139,21 @@ impl LineFramer {
 
     /// The next complete line, or the next part of an oversized line.
     pub fn next_piece(&mut self) -> Option<TextSegment> {
+        self.skip_hole();
         // Include the terminator of a line that has exactly the maximum length.
         let limit = self.bytes_max + self.encoding.width();
         let window = self.pending.len().min(limit);
         let found =
             self.pending.get(self.searched..window).and_then(|left| self.encoding.end(left));
         if let Some(at) = found {
-            return Some(self.cut(self.searched + at, self.encoding.width()));
+            let (at, width) = (self.searched + at, self.encoding.width());
+            let unit = |at| self.encoding.unit(&self.pending, at);
+            return match (unit(at), unit(at + width)) {
+                (Some(CR), Some(LF)) => Some(self.cut(at, 2 * width)),
+                // A line feed may still follow.
+                (Some(CR), None) => None,
+                _ => Some(self.cut(at, width)),
+            };
         }
         if self.pending.len() >= limit {
             self.parts += 1;
@@ -143,6 +162,18 @@ impl LineFramer {
         }
         self.searched = window - window % self.encoding.width();
         None
+    }
+
+    /// Skips zero bytes before a line. They fill a file that was truncated while its writer kept its
+    /// position. The last byte is kept, so that [`Self::rest`] can report the end of the file.
+    fn skip_hole(&mut self) {
+        if self.encoding == Encoding::Utf8 && self.parts == 0 {
+            let zeros = self.pending.iter().take_while(|byte| **byte == 0).count();
+            let zeros = zeros.min(self.pending.len().saturating_sub(1));
+            self.pending.advance(zeros);
+            self.position += zeros as u64;
+            self.searched = self.searched.saturating_sub(zeros);
+        }
     }
 
     /// Flushes the unterminated last line at the end of the stream.
@@ -162,7 +193,7 @@ impl LineFramer {
         self.position += (length + end) as u64;
         self.searched = 0;
         let (mut text, is_guessed) = self.encoding.decode(&bytes);
-        if end > 0 && text.ends_with('\r') {
+        if text.ends_with('\r') {
             text.pop();
         }
         // The part with the terminator is the last one.
@@ -259,7 +290,7 @@ mod tests {
 
     #[test]
     fn lines_are_cut_however_their_bytes_come() {
-        let text = "one\r\nzażółć 😀\n\nhalf";
+        let text = "one\r\nzażółć 😀\r\r\nhalf";
         let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for (encoding, bytes) in
             [(Encoding::Utf8, text.as_bytes().to_vec()), (Encoding::Utf16(ByteOrder::Little), wide)]
@@ -317,5 +348,14 @@ mod tests {
         let texts: Vec<&str> = found.iter().map(|piece| &*piece.text).collect();
         assert_eq!(texts, ["ERROR x", "java.lang.E: y\n\tat a\nCaused by: z\n\tat b", "INFO"]);
         assert_eq!(found[1].end, 4);
+    }
+
+    #[test]
+    fn the_hole_of_a_truncated_file_is_skipped() {
+        let bytes = [&[0; 500][..], b"after\n"].concat();
+        for chunk in [7, 100, 1000] {
+            let found = pieces(&mut LineFramer::new(0, Encoding::Utf8, 100), &bytes, chunk);
+            assert_eq!(found, [("after".to_owned(), 506, 0)], "{chunk}");
+        }
     }
 }

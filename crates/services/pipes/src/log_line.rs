@@ -3,10 +3,12 @@
 //! Recognizes syslog priorities, ISO 8601 timestamps, level words such as `ERROR:`, and JSON.
 //! Fields that are not found are `None`, and the text is always kept.
 
+use std::borrow::Cow;
+
 use serde_json::Value;
 
 use crate::event::Event;
-use crate::level::Level;
+use crate::level::{Level, LevelScale};
 use crate::time;
 
 /// The fields of a log line, borrowed from the line.
@@ -41,10 +43,16 @@ impl<'a> Line<'a> {
 impl Event {
     /// Normalizes a log line. A JSON object is read by its fields.
     pub fn of_line(text: &str, now_ns: i64) -> Self {
+        Self::of_line_scaled(text, now_ns, LevelScale::Auto)
+    }
+
+    /// Like [`Self::of_line`], with the scale of numeric levels in JSON.
+    pub fn of_line_scaled(text: &str, now_ns: i64, scale: LevelScale) -> Self {
+        let text = &*without_colours(text);
         if text.starts_with('{')
             && let Ok(value @ Value::Object(_)) = serde_json::from_str(text)
         {
-            return Self::of_json(value, now_ns);
+            return Self::of_json_scaled(value, now_ns, scale);
         }
         let line = Line::read(text);
         Self {
@@ -55,6 +63,22 @@ impl Event {
             ..Self::default()
         }
     }
+}
+
+/// Removes a terminal's colour codes, such as `ESC[31m`.
+fn without_colours(text: &str) -> Cow<'_, str> {
+    if !text.contains('\x1b') {
+        return Cow::Borrowed(text);
+    }
+    let mut parts = text.split("\x1b[");
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').strip_prefix('m') {
+            Some(rest) => plain.push_str(rest),
+            None => plain.extend(["\x1b[", part]),
+        }
+    }
+    Cow::Owned(plain)
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
@@ -133,6 +157,8 @@ mod tests {
         assert_eq!(event.msg, "web sshd[33]: Failed password");
         let event = Event::of_line(r#"{"level":"WARN","msg":"slow","n":1}"#, 5);
         assert_eq!((&*event.level, &*event.msg, event.ts_ns), ("WARN", "slow", 5));
+        let event = Event::of_line("\x1b[2m2025-06-24T12:00:00Z\x1b[0m \x1b[1;31mERROR\x1b[m x", 5);
+        assert_eq!((Some(event.ts_ns), &*event.level, &*event.msg), (NOON, "error", "ERROR x"));
         assert_eq!(Event::of_line("{half", 5).msg, "{half");
     }
 }

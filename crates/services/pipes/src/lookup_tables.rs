@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::item::lossless_text;
 use crate::postgres::UNCHANGED;
 use crate::registered_schema::RegisteredSchema;
 
@@ -85,14 +86,14 @@ fn name(key: &Value) -> String {
 fn name_of(key: &[u8]) -> String {
     let is_json = key.first().is_some_and(|first| b"{\"".contains(first));
     let read = is_json.then(|| serde_json::from_slice(key).ok()).flatten();
-    read.map_or_else(|| String::from_utf8_lossy(key).into_owned(), |key: Value| name(&key))
+    read.map_or_else(|| lossless_text(key).into_owned(), |key: Value| name(&key))
 }
 
 /// Extracts the row from a Debezium envelope, or returns the plain value. Returns `None` for a
 /// delete.
 fn content(value: &[u8], old: Option<&str>) -> Option<Value> {
     let read = serde_json::from_slice(value);
-    match read.unwrap_or_else(|_| String::from_utf8_lossy(value).into_owned().into()) {
+    match read.unwrap_or_else(|_| lossless_text(value).into_owned().into()) {
         Value::Null => None,
         Value::Object(mut members)
             if members.contains_key("op") && members.contains_key("after") =>

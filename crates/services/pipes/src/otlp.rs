@@ -43,9 +43,13 @@ impl Origin {
         if !record.name.is_empty() {
             attrs.insert("event.name".to_owned(), record.name.into());
         }
-        let level = match Level::of_name(&record.level) {
-            None if record.level.is_empty() => {
-                Level::of_open_telemetry(record.number).map_or("", Level::name).to_owned()
+        // The number wins, because the text is free-form.
+        let level = match Level::of_open_telemetry(record.number) {
+            Some(level) if Level::of_name(&record.level) != Some(level) => {
+                if !record.level.is_empty() {
+                    attrs.insert("severity_text".to_owned(), record.level.into());
+                }
+                level.name().to_owned()
             }
             _ => record.level,
         };
@@ -102,6 +106,32 @@ pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
         }
     }
     Ok(events)
+}
+
+/// The Protobuf response to an export of which `rejected` records were not accepted.
+pub fn partial_success(rejected: u64, message: &str) -> Vec<u8> {
+    let content =
+        [&[1 << 3], &*varint(rejected), &length_delimited(2, message.as_bytes())].concat();
+    length_delimited(1, &content)
+}
+
+/// The Protobuf body of a failed export: a `google.rpc.Status`.
+pub fn failure_status(code: u16, message: &str) -> Vec<u8> {
+    [&[1 << 3], &*varint(code.into()), &length_delimited(2, message.as_bytes())].concat()
+}
+
+fn length_delimited(number: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[number << 3 | 2], &*varint(bytes.len() as u64), bytes].concat()
+}
+
+fn varint(mut number: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while number >= 0x80 {
+        bytes.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number.to_le_bytes()[0]);
+    bytes
 }
 
 /// All values of the length-delimited field `number` in `message`.
@@ -173,7 +203,11 @@ fn value(message: &[u8], depth: usize) -> Result<Value, Malformed> {
             (1, _) => text(raw.bytes()?).into(),
             (2, _) => raw.bool()?.into(),
             (3, Raw::Number(number)) => number.cast_signed().into(),
-            (4, _) => f64::from_bits(fixed(raw)?).into(),
+            (4, _) => match f64::from_bits(fixed(raw)?) {
+                number if number.is_finite() => number.into(),
+                // JSON has no number for these. The names are those of OTLP's JSON encoding.
+                number => number.to_string().replace("inf", "Infinity").into(),
+            },
             (5, _) => {
                 let items = of(raw.bytes()?, 1)?.into_iter();
                 items.map(|(_, item)| value(item, depth + 1)).collect::<Result<Value, _>>()?
@@ -315,5 +349,18 @@ mod tests {
         }
         assert!(value(&deep, 0).is_ok());
         assert!(value(&deep, DEPTH_MAX - 10).is_err());
+    }
+
+    #[test]
+    fn the_severity_number_wins_over_its_text() {
+        let record = Record { number: 17, level: "debug".to_owned(), ..Record::default() };
+        let event = Origin::default().event(record, 0);
+        assert_eq!((&*event.level, &event.attrs["severity_text"]), ("error", &json!("debug")));
+    }
+
+    #[test]
+    fn responses_are_protobuf_messages() {
+        assert_eq!(partial_success(300, "no"), b"\x0a\x07\x08\xac\x02\x12\x02no");
+        assert_eq!(failure_status(3, "no"), b"\x08\x03\x12\x02no");
     }
 }

@@ -27,6 +27,13 @@ pub const EPOCH_US: i64 = 946_684_800_000_000;
 /// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
 pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
 
+/// Debezium's headers on the delete and the insert that a key change becomes.
+pub(crate) const NEW_KEY: &str = "__debezium.newkey";
+pub(crate) const OLD_KEY: &str = "__debezium.oldkey";
+
+/// The maximum length of a topic name.
+const TOPIC_CHARS_MAX: usize = 249;
+
 /// Quotes a name for SQL. Dots separate the schema from the name.
 pub fn quoted(name: &str) -> String {
     name.split('.').map(identifier).collect::<Vec<_>>().join(".")
@@ -76,9 +83,14 @@ pub enum DecodedMessage {
     End(u64),
     /// The records for one insert, update, delete or truncate.
     Change(Vec<Item>),
-    /// The relation with this OID has `REPLICA IDENTITY FULL` or no replica identity, so the message does
-    /// not identify its primary key. The caller supplies it with [`PgOutputDecoder::set_keys`].
-    WithoutKey(u32),
+    /// The description of a table. The caller resolves its [`PgOutputDecoder::custom_types`].
+    Relation {
+        /// The table's OID.
+        oid: u32,
+        /// False for `REPLICA IDENTITY FULL` or no replica identity. The message then does not identify
+        /// the primary key, and the caller supplies it with [`PgOutputDecoder::set_keys`].
+        has_key: bool,
+    },
     /// A message that needs no action.
     Nothing,
 }
@@ -164,6 +176,13 @@ impl PgOutputDecoder {
         }
     }
 
+    /// The column types of a relation that may be domains, for the caller to replace by their base
+    /// types.
+    pub fn custom_types(&mut self, relation: u32) -> Vec<&mut Type> {
+        let columns = self.tables.get_mut(&relation).into_iter().flat_map(|it| &mut it.columns);
+        columns.map(|column| &mut column.of).filter(|of| !of.is_built_in()).collect()
+    }
+
     /// Decodes the message at the LSN `place`. Returns `None` if it is malformed.
     pub fn take(&mut self, message: &[u8], place: u64, now_ms: i64) -> Option<DecodedMessage> {
         self.place = place;
@@ -194,7 +213,7 @@ impl PgOutputDecoder {
                 let columns: Vec<Column> = columns.collect::<Option<_>>()?;
                 let has_key = !is_whole && columns.iter().any(|column| column.is_key);
                 self.tables.insert(id, Table { schema, name, columns });
-                if has_key { DecodedMessage::Nothing } else { DecodedMessage::WithoutKey(id) }
+                DecodedMessage::Relation { oid: id, has_key }
             }
             kind @ (b'I' | b'U' | b'D') => {
                 let table = self.tables.get(&reader.int()?)?;
@@ -219,8 +238,11 @@ impl PgOutputDecoder {
                     (b'D', Some(old), _) => change.deletion(&old).into(),
                     (b'U', Some(old), Some(new)) if change.key(&old) != change.key(&new) => {
                         // A key change becomes a delete and an insert.
-                        let deletion = change.deletion(&old);
-                        deletion.into_iter().chain([change.item("c", None, Some(&new))]).collect()
+                        let [mut delete, tombstone] = change.deletion(&old);
+                        let mut insert = change.item("c", None, Some(&new));
+                        delete.headers.push((NEW_KEY.into(), insert.key.clone()));
+                        insert.headers.push((OLD_KEY.into(), delete.key.clone()));
+                        vec![delete, tombstone, insert]
                     }
                     (b'U', old, Some(new)) => {
                         vec![change.item("u", old.as_ref().filter(|_| is_whole), Some(&new))]
@@ -331,13 +353,21 @@ impl Change<'_> {
         );
         out.extend(end.as_bytes());
         Item {
-            topic: format!("{name}.{}.{}", self.table.schema, self.table.name),
+            topic: topic_name([name, &self.table.schema, &self.table.name]),
             key: after.or(before).and_then(|row| self.key(row)),
             value: Payload::Bytes(out.into()),
             timestamp_ms: now_ms,
             ..Item::default()
         }
     }
+}
+
+/// Joins the parts of a topic name. As in Debezium, `_` replaces each character that is not allowed.
+fn topic_name(parts: [&str; 3]) -> String {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    let mut name = parts.join(".").replace(|letter| !is_allowed(letter), "_");
+    name.truncate(TOPIC_CHARS_MAX);
+    name
 }
 
 fn text(out: &mut Vec<u8>, text: &str) {
@@ -383,7 +413,9 @@ mod tests {
         let mut changes = PgOutputDecoder::new("db", "shop");
         let begin = [&b"B"[..], &[0, 0, 0, 0, 0, 0, 0, 9], &[0; 8], &[0, 0, 0, 5]].concat();
         assert_eq!(changes.take(&begin, 8, 1), Some(DecodedMessage::Begin(9)));
-        assert_eq!(changes.take(&relation(), 8, 1), Some(DecodedMessage::Nothing));
+        let described = DecodedMessage::Relation { oid: 7, has_key: true };
+        assert_eq!(changes.take(&relation(), 8, 1), Some(described));
+        assert_eq!(topic_name(["db", "public", "Order Linés"]), "db.public.Order_Lin_s");
         let Some(DecodedMessage::Change(items)) = changes.take(&change("I", "4", Some("hi")), 8, 1)
         else {
             panic!("a change")

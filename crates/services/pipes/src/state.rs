@@ -2,13 +2,13 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `pipe/NAME` | the pipe's `settings`, `paused` |
+//! | `pipe/NAME` | the pipe's `settings`, `paused`, and `stopped` if it is true |
 //! | `classes` | the `settings` of the event classes |
 //! | `status/NAME/NODE` | the pipe's status on a node: `state`, `reason`, `since`, `restarts`, `at`, `counts` |
 //!
 //! A tombstone deletes an entry. Unknown records leave the state unchanged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,8 @@ pub type Record = (Vec<u8>, Option<Vec<u8>>);
 pub struct State {
     /// Pipes by name.
     pub pipes: BTreeMap<String, PipeDefinition>,
+    /// The paused pipes that the Connect API reports as `STOPPED`.
+    pub stopped: BTreeSet<String>,
     /// The event classes.
     pub classes: Classes,
     /// The reported statuses, by pipe name and node.
@@ -92,6 +94,8 @@ pub enum Change {
     },
     /// Pauses the named pipe.
     Pause(String),
+    /// Pauses the named pipe, and marks it as stopped for the Connect API.
+    Stop(String),
     /// Resumes the named pipe from its last position.
     Resume(String),
     /// Deletes the named pipe.
@@ -150,6 +154,8 @@ impl Status {
 struct PipeRecord {
     settings: BTreeMap<String, String>,
     paused: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stopped: bool,
 }
 
 /// The value of the `classes` record.
@@ -172,8 +178,8 @@ fn status_key(pipe: &str, node: &str) -> Vec<u8> {
 }
 
 impl PipeDefinition {
-    fn record(&self, name: &str) -> Record {
-        let value = PipeRecord { settings: self.settings.clone(), paused: self.is_paused };
+    fn record(&self, name: &str, stopped: bool) -> Record {
+        let value = PipeRecord { settings: self.settings.clone(), paused: self.is_paused, stopped };
         (format!("pipe/{name}").into_bytes(), encode(&value))
     }
 }
@@ -185,12 +191,15 @@ impl State {
         let (kind, name) = key.split_once('/').unwrap_or((key, ""));
         match (kind, value) {
             ("pipe", Some(value)) => {
-                let PipeRecord { settings, paused } = decode(key, value)?;
+                let PipeRecord { settings, paused, stopped } = decode(key, value)?;
+                self.stopped.remove(name);
+                self.stopped.extend(stopped.then(|| name.to_owned()));
                 let declared = PipeDefinition { settings, is_paused: paused };
                 self.pipes.insert(name.to_owned(), declared);
             }
             ("pipe", None) => {
                 self.pipes.remove(name);
+                self.stopped.remove(name);
             }
             ("classes", Some(value)) => {
                 self.classes = Classes::parse(&decode::<ClassesRecord>(key, value)?.settings)?;
@@ -222,10 +231,11 @@ impl State {
                 ChangeError::NotFound { name: name.clone(), similar: near.map(str::to_owned) }
             })
         };
-        let paused = |name: &String, is_paused: bool| {
+        let paused = |name: &String, is_paused: bool, is_stopped: bool| {
             let pipe = declared(name)?;
             let changed = PipeDefinition { is_paused, ..pipe.clone() };
-            Ok(if pipe.is_paused == is_paused { Vec::new() } else { vec![changed.record(name)] })
+            let is_same = pipe.is_paused == is_paused && self.stopped.contains(name) == is_stopped;
+            Ok(if is_same { Vec::new() } else { vec![changed.record(name, is_stopped)] })
         };
         match change {
             Change::Declare { name, settings, is_replaced } => {
@@ -240,10 +250,14 @@ impl State {
                     return Err(ChangeError::AlreadyExists(name.clone()));
                 }
                 let is_paused = there.is_some_and(|pipe| pipe.is_paused);
-                Ok(vec![PipeDefinition { settings: settings.clone(), is_paused }.record(name)])
+                Ok(vec![
+                    PipeDefinition { settings: settings.clone(), is_paused }
+                        .record(name, self.stopped.contains(name)),
+                ])
             }
-            Change::Pause(name) => paused(name, true),
-            Change::Resume(name) => paused(name, false),
+            Change::Pause(name) => paused(name, true, false),
+            Change::Stop(name) => paused(name, true, true),
+            Change::Resume(name) => paused(name, false, false),
             Change::Delete(name) => {
                 declared(name)?;
                 let statuses = self.statuses.keys().filter(|(pipe, _)| pipe == name);
@@ -308,6 +322,8 @@ mod tests {
         assert_eq!(change(&mut state, &Change::Pause("a".to_owned())), Ok(1));
         assert_eq!(change(&mut state, &declare("a", "source=web to=x", true)), Ok(1));
         assert!(state.pipes["a"].is_paused, "it stays so");
+        assert_eq!(change(&mut state, &Change::Stop("a".to_owned())), Ok(1));
+        assert!(state.stopped.contains("a") && state.pipes["a"].is_paused);
         assert_eq!(change(&mut state, &Change::Resume("a".to_owned())), Ok(1));
         let counts = [("debug".to_owned(), Counts { written: 5, shed: 7, ..Counts::default() })];
         let status = Status {
@@ -322,7 +338,7 @@ mod tests {
         let stored = r#"{"state":"failed","reason":"no room","since":5,"restarts":2,"at":["127.0.0.1:1"],"counts":{"debug":{"written":5,"filtered":0,"sampled":0,"shed":7,"errors":0}}}"#;
         assert_eq!(value.as_deref(), Some(stored.as_bytes()));
         let stored = br#"{"settings":{"source":"web","to":"x"},"paused":false}"#;
-        assert_eq!(state.pipes["a"].record("a").1.as_deref(), Some(&stored[..]));
+        assert_eq!(state.pipes["a"].record("a", false).1.as_deref(), Some(&stored[..]));
         state.apply(Some(&key), value.as_deref()).expect("a status");
         assert_eq!(state.statuses[&("a".to_owned(), "1".to_owned())], status);
         assert_eq!(change(&mut state, &Change::Delete("a".to_owned())), Ok(2), "with its status");

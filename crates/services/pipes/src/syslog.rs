@@ -14,7 +14,7 @@ use crate::level::SEVERITIES;
 use crate::log_line::program;
 use crate::time;
 
-/// The maximum message size. Larger messages would not fit into a record by default.
+/// The maximum message size. A larger message is split, so that its parts fit into records.
 pub const MESSAGE_BYTES_MAX: usize = 512 * 1024;
 
 /// Syslog facility names, indexed by number.
@@ -26,7 +26,10 @@ const FACILITIES: [&str; 24] = [
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// The error for a frame that announces more than [`MESSAGE_BYTES_MAX`] bytes.
+/// A frame that announces more bytes than this is not a syslog message.
+const FRAME_BYTES_MAX: usize = 64 << 20;
+
+/// The error for a frame that announces more than 64 MiB.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a syslog frame announces {0} bytes, which exceeds the limit")]
 pub struct TooLong(pub String);
@@ -35,6 +38,8 @@ pub struct TooLong(pub String);
 #[derive(Debug, Default)]
 pub struct SyslogFramer {
     pending: BytesMut,
+    /// The bytes that remain of an octet-counted frame.
+    remaining: usize,
 }
 
 impl SyslogFramer {
@@ -45,6 +50,9 @@ impl SyslogFramer {
 
     /// The next complete message, if any.
     pub fn next_message(&mut self) -> Result<Option<Bytes>, TooLong> {
+        if self.remaining > 0 {
+            return Ok(self.next_part());
+        }
         // Skip terminators left over from the previous message.
         while self.pending.first().is_some_and(|byte| matches!(byte, b'\n' | b'\r' | 0)) {
             self.pending.advance(1);
@@ -57,13 +65,14 @@ impl SyslogFramer {
                 Some(b' ') => {
                     let text =
                         String::from_utf8_lossy(self.pending.get(..digits).unwrap_or_default());
-                    let length = text.parse::<usize>().ok().filter(|it| *it <= MESSAGE_BYTES_MAX);
+                    let length = text.parse::<usize>().ok().filter(|it| *it <= FRAME_BYTES_MAX);
                     let length = length.ok_or_else(|| TooLong(text.into_owned()))?;
-                    if self.pending.len() < digits + 1 + length {
+                    if self.pending.len() < digits + 1 + length.min(MESSAGE_BYTES_MAX) {
                         return Ok(None);
                     }
                     self.pending.advance(digits + 1);
-                    return Ok(Some(self.pending.split_to(length).freeze()));
+                    self.remaining = length;
+                    return Ok(self.next_part());
                 }
                 // Not a length prefix, but a message that starts with a number.
                 _ => {}
@@ -80,6 +89,15 @@ impl SyslogFramer {
             }
             None => Ok(None),
         }
+    }
+
+    /// The next part of an octet-counted frame, once it has arrived.
+    fn next_part(&mut self) -> Option<Bytes> {
+        let length = self.remaining.min(MESSAGE_BYTES_MAX);
+        (self.pending.len() >= length).then(|| {
+            self.remaining -= length;
+            self.pending.split_to(length).freeze()
+        })
     }
 
     /// Flushes the unterminated last message at the end of the stream.
@@ -164,13 +182,22 @@ fn structured_data<'a>(text: &'a str, attrs: &mut Map<String, Value>) -> Option<
                     (_, letter) => value.push(letter),
                 }
             };
-            parameters.insert(name.to_owned(), value.into());
+            insert_repeated(&mut parameters, name, value.into());
             inner = after.get(end..)?;
         }
         rest = inner.strip_prefix(']')?;
-        attrs.insert(id.to_owned(), parameters.into());
+        insert_repeated(attrs, id, parameters.into());
     }
     Some(rest)
+}
+
+/// Inserts a value. The values of a repeated name become an array.
+fn insert_repeated(fields: &mut Map<String, Value>, name: &str, value: Value) {
+    match fields.get_mut(name) {
+        None => drop(fields.insert(name.to_owned(), value)),
+        Some(Value::Array(values)) => values.push(value),
+        Some(first) => *first = vec![first.take(), value].into(),
+    }
 }
 
 /// Parses `Dec 24 12:00:00 HOST APP[PID]: MESSAGE`. Any part may be missing.
@@ -290,5 +317,20 @@ mod tests {
         let long = frames.next_message().expect("cut").expect("a part");
         assert_eq!(long.len(), MESSAGE_BYTES_MAX);
         assert_eq!(frames.next_message(), Ok(None));
+    }
+
+    #[test]
+    fn a_long_counted_frame_is_split_and_the_stream_continues() {
+        let length = MESSAGE_BYTES_MAX + 5;
+        let mut frames = SyslogFramer::default();
+        frames.push(format!("{length} {}4 <1>a", "\n".repeat(length)).as_bytes());
+        let parts = std::iter::from_fn(|| frames.next_message().expect("valid"));
+        assert_eq!(parts.map(|part| part.len()).collect::<Vec<_>>(), [MESSAGE_BYTES_MAX, 5, 4]);
+    }
+
+    #[test]
+    fn repeated_parameters_are_all_kept() {
+        let event = read(r#"<11>1 - - - - - [origin ip="a" ip="b" ip="c"] down"#);
+        assert_eq!(event["attrs"]["origin"], json!({ "ip": ["a", "b", "c"] }));
     }
 }

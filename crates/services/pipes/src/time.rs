@@ -90,28 +90,30 @@ fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
     Some((seconds, fraction, rest))
 }
 
-/// Parses a leading `Z`, `+02:00` or `+0200` into an offset in seconds. The default is UTC.
+/// Parses a leading `Z`, `+02:00`, `+0200` or `+02` into an offset in seconds. An offset with minutes
+/// may follow a space. The default is UTC.
 fn zone(text: &str) -> (i64, &str) {
     if let Some(rest) = text.strip_prefix(['Z', 'z']) {
         return (0, rest);
     }
-    let bytes = text.as_bytes();
-    let sign = match bytes.first() {
-        Some(b'+') => 1,
-        Some(b'-') => -1,
-        _ => return (0, text),
+    let offset = || {
+        let signed = text.strip_prefix(' ').unwrap_or(text);
+        let sign = if signed.starts_with('-') { -1 } else { 1 };
+        let (hours, rest) = two_digits(signed.strip_prefix(['+', '-'])?)?;
+        let (minutes, rest) = match two_digits(rest.strip_prefix(':').unwrap_or(rest)) {
+            Some(minutes) => minutes,
+            None if signed.len() == text.len() => (0, rest),
+            None => return None,
+        };
+        let is_offset = hours <= 14 && minutes <= 59 && !rest.starts_with(char::is_alphanumeric);
+        is_offset.then_some((sign * (hours * 3600 + minutes * 60), rest))
     };
-    let minutes = if bytes.get(3) == Some(&b':') { 4 } else { 3 };
-    let pair = |at: usize| {
-        let digits = text.get(at..at + 2)?;
-        digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse::<i64>().ok())?
-    };
-    match (pair(1), pair(minutes)) {
-        (Some(hours), Some(more)) => {
-            (sign * (hours * 3600 + more * 60), text.get(minutes + 2..).unwrap_or_default())
-        }
-        _ => (0, text),
-    }
+    offset().unwrap_or((0, text))
+}
+
+fn two_digits(text: &str) -> Option<(i64, &str)> {
+    let (digits, rest) = text.split_at_checked(2)?;
+    digits.bytes().all(|digit| digit.is_ascii_digit()).then_some((digits.parse().ok()?, rest))
 }
 
 /// Converts seconds, milliseconds, microseconds or nanoseconds since the epoch. The magnitude
@@ -152,6 +154,8 @@ mod tests {
             ("2025-06-24T12:00:00Z", NOON),
             ("2025-06-24 14:00:00+02:00", NOON),
             ("2025-06-24T07:00:00.5-0500", NOON + SECOND_NS / 2),
+            ("2025-06-24 14:00:00 +0200", NOON),
+            ("2025-06-24 14:00:00+02", NOON),
             ("2025-06-24 12:00:00,007", NOON + 7_000_000),
             ("2025-06-24T12:00:00.123456789123Z", NOON + 123_456_789),
             ("1750766400", NOON),
@@ -168,6 +172,7 @@ mod tests {
             assert_eq!(of_text(wrong), None, "{wrong}");
         }
         assert_eq!(leading("2025-06-24 12:00:00+0é"), Some((NOON, "+0é")));
+        assert_eq!(leading("2025-06-24 12:00:00 -12 degrees"), Some((NOON, " -12 degrees")));
     }
 
     #[test]

@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 
 use crate::did_you_mean::did_you_mean;
@@ -41,7 +41,7 @@ enum Action {
     Rename { from: JsonPath, to: JsonPath },
     Project(Vec<JsonPath>),
     Remove(Vec<JsonPath>),
-    Mask { path: JsonPath, keep: usize, pattern: Option<Regex> },
+    Mask { path: JsonPath, keep: usize, pattern: Option<Regex>, in_text: Option<Regex> },
     Key(JsonPath),
     Enrich { topic: String, key: JsonPath, place: JsonPath, is_needed: bool },
     Route { topic: String, when: Option<Condition> },
@@ -186,23 +186,29 @@ impl Transform {
                     path.take(value);
                 }
             }
-            Action::Mask { path, keep, pattern } => {
-                if let Some(value) = path.get_mut(item.json()?)
-                    && !value.is_null()
-                {
-                    let text = match &*value {
-                        Value::String(text) => text.clone(),
-                        other => other.to_string(),
-                    };
-                    *value = match pattern {
-                        None => masked(&text, *keep),
-                        Some(pattern) => pattern
-                            .replace_all(&text, |found: &regex::Captures<'_>| {
-                                found.get(0).map_or(String::new(), |it| masked(it.as_str(), *keep))
-                            })
-                            .into_owned(),
+            Action::Mask { path, keep, pattern, in_text } => {
+                let mask = |text: &str| match pattern {
+                    None => masked(text, *keep),
+                    Some(pattern) => {
+                        let mask_match = |found: &Captures<'_>| masked(&found[0], *keep);
+                        pattern.replace_all(text, mask_match).into_owned()
                     }
-                    .into();
+                };
+                let event = item.json()?;
+                match path.get_mut(event) {
+                    Some(Value::Null) => {}
+                    Some(Value::String(text)) => *text = mask(text),
+                    Some(other) => *other = mask(&other.to_string()).into(),
+                    // A line that is not valid JSON is kept whole as the event's message.
+                    None => {
+                        if let (Some(field), Some(Value::String(text))) =
+                            (in_text, event.get_mut("msg"))
+                        {
+                            let mask_value =
+                                |it: &Captures<'_>| format!("{}{}", &it[1], mask(&it[2]));
+                            *text = field.replace_all(text, mask_value).into_owned();
+                        }
+                    }
                 }
             }
             Action::Key(path) => {
@@ -287,7 +293,10 @@ fn mask(text: &str, wrong: &str) -> Result<Action, String> {
             Some(Regex::new(text).map_err(wrong)?)
         }
     };
-    Ok(Action::Mask { path, keep, pattern })
+    // Finds the field in malformed JSON. The value extends to the next quote.
+    let name = regex::escape(place.rsplit('.').next().unwrap_or_default());
+    let in_text = format!(r#"("{name}"\s*:\s*"?)((?:[^"\\]|\\.)*)"#);
+    Ok(Action::Mask { path, keep, pattern, in_text: Regex::new(&in_text).ok() })
 }
 
 fn masked(text: &str, keep: usize) -> String {

@@ -1,26 +1,52 @@
 //! Generates the SQL that upserts records into a PostgreSQL table.
 //!
 //! A value is a JSON object whose fields are columns, or a Debezium envelope around one. A
-//! tombstone deletes the row. All changes of a key within a batch are folded into one, because a
-//! statement may affect a row only once. PostgreSQL converts the JSON values to the column types.
+//! tombstone deletes the row. Consecutive changes of a key are folded into one, because a statement
+//! may affect a row only once. PostgreSQL converts the JSON values to the column types.
+
+mod envelope;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use crate::item::{Item, Payload};
-use crate::postgres::{Type, UNCHANGED, identifier, literal, quoted};
+use self::envelope::{Fields, Operation, is_unchanged};
+use crate::item::Item;
+use crate::postgres::{NEW_KEY, OLD_KEY, Type, identifier, literal, quoted};
 
 /// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TargetTable {
     /// The table name, optionally with its schema.
     pub name: String,
-    /// The column names and types.
-    pub columns: Vec<(String, Type)>,
+    /// The table's columns.
+    pub columns: Vec<TargetColumn>,
     /// The primary key columns.
     pub keys: Vec<String>,
+    /// Whether a `TRUNCATE` event deletes all rows. Otherwise it is an invalid item.
+    pub applies_truncate: bool,
+}
+
+/// A column of a [`TargetTable`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TargetColumn {
+    /// The column name.
+    pub name: String,
+    /// The data type, or the base type of a domain.
+    pub of: Type,
+    /// Which statements may set the column.
+    pub writable: Writable,
+}
+
+/// Which statements may set a column.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Writable {
+    /// An ordinary column.
+    Always,
+    /// `GENERATED ALWAYS AS IDENTITY`.
+    OnInsert,
+    /// A generated column, which the target computes itself.
+    Never,
 }
 
 /// The reason why a batch cannot be converted to SQL.
@@ -32,229 +58,220 @@ pub enum UpsertError {
     Table(String),
 }
 
-/// The net change of one key within a batch.
+/// The net change of one key.
 #[derive(Default)]
 struct NetChange {
     is_deleted: bool,
-    row: Option<Map<String, Value>>,
+    row: Option<Fields>,
+    /// Whether an unchanged TOAST value was left out of the row.
+    is_partial: bool,
 }
+
+/// Net changes by the JSON text of their key.
+type Changes = BTreeMap<String, NetChange>;
 
 impl TargetTable {
     /// The SQL statements that apply `items` to the table.
     pub fn sql(&self, items: &[Item]) -> Result<Vec<String>, UpsertError> {
-        let mut changes: BTreeMap<String, NetChange> = BTreeMap::new();
-        for (place, item) in items.iter().enumerate() {
-            let wrong = |reason: String| UpsertError::Item(place, reason);
-            let (key, row) = self.read(item).map_err(wrong)?;
-            if let Some(name) =
-                row.iter().flat_map(Map::keys).find(|name| self.kind(name).is_none())
-            {
-                return Err(UpsertError::Table(format!(
-                    "table {} has no column {name}: add it, or drop the field with the transform `remove .{name}`",
-                    self.name
-                )));
+        let (mut statements, mut changes) = (Vec::new(), Changes::new());
+        for (index, item) in items.iter().enumerate() {
+            let invalid = |reason: String| UpsertError::Item(index, reason);
+            let (fields, is_delete) = match envelope::operation(item).map_err(invalid)? {
+                Operation::Upsert(row) => (row, false),
+                Operation::Delete(_) if self.keys.is_empty() => {
+                    let reason = "has no primary key, so a row cannot be deleted";
+                    return Err(invalid(format!("{} {reason}", self.name)));
+                }
+                Operation::Delete(before) => (before, true),
+                Operation::Truncate if self.applies_truncate => {
+                    changes.clear();
+                    // `TRUNCATE` itself would fail on a table that a foreign key refers to.
+                    statements.push(format!("DELETE FROM {}", quoted(&self.name)));
+                    continue;
+                }
+                Operation::Truncate => {
+                    let reason = "the source table was truncated: that is applied only with \
+                                  sink.truncate=true and a topic of one partition";
+                    return Err(invalid(reason.to_owned()));
+                }
+            };
+            let key = self.key(item.key.as_deref(), &fields, is_delete).map_err(invalid)?;
+            if let Some(statement) = self.key_change(item, &key) {
+                self.flush(std::mem::take(&mut changes), &mut statements);
+                statements.push(statement);
             }
             // Without a primary key, every row is inserted.
             let id = match self.keys.is_empty() {
-                true => format!("{place:010}"),
+                true => format!("{index:010}"),
                 false => Value::from(key.clone()).to_string(),
             };
             let change = changes.entry(id).or_default();
-            match row {
-                Some(row) => change.row.get_or_insert(key).extend(row),
-                None => *change = NetChange { is_deleted: true, row: None },
+            if is_delete {
+                *change = NetChange { is_deleted: true, ..NetChange::default() };
+                continue;
+            }
+            let row = change.row.get_or_insert(key);
+            for (name, value) in fields {
+                if self.column(&name).is_none() {
+                    return Err(UpsertError::Table(format!(
+                        "table {} has no column {name}: add it, or drop the field with the \
+                         transform `remove .{name}`",
+                        self.name
+                    )));
+                } else if is_unchanged(&value) {
+                    change.is_partial = true;
+                } else {
+                    let value = self.cell(&name, value);
+                    row.insert(name, value);
+                }
             }
         }
-        Ok(self.statements(changes))
+        self.flush(changes, &mut statements);
+        Ok(statements)
     }
 
-    fn kind(&self, name: &str) -> Option<Type> {
-        self.columns.iter().find(|(known, _)| known == name).map(|(_, kind)| *kind)
+    fn column(&self, name: &str) -> Option<&TargetColumn> {
+        self.columns.iter().find(|column| column.name == name)
     }
 
-    /// Extracts the key columns, and the row unless the item is a delete.
-    #[allow(clippy::type_complexity, reason = "both are objects")]
-    fn read(
-        &self,
-        item: &Item,
-    ) -> Result<(Map<String, Value>, Option<Map<String, Value>>), String> {
-        let value = match &item.value {
-            Payload::Nothing => Value::Null,
-            Payload::Json(value) => value.clone(),
-            Payload::Bytes(bytes) => serde_json::from_slice(bytes)
-                .map_err(|error| format!("the value is not valid JSON: {error}"))?,
-        };
-        let (row, before) = match value {
-            Value::Null => (None, Map::new()),
-            Value::Object(mut members)
-                if members.contains_key("op") && members.contains_key("after") =>
-            {
-                let object = |value: Option<Value>| match value {
-                    Some(Value::Object(members)) => Some(members),
-                    _ => None,
-                };
-                if members["op"] == "t" {
-                    return Err(
-                        "the source table was truncated, which is not applied to the target"
-                            .to_owned(),
-                    );
-                }
-                let before = object(members.shift_remove("before")).unwrap_or_default();
-                (object(members.shift_remove("after")), before)
-            }
-            Value::Object(members) => (Some(members), Map::new()),
-            _ => return Err("the value is not a JSON object".to_owned()),
-        };
-        let told = item.key.as_deref().map(|key| {
-            let text = || String::from_utf8_lossy(key).into_owned().into();
-            serde_json::from_slice::<Value>(key).unwrap_or_else(|_| text())
-        });
-        let mut key = Map::new();
-        for name in &self.keys {
-            let alone = told.as_ref().filter(|told| self.keys.len() == 1 && !told.is_object());
-            let of_row = row.as_ref().and_then(|row| row.get(name));
-            let of_key = told.as_ref().and_then(|told| told.get(name)).or(alone);
-            let found = of_row.or(of_key).or_else(|| before.get(name)).filter(|it| !it.is_null());
-            let reason = || {
+    fn writable(&self, name: &str) -> Writable {
+        self.column(name).map_or(Writable::Never, |column| column.writable)
+    }
+
+    /// The primary key columns, from the row or the record key. For a delete, the record key wins.
+    fn key(&self, key: Option<&[u8]>, row: &Fields, is_delete: bool) -> Result<Fields, String> {
+        let key = key.and_then(envelope::key);
+        let column = |name: &String| {
+            let alone = key.as_ref().filter(|key| self.keys.len() == 1 && !key.is_object());
+            let of_key = key.as_ref().and_then(|key| key.get(name)).or(alone);
+            let found = if is_delete { of_key.or(row.get(name)) } else { row.get(name).or(of_key) };
+            let found = found.filter(|value| !value.is_null()).ok_or_else(|| {
                 format!(
                     "the record has no field {name}, which is in the primary key of {}",
                     self.name
                 )
-            };
-            key.insert(name.clone(), self.cell(name, found.ok_or_else(reason)?.clone()));
-        }
-        if row.is_none() && self.keys.is_empty() {
-            return Err(format!("{} has no primary key, so a row cannot be deleted", self.name));
-        }
-        let row = row.map(|row| {
-            let there = row.into_iter().filter(|(_, value)| *value != UNCHANGED);
-            there.map(|(name, value)| (name.clone(), self.cell(&name, value))).collect()
-        });
-        Ok((key, row))
+            })?;
+            Ok((name.clone(), self.cell(name, found.clone())))
+        };
+        self.keys.iter().map(column).collect()
     }
 
     /// Converts a value from Debezium's encoding, which has numbers for dates and strings for JSON
     /// and bytes.
     fn cell(&self, name: &str, value: Value) -> Value {
-        self.kind(name).and_then(|kind| kind.cell(&value)).unwrap_or(value)
+        self.column(name).and_then(|column| column.of.cell(&value)).unwrap_or(value)
     }
 
-    fn statements(&self, changes: BTreeMap<String, NetChange>) -> Vec<String> {
+    /// The statement that gives a row its new key, if the item is part of a key change.
+    ///
+    /// Deleting and inserting the row would lose its unchanged TOAST values. The two events can be in
+    /// different partitions, so whichever arrives first moves the row.
+    fn key_change(&self, item: &Item, key: &Fields) -> Option<String> {
+        let other =
+            |name: &str| self.key(Some(item.header(name.as_bytes())?), &Fields::new(), true).ok();
+        let (old, new) = match other(NEW_KEY) {
+            Some(new) => (key.clone(), new),
+            None => (other(OLD_KEY)?, key.clone()),
+        };
+        if old == new || self.keys.iter().any(|name| self.writable(name) != Writable::Always) {
+            return None;
+        }
         let table = quoted(&self.name);
-        let names = |names: &[String]| {
-            names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ")
-        };
-        let rows = |rows: Vec<Value>| {
-            format!(
-                "json_populate_recordset(NULL::{table}, {})",
-                literal(&Value::from(rows).to_string())
-            )
-        };
-        let mut statements = Vec::new();
+        Some(format!(
+            "UPDATE {table} AS t SET {} FROM {} AS o, {} AS n WHERE {} \
+             AND NOT EXISTS (SELECT FROM {table} AS t WHERE {})",
+            assignments(self.keys.iter(), "n"),
+            self.rows(vec![old.into()]),
+            self.rows(vec![new.into()]),
+            self.same_key("o"),
+            self.same_key("n"),
+        ))
+    }
+
+    /// A `FROM` item with these rows.
+    fn rows(&self, rows: Vec<Value>) -> String {
+        let json = literal(&Value::from(rows).to_string());
+        format!("json_populate_recordset(NULL::{}, {json})", quoted(&self.name))
+    }
+
+    /// The condition that the rows `t` and `other` have the same primary key.
+    fn same_key(&self, other: &str) -> String {
+        let equal = |key: &String| format!("t.{0} = {other}.{0}", identifier(key));
+        self.keys.iter().map(equal).collect::<Vec<_>>().join(" AND ")
+    }
+
+    /// Appends the statements for `changes`: first the deletes, then the upserts.
+    fn flush(&self, changes: Changes, statements: &mut Vec<String>) {
         let gone = changes.iter().filter(|(_, change)| change.is_deleted);
-        let gone: Vec<Value> = gone.filter_map(|(key, _)| serde_json::from_str(key).ok()).collect();
+        let gone: Vec<Value> = gone.filter_map(|(key, _)| key.parse().ok()).collect();
         if !gone.is_empty() {
-            let is_same = self.keys.iter().map(|key| format!("t.{0} = gone.{0}", identifier(key)));
-            let is_same = is_same.collect::<Vec<_>>().join(" AND ");
-            let gone = rows(gone);
+            let (table, gone, is_same) =
+                (quoted(&self.name), self.rows(gone), self.same_key("gone"));
             statements
                 .push(format!("DELETE FROM {table} AS t USING {gone} AS gone WHERE {is_same}"));
         }
         // Group rows by their set of columns, so that absent columns are left unchanged.
-        let mut alike: BTreeMap<Vec<String>, Vec<Value>> = BTreeMap::new();
-        for row in changes.into_values().filter_map(|change| change.row) {
-            let mut names: Vec<String> = row.keys().cloned().collect();
+        let mut groups: BTreeMap<(Vec<String>, bool), Vec<Value>> = BTreeMap::new();
+        for NetChange { row, is_partial, .. } in changes.into_values() {
+            let Some(row) = row else { continue };
+            let names = row.keys().filter(|name| self.writable(name) != Writable::Never);
+            let mut names: Vec<String> = names.cloned().collect();
             names.sort_unstable();
-            alike.entry(names).or_default().push(row.into());
+            groups.entry((names, is_partial)).or_default().push(row.into());
         }
-        for (columns, found) in alike {
-            let list = names(&columns);
-            let mut sql = match columns.is_empty() {
-                true => format!("INSERT INTO {table} SELECT r.* FROM {} AS r", rows(found)),
-                false => format!("INSERT INTO {table} ({list}) SELECT {list} FROM {}", rows(found)),
-            };
-            if !self.keys.is_empty() {
-                let others = columns.iter().filter(|name| !self.keys.contains(name));
-                let sets = others.map(|name| format!("{0} = excluded.{0}", identifier(name)));
-                let sets = sets.collect::<Vec<_>>().join(", ");
-                let keys = names(&self.keys);
-                // Writing to a `String` cannot fail.
-                let _ = match &*sets {
-                    "" => write!(sql, " ON CONFLICT ({keys}) DO NOTHING"),
-                    sets => write!(sql, " ON CONFLICT ({keys}) DO UPDATE SET {sets}"),
-                };
-            }
-            statements.push(sql);
+        for ((columns, is_partial), rows) in groups {
+            self.upsert(&columns, is_partial, &self.rows(rows), statements);
         }
-        statements
     }
+
+    fn upsert(
+        &self,
+        columns: &[String],
+        is_partial: bool,
+        rows: &str,
+        statements: &mut Vec<String>,
+    ) {
+        let table = quoted(&self.name);
+        if columns.is_empty() {
+            return statements.push(format!("INSERT INTO {table} SELECT FROM {rows}"));
+        }
+        let names = list(columns);
+        let insert = format!(
+            "INSERT INTO {table} ({names}) OVERRIDING SYSTEM VALUE SELECT {names} FROM {rows} AS r"
+        );
+        if self.keys.is_empty() {
+            return statements.push(insert);
+        }
+        let updatable =
+            |name: &&String| !self.keys.contains(name) && self.writable(name) == Writable::Always;
+        let sets = assignments(
+            columns.iter().filter(updatable),
+            if is_partial { "r" } else { "excluded" },
+        );
+        let (keys, is_same) = (list(&self.keys), self.same_key("r"));
+        // `ON CONFLICT` checks `NOT NULL` before it looks for the row, so it fails on a partial row.
+        if is_partial && !sets.is_empty() {
+            statements
+                .push(format!("UPDATE {table} AS t SET {sets} FROM {rows} AS r WHERE {is_same}"));
+        }
+        statements.push(match (is_partial, &*sets) {
+            (true, _) => {
+                format!("{insert} WHERE NOT EXISTS (SELECT FROM {table} AS t WHERE {is_same})")
+            }
+            (false, "") => format!("{insert} ON CONFLICT ({keys}) DO NOTHING"),
+            (false, sets) => format!("{insert} ON CONFLICT ({keys}) DO UPDATE SET {sets}"),
+        });
+    }
+}
+
+fn list(names: &[String]) -> String {
+    names.iter().map(|name| identifier(name)).collect::<Vec<_>>().join(", ")
+}
+
+/// The `SET` list that copies these columns from the row `source`.
+fn assignments<'a>(names: impl Iterator<Item = &'a String>, source: &str) -> String {
+    names.map(|name| format!("{0} = {source}.{0}", identifier(name))).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn item(key: Value, value: Value) -> Item {
-        let key = (!key.is_null()).then(|| key.to_string().into());
-        let value = if value.is_null() { Payload::Nothing } else { Payload::Json(value) };
-        Item { key, value, ..Item::default() }
-    }
-
-    fn target() -> TargetTable {
-        let columns = [("id", 23), ("note", 25), ("day", 1082)];
-        let columns = columns.map(|(name, kind)| (name.to_owned(), Type::of(kind)));
-        TargetTable {
-            name: "shop.orders".to_owned(),
-            columns: columns.into(),
-            keys: vec!["id".to_owned()],
-        }
-    }
-
-    #[test]
-    fn a_key_is_touched_once_whatever_happens_to_it() {
-        let sql = target().sql(&[
-            item(json!({ "id": 1 }), json!({ "note": "it's", "day": 1 })),
-            item(json!(1), json!({ "note": "new" })),
-            item(json!({ "id": 2 }), json!({ "op": "c", "after": { "id": 2, "note": "x" } })),
-            item(json!({ "id": 2 }), json!({ "op": "d", "before": { "id": 2 }, "after": null })),
-            item(json!({ "id": 2 }), Value::Null),
-            item(json!({ "id": 3 }), Value::Null),
-            item(json!({ "id": 3 }), json!({ "note": UNCHANGED })),
-        ]);
-        let sql = sql.expect("rows");
-        assert_eq!(
-            sql,
-            [
-                "DELETE FROM \"shop\".\"orders\" AS t USING json_populate_recordset(NULL::\"shop\".\"orders\", \
-             '[{\"id\":2},{\"id\":3}]') AS gone WHERE t.\"id\" = gone.\"id\"",
-                "INSERT INTO \"shop\".\"orders\" (\"day\", \"id\", \"note\") SELECT \"day\", \"id\", \"note\" FROM \
-             json_populate_recordset(NULL::\"shop\".\"orders\", \
-             '[{\"id\":1,\"note\":\"new\",\"day\":\"1970-01-02\"}]') \
-             ON CONFLICT (\"id\") DO UPDATE SET \"day\" = excluded.\"day\", \"note\" = excluded.\"note\"",
-                "INSERT INTO \"shop\".\"orders\" (\"id\") SELECT \"id\" FROM \
-             json_populate_recordset(NULL::\"shop\".\"orders\", '[{\"id\":3}]') \
-             ON CONFLICT (\"id\") DO NOTHING",
-            ]
-        );
-    }
-
-    #[test]
-    fn what_has_no_place_is_told_with_what_would_give_it_one() {
-        let told =
-            |key: Value, value: Value| target().sql(&[item(key, value)]).expect_err("no row");
-        let UpsertError::Table(reason) = told(json!(1), json!({ "colour": 1 })) else {
-            panic!("a column")
-        };
-        assert!(reason.contains("has no column colour: add it"), "{reason}");
-        for (key, value, expected) in [
-            (Value::Null, json!({ "note": "x" }), "the record has no field id"),
-            (json!(1), json!([1]), "the value is not a JSON object"),
-            (json!(1), json!({ "op": "t", "after": null }), "was truncated"),
-        ] {
-            let UpsertError::Item(0, reason) = told(key, value) else { panic!("{expected}") };
-            assert!(reason.contains(expected), "{reason}");
-        }
-    }
-}
+mod tests;

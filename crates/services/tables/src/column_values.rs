@@ -2,7 +2,7 @@
 //! maximum.
 
 use keld_pipes::time;
-use serde_json::Value;
+use serde_json::{Number, Value};
 
 use crate::column::ColumnType;
 
@@ -31,6 +31,10 @@ enum Bound {
 impl ColumnValues {
     pub(crate) fn new(kind: ColumnType) -> Self {
         Self { kind, present: Vec::new(), values: Vec::new(), bounds: None }
+    }
+
+    pub(crate) fn kind(&self) -> ColumnType {
+        self.kind
     }
 
     /// Pads the column with nulls up to `row`.
@@ -88,8 +92,7 @@ impl ColumnValues {
                 None => return false,
             },
             (ColumnType::Double, Value::Number(number)) => {
-                // Every JSON number converts to `f64`.
-                let value = number.as_f64().unwrap_or_default();
+                let Some(value) = number.as_f64() else { return false };
                 self.put(&value.to_le_bytes(), Some(Bound::Double(value)));
             }
             (ColumnType::Time, value) => match microseconds(value) {
@@ -150,14 +153,28 @@ impl Bound {
 /// Parses a timestamp string, or a number whose magnitude implies its unit, into microseconds.
 pub(crate) fn microseconds(value: &Value) -> Option<i64> {
     let ns = match value {
-        Value::String(text) => time::leading(text.trim()).filter(|(_, rest)| rest.is_empty())?.0,
+        Value::String(text) => return time::us_of_text(text.trim()),
         Value::Number(number) => match number.as_i64() {
-            Some(number) => time::of_whole(number),
+            // A saturated value is beyond the year 2262, so its unit was guessed wrongly.
+            Some(number) => Some(time::of_whole(number))
+                .filter(|ns| ns.unsigned_abs() < i64::MAX.unsigned_abs())?,
             None => time::of_real(number.as_f64()?)?,
         },
         _ => return None,
     };
     Some(ns.div_euclid(1000))
+}
+
+/// Whether a double keeps the value of a JSON number.
+pub(crate) fn fits_double(number: &Number) -> bool {
+    let Some(double) = number.as_f64() else { return false };
+    let text = number.as_str();
+    if !text.contains(['.', 'e', 'E']) {
+        return text.len() < 16 || format!("{double:.0}") == text;
+    }
+    // Programs print a double with up to 17 significant digits.
+    let digits = text.split(['e', 'E']).next().unwrap_or_default().trim_matches(['-', '0', '.']);
+    digits.bytes().filter(u8::is_ascii_digit).count() <= 17 && (double != 0.0 || digits.is_empty())
 }
 
 /// Encodes a Parquet length prefix.

@@ -25,5 +25,5 @@ pub use data_file::{ColumnStats, DataFile};
 pub use error::TableError;
 pub use parquet::merge_data_files;
 pub use rows::{Row, write_data_file};
-pub use schema_types::column_types;
+pub use schema_types::{TimeUnit, TimeUnits, column_types, time_units};
 pub use table::{Commit, CommitContext, CommitError, Table, TableChange};

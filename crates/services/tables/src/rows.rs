@@ -2,26 +2,28 @@
 //!
 //! | column | content |
 //! |---|---|
-//! | `_partition`, `_offset`, `_time` | the record's partition, offset and timestamp |
-//! | `_key` | the key as text |
+//! | `_topic_partition`, `_offset`, `_time` | the record's partition, offset and timestamp |
+//! | `_key` | the key as text, or `base64:` and its encoding if it is not UTF-8 |
 //! | a field's name | the field; nested values are stored as JSON text |
 //! | `value` | a value that is not a JSON object |
 //! | `_other` | fields that do not fit their columns, as JSON, so that nothing is lost |
 //!
 //! The first values of a field decide its column's type.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use keld_pipes::lossless_text;
 use serde_json::{Map, Value};
 
 use crate::column::{ColumnType, Columns};
-use crate::column_values::{ColumnValues, microseconds};
+use crate::column_values::{ColumnValues, fits_double, microseconds};
 use crate::compaction::OffsetRange;
 use crate::data_file::DataFile;
 use crate::error::TableError;
 use crate::parquet::{ColumnChunk, file};
+use crate::schema_types::{TimeUnit, TimeUnits};
 
 /// A record to be written to a table.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,17 +36,36 @@ pub struct Row {
     pub key: Option<Bytes>,
     /// The record's value.
     pub value: Option<Bytes>,
+    /// The units of the value's timestamps, if it has a schema. Otherwise their magnitude decides.
+    pub time_units: Option<Arc<TimeUnits>>,
 }
 
-const PARTITION: &str = "_partition";
+const PARTITION: &str = "_topic_partition";
+
+/// The partition column of tables that earlier releases created. Iceberg reserves this name.
+const LEGACY_PARTITION: &str = "_partition";
+
+/// The names of Iceberg's metadata columns. Spark refuses `SELECT *` on a table that uses one.
+const RESERVED: [&str; 10] = [
+    LEGACY_PARTITION,
+    "_file",
+    "_pos",
+    "_deleted",
+    "_spec_id",
+    "_row_id",
+    "_last_updated_sequence_number",
+    "_change_type",
+    "_change_ordinal",
+    "_commit_snapshot_id",
+];
+
 const OFFSET: &str = "_offset";
 const TIME: &str = "_time";
 const KEY: &str = "_key";
 const OTHER: &str = "_other";
 
-/// The metadata columns that every table has.
-const METADATA_COLUMNS: [(&str, ColumnType); 5] = [
-    (PARTITION, ColumnType::Long),
+/// The columns that every table has, besides the partition.
+const METADATA_COLUMNS: [(&str, ColumnType); 4] = [
     (OFFSET, ColumnType::Long),
     (TIME, ColumnType::Time),
     (KEY, ColumnType::Text),
@@ -57,7 +78,7 @@ const VALUE: &str = "value";
 fn fields(value: Option<&Bytes>) -> Map<String, Value> {
     let Some(value) = value else { return Map::new() };
     let read = serde_json::from_slice(value);
-    match read.unwrap_or_else(|_| String::from_utf8_lossy(value).into_owned().into()) {
+    match read.unwrap_or_else(|_| lossless_text(value).into_owned().into()) {
         Value::Object(fields) => fields,
         other => [(VALUE.to_owned(), other)].into_iter().collect(),
     }
@@ -69,9 +90,11 @@ fn kind_of(value: &Value) -> Option<ColumnType> {
         Value::Null => None,
         Value::Bool(_) => Some(ColumnType::Boolean),
         Value::Number(number) if number.is_i64() => Some(ColumnType::Long),
-        Value::Number(_) => Some(ColumnType::Double),
+        Value::Number(number) if fits_double(number) => Some(ColumnType::Double),
         Value::String(_) if microseconds(value).is_some() => Some(ColumnType::Time),
-        Value::String(_) | Value::Array(_) | Value::Object(_) => Some(ColumnType::Text),
+        Value::Number(_) | Value::String(_) | Value::Array(_) | Value::Object(_) => {
+            Some(ColumnType::Text)
+        }
     }
 }
 
@@ -86,12 +109,32 @@ fn common_type(one: ColumnType, other: ColumnType) -> ColumnType {
     }
 }
 
+/// The name of the table's partition column.
+fn partition_column(columns: &Columns) -> &'static str {
+    if columns.find(LEGACY_PARTITION).is_some() { LEGACY_PARTITION } else { PARTITION }
+}
+
+/// Appends a field's value to its column. Returns false if the column does not keep it exactly.
+fn put_field(cells: &mut ColumnValues, value: &Value, unit: Option<TimeUnit>) -> bool {
+    match (cells.kind(), value, unit) {
+        (ColumnType::Time, Value::Number(number), Some(unit)) => {
+            number.as_i64().and_then(|it| unit.to_us(it)).map(|us| cells.put_long(us)).is_some()
+        }
+        // The column gets the nearest double even if digits are lost.
+        (ColumnType::Double, Value::Number(number), _) => {
+            cells.put_json(value) && fits_double(number)
+        }
+        _ => cells.put_json(value),
+    }
+}
+
 /// Adds a column for each field that has none. A type returned by `declared_type` overrides inference.
 fn add_columns(
     columns: &mut Columns,
     rows: &[Row],
     declared_type: &dyn Fn(&str) -> Option<ColumnType>,
 ) {
+    columns.add(partition_column(columns), ColumnType::Long);
     for (name, kind) in METADATA_COLUMNS {
         columns.add(name, kind);
     }
@@ -99,7 +142,9 @@ fn add_columns(
     let mut new: Vec<(String, Option<ColumnType>)> = Vec::new();
     for row in rows {
         for (name, value) in fields(row.value.as_ref()) {
-            if columns.find(&name).is_some() {
+            if columns.find(&name).is_some()
+                || RESERVED.iter().any(|it| it.eq_ignore_ascii_case(&name))
+            {
                 continue;
             }
             let place = *places.entry(name).or_insert_with_key(|name| {
@@ -141,14 +186,20 @@ pub fn write_data_file(
             ids.insert(&column.name, column.id);
         }
     }
-    let is_own = |name: &str| METADATA_COLUMNS.iter().any(|(own, _)| *own == name);
+    let partition = partition_column(columns);
+    let is_own =
+        |name: &str| name == partition || METADATA_COLUMNS.iter().any(|(own, _)| *own == name);
     for (place, row) in rows.iter().enumerate() {
         let mut put = |name: &str, value: &Value| {
             let Some(cells) = ids.get(name).and_then(|id| cells.get_mut(id)) else { return false };
             cells.skip_to(place);
-            cells.put_json(value)
+            put_field(
+                cells,
+                value,
+                row.time_units.as_ref().and_then(|units| units.get(name).copied()),
+            )
         };
-        put(PARTITION, &span.partition.into());
+        put(partition, &span.partition.into());
         put(OFFSET, &row.offset.into());
         let mut other = Map::new();
         for (name, value) in fields(row.value.as_ref()) {
@@ -161,8 +212,7 @@ pub fn write_data_file(
             put(OTHER, &other.into());
         }
         if let Some(key) = &row.key {
-            let key: Cow<'_, str> = String::from_utf8_lossy(key);
-            put(KEY, &Value::String(key.into_owned()));
+            put(KEY, &lossless_text(key).into());
         }
         if let Some(cells) = ids.get(TIME).and_then(|id| cells.get_mut(id))
             && columns.find(TIME).is_some_and(|column| column.kind == Some(ColumnType::Time))
@@ -178,4 +228,51 @@ pub fn write_data_file(
     }
     let count = i64::try_from(rows.len()).unwrap_or(i64::MAX);
     Ok(file(span.path(token), columns, &chunks, count))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Writes one row, and returns the lower bound of each column that is not null.
+    fn write(columns: &mut Columns, key: &[u8], value: &'static str) -> BTreeMap<String, Vec<u8>> {
+        let time_units = Some(Arc::new([("until".to_owned(), TimeUnit::Millis)].into()));
+        let (key, value) = (Some(Bytes::copy_from_slice(key)), Some(value.into()));
+        let rows = [Row { offset: 0, time_ms: 0, key, value, time_units }];
+        let range = OffsetRange { partition: 3, first: 0, next: 1 };
+        let declared = |name: &str| (name == "until").then_some(ColumnType::Time);
+        let (file, _) = write_data_file(range, &rows, columns, &declared, "t").expect("a file");
+        let stats = file.columns.into_iter();
+        stats.filter_map(|it| Some((columns.get(it.id)?.name.clone(), it.lower?))).collect()
+    }
+
+    #[test]
+    fn values_are_stored_unchanged() {
+        let mut columns = Columns::default();
+        let value = r#"{"until":253402214400000,"at":"9999-12-31T00:00:00Z","lat":51.248178375505404,
+            "wei":123456789012345678901,"amount":1234567890.123456789}"#;
+        let row = write(&mut columns, b"\x80", value);
+        for name in ["until", "at"] {
+            assert_eq!(row[name], 253_402_214_400_000_000_i64.to_le_bytes(), "{name}");
+        }
+        assert_eq!(row["lat"], 51.248_178_375_505_404_f64.to_le_bytes());
+        assert_eq!((&*row[KEY], row.get(OTHER)), (&b"base64:gA=="[..], None));
+        for name in ["wei", "amount"] {
+            assert_eq!(columns.find(name).and_then(|it| it.kind), Some(ColumnType::Text));
+        }
+        let row = write(&mut columns, b"", r#"{"lat":9007199254740993}"#);
+        assert!(row.contains_key("lat") && row[OTHER].starts_with(b"{\"lat\":9007"));
+        assert!(!write(&mut columns, b"", r#"{"lat":1e999}"#).contains_key("lat"));
+    }
+
+    #[test]
+    fn only_existing_tables_have_a_reserved_column_name() {
+        let mut columns = Columns::default();
+        let row = write(&mut columns, b"", r#"{"_partition":1,"_file":2}"#);
+        assert_eq!(row.keys().collect::<Vec<_>>(), [KEY, OFFSET, OTHER, TIME, PARTITION]);
+        let mut columns = Columns::default();
+        columns.add(LEGACY_PARTITION, ColumnType::Long);
+        assert_eq!(write(&mut columns, b"", "{}")[LEGACY_PARTITION], 3_i64.to_le_bytes());
+        assert_eq!(columns.find(PARTITION), None);
+    }
 }

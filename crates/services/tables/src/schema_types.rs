@@ -18,6 +18,52 @@ pub fn column_types(schema: &Schema) -> BTreeMap<String, ColumnType> {
     }
 }
 
+/// The unit of a timestamp that is stored as a number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TimeUnit {
+    /// Milliseconds since the epoch.
+    Millis,
+    /// Microseconds since the epoch.
+    Micros,
+    /// Nanoseconds since the epoch.
+    Nanos,
+}
+
+impl TimeUnit {
+    /// Converts to microseconds. Returns `None` on overflow.
+    pub(crate) fn to_us(self, number: i64) -> Option<i64> {
+        match self {
+            Self::Millis => number.checked_mul(1000),
+            Self::Micros => Some(number),
+            Self::Nanos => Some(number.div_euclid(1000)),
+        }
+    }
+}
+
+/// The units of timestamp fields, by field name.
+pub type TimeUnits = BTreeMap<String, TimeUnit>;
+
+/// The units of the top-level timestamp fields that `schema` declares.
+pub fn time_units(schema: &Schema) -> TimeUnits {
+    let Schema::Avro(schema) = schema else { return TimeUnits::new() };
+    let Avro::Record(_, record) = &schema.get(schema.root()).kind else { return TimeUnits::new() };
+    let fields = record.fields.iter();
+    fields.filter_map(|field| Some((field.name.clone(), avro_unit(schema, field.of)?))).collect()
+}
+
+fn avro_unit(schema: &AvroSchema, of: TypeId) -> Option<TimeUnit> {
+    let found = schema.get(of);
+    if let Avro::Union(branches) = &found.kind {
+        return branches.iter().find_map(|branch| avro_unit(schema, *branch));
+    }
+    match found.properties.get("logicalType")?.as_str()?.trim_start_matches("local-") {
+        "timestamp-millis" => Some(TimeUnit::Millis),
+        "timestamp-micros" => Some(TimeUnit::Micros),
+        "timestamp-nanos" => Some(TimeUnit::Nanos),
+        _ => None,
+    }
+}
+
 fn of_avro(schema: &AvroSchema) -> BTreeMap<String, ColumnType> {
     let Avro::Record(_, record) = &schema.get(schema.root()).kind else { return BTreeMap::new() };
     let fields = record.fields.iter();
@@ -86,6 +132,8 @@ mod tests {
         for (format, text) in [(Format::Avro, avro), (Format::Json, json)] {
             let schema = Schema::parse(format, text, &[]).expect("a schema");
             assert_eq!(column_types(&schema), expected.clone().into(), "{format}");
+            let unit = (format == Format::Avro).then_some(TimeUnit::Millis);
+            assert_eq!(time_units(&schema).get("at").copied(), unit, "{format}");
         }
     }
 }

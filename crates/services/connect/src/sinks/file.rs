@@ -14,7 +14,7 @@ use keld_env::{Disk, File, OpenMode};
 use keld_pipes::{Form, Item, Kind, Payload, Setting};
 use keld_types::TopicPartition;
 
-use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::WorkerContext;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -76,7 +76,7 @@ impl Sink for FileSink {
         })
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         Box::pin(async move {
             let held = self.open.get(&batch.partition).cloned();
             let held = held.ok_or_else(|| {

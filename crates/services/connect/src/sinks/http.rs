@@ -4,17 +4,20 @@
 //! |---|---|
 //! | 2xx | the records are delivered |
 //! | 400, 413, 422 | the batch is bisected, and each rejected record goes to the dead-letter topic |
-//! | any other, or none | the request is retried after a backoff |
+//! | any other, or none | the request is retried after a backoff, or after `Retry-After` if that is longer |
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use jiff::fmt::rfc2822::DateTimeParser;
+use keld_env::Clock;
 use keld_pipes::{Form, Item, Kind, Options, Payload, Setting, time};
 use keld_transport::https::{Answer, Endpoint, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -63,7 +66,11 @@ pub(super) const HEADER: Setting = Setting {
 /// The maximum size of a response body.
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
+/// The longest `Retry-After` that is honoured.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+
 struct HttpSink {
+    clock: Arc<dyn Clock>,
     endpoint: Endpoint,
     /// The URL for messages, without its query string, which may contain a secret.
     shown: String,
@@ -97,6 +104,7 @@ fn open(flow: SinkContext) -> SinkFuture {
         let url = options.text("url").to_owned();
         let endpoint = endpoint(&flow.place, options, "sink.url", url.clone()).await?;
         Ok(Box::new(HttpSink {
+            clock: Arc::clone(&flow.place.env.clock),
             endpoint,
             shown: url.split('?').next().unwrap_or_default().to_owned(),
             pipe: flow.pipe.name.clone(),
@@ -143,7 +151,7 @@ pub(super) async fn endpoint(
 enum DeliveryOutcome {
     Delivered,
     Rejected(String),
-    Retry(String),
+    Retry(SinkError),
 }
 
 /// Summarizes a response for an error message.
@@ -153,15 +161,29 @@ pub(super) fn summary(answer: &Answer) -> String {
     format!("HTTP {}: {text}", answer.status)
 }
 
-fn classify(answer: &Answer) -> DeliveryOutcome {
+/// The error for a response after which the request is retried.
+pub(super) fn retriable(answer: &Answer, now_ms: i64) -> SinkError {
+    let of_date = |text: &str| {
+        let at_ms = DateTimeParser::new().parse_timestamp(text).ok()?.as_millisecond();
+        u64::try_from(at_ms - now_ms).ok().map(Duration::from_millis)
+    };
+    let retry_after = answer
+        .field("retry-after")
+        .and_then(|text| text.parse().ok().map(Duration::from_secs).or_else(|| of_date(text)));
+    let reason = match answer.status {
+        status @ 300..400 => {
+            format!("HTTP {status}: redirects are not followed; set sink.url to the final URL")
+        }
+        _ => summary(answer),
+    };
+    SinkError { reason, retry_after: retry_after.unwrap_or_default().min(RETRY_AFTER_MAX) }
+}
+
+fn classify(answer: &Answer, now_ms: i64) -> DeliveryOutcome {
     match answer.status {
         200..300 => DeliveryOutcome::Delivered,
         400 | 413 | 422 => DeliveryOutcome::Rejected(summary(answer)),
-        300..400 => DeliveryOutcome::Retry(format!(
-            "HTTP {}: redirects are not followed; set sink.url to the final URL",
-            answer.status
-        )),
-        _ => DeliveryOutcome::Retry(summary(answer)),
+        _ => DeliveryOutcome::Retry(retriable(answer, now_ms)),
     }
 }
 
@@ -187,8 +209,8 @@ impl HttpSink {
             timeout: self.timeout,
         };
         match self.endpoint.ask(request).await {
-            Ok(answer) => classify(&answer),
-            Err(error) => DeliveryOutcome::Retry(error.to_string()),
+            Ok(answer) => classify(&answer, self.clock.wall_ms()),
+            Err(error) => DeliveryOutcome::Retry(error.to_string().into()),
         }
     }
 
@@ -227,7 +249,7 @@ pub(super) fn value(item: &Item) -> Value {
 }
 
 impl Sink for HttpSink {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         Box::pin(async move {
             let first_offset = batch.items.first().map_or(0, |item| item.offset);
             let begun = self.begun.take().filter(|begun| {
@@ -244,7 +266,7 @@ impl Sink for HttpSink {
             while let Some((place, items)) = left.pop() {
                 match (self.post(items).await, items) {
                     (DeliveryOutcome::Delivered, _) => {}
-                    (DeliveryOutcome::Retry(reason), _) => {
+                    (DeliveryOutcome::Retry(error), _) => {
                         let partition = batch.partition.clone();
                         self.begun = Some(PartialDelivery {
                             partition,
@@ -252,7 +274,10 @@ impl Sink for HttpSink {
                             settled: place,
                             refused,
                         });
-                        return Err(format!("{}: {reason}", self.shown));
+                        return Err(SinkError {
+                            reason: format!("{}: {}", self.shown, error.reason),
+                            ..error
+                        });
                     }
                     (DeliveryOutcome::Rejected(reason), [_] | []) => refused.push((place, reason)),
                     (DeliveryOutcome::Rejected(_), items) => {
@@ -274,12 +299,29 @@ mod tests {
     #[test]
     fn only_what_is_wrong_with_the_values_refuses_them() {
         let judged = |status: u16| {
-            classify(&Answer { status, body: b"no\r\nway".to_vec(), ..Answer::default() })
+            classify(&Answer { status, body: b"no\r\nway".to_vec(), ..Answer::default() }, 0)
         };
         assert_eq!(judged(204), DeliveryOutcome::Delivered);
         assert_eq!(judged(422), DeliveryOutcome::Rejected("HTTP 422: noway".to_owned()));
         for status in [301, 401, 404, 429, 500, 503] {
             assert!(matches!(judged(status), DeliveryOutcome::Retry(_)), "{status}");
         }
+    }
+
+    #[test]
+    fn retry_after_is_read_as_seconds_or_a_date() {
+        for (header, seconds) in
+            [("7", 7), ("Thu, 01 Jan 1970 00:01:00 GMT", 59), ("999999", 3600), ("soon", 0)]
+        {
+            let mut answer = Answer { status: 429, ..Answer::default() };
+            answer.headers.insert("retry-after", header.parse().expect("a header"));
+            assert_eq!(retriable(&answer, 1000).retry_after.as_secs(), seconds, "{header}");
+        }
+    }
+
+    #[test]
+    fn binary_values_stay_distinct() {
+        let item = Item { value: Payload::Bytes(b"\x80"[..].into()), ..Item::default() };
+        assert_eq!(value(&item), "base64:gA==");
     }
 }

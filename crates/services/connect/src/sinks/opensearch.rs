@@ -5,19 +5,26 @@
 //!
 //! | status | action |
 //! |---|---|
-//! | 2xx, and 404 for a delete | done |
-//! | 429, 5xx | the batch is retried after a backoff |
-//! | any other | the record goes to the dead-letter topic |
+//! | 2xx, 404 for a delete, 409 for a create | done |
+//! | 400, except for the errors of an index | the record goes to the dead-letter topic |
+//! | any other | the batch is retried after a backoff |
+//!
+//! A request that gets 413 is split. An index that turns out to be a data stream is written with
+//! `create`.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_pipes::{Form, Item, Kind, Payload, Setting};
-use keld_transport::https::{Endpoint, Request};
+use keld_env::Clock;
+use keld_pipes::{Form, Item, Kind, Payload, Setting, lossless_text, time};
+use keld_transport::https::{Answer, Endpoint, Request};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::http::{HEADER, endpoint, head, summary, value};
-use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use super::http::{HEADER, endpoint, head, retriable, summary, value};
+use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -49,142 +56,218 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// A request is sent once its body reaches this size, because servers limit request sizes.
-const BODY_BYTES: usize = 5 << 20;
+/// The initial maximum size of a request with several documents. A 413 response halves it.
+const BODY_BYTES_MAX: usize = 5 << 20;
 
 /// The maximum size of a response body.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+
+/// The server rejects the whole request if one document ID is empty or longer than this.
+const ID_BYTES_MAX: usize = 512;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Parts of errors with status 400 that concern the index or the cluster, not the document.
+const INDEX_ERRORS: [&str; 6] = [
+    "index_closed_exception",
+    "invalid_index_name_exception",
+    "shards open",
+    "no write index",
+    "pipeline with id",
+    NEEDS_CREATE,
+];
+
+/// Part of the error for an `index` or `delete` action on a data stream.
+const NEEDS_CREATE: &str = "op_type of create";
+
 struct OpenSearchSink {
+    clock: Arc<dyn Clock>,
     endpoint: Endpoint,
+    /// The URL for messages, without its query string, which may contain a secret.
     url: String,
     head: String,
     index: String,
     is_by_key: bool,
+    body_bytes_max: usize,
+    /// The indexes that are known to be data streams.
+    data_streams: BTreeSet<String>,
 }
 
 fn open(flow: SinkContext) -> SinkFuture {
     Box::pin(async move {
         let options = &flow.options;
-        let url = options.text("url").trim_end_matches('/').to_owned();
+        let url = options.text("url").trim_end_matches('/');
         let endpoint = endpoint(&flow.place, options, "sink.url", format!("{url}/_bulk")).await?;
         Ok(Box::new(OpenSearchSink {
+            clock: Arc::clone(&flow.place.env.clock),
             endpoint,
             url: url.split('?').next().unwrap_or_default().to_owned(),
             head: head(options, "application/x-ndjson")?,
             index: options.text("index").to_owned(),
             is_by_key: options.text("id") == "key",
+            body_bytes_max: BODY_BYTES_MAX,
+            data_streams: BTreeSet::new(),
         }) as Box<dyn Sink>)
     })
 }
 
-/// The rejected documents of a bulk response, by index. An error means that the batch must be
+#[derive(Deserialize)]
+struct BulkResponse {
+    items: Vec<BulkItem>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum BulkItem {
+    Index(ActionResult),
+    Create(ActionResult),
+    Delete(ActionResult),
+}
+
+#[derive(Deserialize)]
+struct ActionResult {
+    status: u16,
+    #[serde(default)]
+    error: Value,
+}
+
+/// The rejected documents of a bulk response, by index. An error means that the request must be
 /// retried.
-fn judge(answer: &Value, count: usize) -> Result<Vec<(usize, String)>, String> {
-    let items = answer["items"].as_array().filter(|items| items.len() == count);
-    let items = items.ok_or("the response is not a bulk API response: check sink.url")?;
-    let mut refused = Vec::new();
-    for (place, item) in items.iter().enumerate() {
-        let told = item.as_object().and_then(|item| item.iter().next());
-        let (action, told) =
-            told.ok_or("the response is not a bulk API response: check sink.url")?;
-        let reason = || {
-            let part = |name: &str| told["error"][name].as_str().unwrap_or_default().to_owned();
-            format!("{}: {}", part("type"), part("reason"))
+fn rejected_documents(body: &[u8], count: usize) -> Result<Vec<(usize, String)>, String> {
+    let response = serde_json::from_str::<BulkResponse>(&String::from_utf8_lossy(body)).ok();
+    let response = response.filter(|response| response.items.len() == count);
+    let response = response.ok_or("the response is not a bulk API response: check sink.url")?;
+    let mut rejected = Vec::new();
+    for (index, item) in response.items.iter().enumerate() {
+        let result = match item {
+            BulkItem::Delete(ActionResult { status: 404, .. })
+            | BulkItem::Create(ActionResult { status: 409, .. }) => continue,
+            BulkItem::Index(result) | BulkItem::Create(result) | BulkItem::Delete(result) => result,
         };
-        match told["status"].as_u64().unwrap_or_default() {
-            200..300 => {}
-            404 if action == "delete" => {}
-            429 | 500.. => return Err(reason()),
-            _ => refused.push((place, reason())),
+        if (200..300).contains(&result.status) {
+            continue;
         }
+        let part = |name: &str| result.error[name].as_str().unwrap_or_default();
+        let reason = format!("{}: {}", part("type"), part("reason"));
+        // The reason of a parsing error quotes the document, which may contain any text.
+        let is_index_error =
+            !part("type").contains("pars") && INDEX_ERRORS.iter().any(|it| reason.contains(it));
+        if result.status != 400 || is_index_error {
+            return Err(reason);
+        }
+        rejected.push((index, reason));
     }
-    Ok(refused)
+    Ok(rejected)
 }
 
 impl OpenSearchSink {
+    fn index_of(&self, topic: &str) -> String {
+        self.index.replace("{topic}", topic).to_lowercase()
+    }
+
     /// The bulk API lines for an item.
     fn lines(&self, item: &Item) -> Result<String, String> {
-        let index = self.index.replace("{topic}", &item.topic).to_lowercase();
-        let place = || format!("{}-{}-{}", item.topic, item.partition, item.offset);
+        let index = self.index_of(&item.topic);
         let id = match (self.is_by_key, &item.key) {
-            (false, _) => place(),
-            (true, Some(key)) => String::from_utf8_lossy(key).into_owned(),
+            (false, _) => format!("{}-{}-{}", item.topic, item.partition, item.offset),
+            (true, Some(key)) => lossless_text(key).into_owned(),
             (true, None) => {
                 return Err("the record has no key, which sink.id=key requires".to_owned());
             }
         };
-        let about = json!({ "_index": index, "_id": id });
-        if self.is_by_key && item.value == Payload::Nothing {
-            return Ok(format!("{}\n", json!({ "delete": about })));
+        if id.is_empty() || id.len() > ID_BYTES_MAX {
+            return Err(format!(
+                "a document ID must have 1 to {ID_BYTES_MAX} bytes, not {}",
+                id.len()
+            ));
         }
-        let document = match value(item) {
+        let target = json!({ "_index": index, "_id": id });
+        if self.is_by_key && item.value == Payload::Nothing {
+            return Ok(format!("{}\n", json!({ "delete": target })));
+        }
+        let mut document = match value(item) {
             document @ Value::Object(_) => document,
             other => json!({ "value": other }),
         };
-        Ok(format!("{}\n{document}\n", json!({ "index": about })))
+        if !self.data_streams.contains(&index) {
+            return Ok(format!("{}\n{document}\n", json!({ "index": target })));
+        }
+        if document.get("@timestamp").is_none() {
+            document["@timestamp"] = time::text(item.timestamp_ms.saturating_mul(1_000_000)).into();
+        }
+        Ok(format!("{}\n{document}\n", json!({ "create": target })))
     }
 
-    async fn send(&self, body: &str, count: usize) -> Result<Vec<(usize, String)>, String> {
+    async fn send(&self, body: &str) -> Result<Answer, SinkError> {
         let request = Request {
             method: "POST",
             head: &self.head,
             body: body.as_bytes(),
-            answer_bytes_max: ANSWER_BYTES_MAX,
+            answer_bytes_max: RESPONSE_BYTES_MAX,
             timeout: REQUEST_TIMEOUT,
         };
-        let told = |reason: String| format!("{}: {reason}", self.url);
-        let answer = self.endpoint.ask(request).await.map_err(|error| told(error.to_string()))?;
-        if answer.status != 200 {
-            return Err(told(summary(&answer)));
+        Ok(self.endpoint.ask(request).await.map_err(|error| error.to_string())?)
+    }
+
+    /// Indexes items, and returns those that are rejected.
+    async fn index(&mut self, items: &[Item]) -> Result<Vec<(usize, String)>, SinkError> {
+        let (mut refused, mut documents) = (Vec::new(), Vec::new());
+        for (index, item) in items.iter().enumerate() {
+            match self.lines(item) {
+                Ok(lines) => documents.push((index, lines)),
+                Err(reason) => refused.push((index, reason)),
+            }
         }
-        let text = String::from_utf8_lossy(&answer.body);
-        judge(&serde_json::from_str(&text).unwrap_or_default(), count).map_err(told)
+        let mut rest = &documents[..];
+        while !rest.is_empty() {
+            let mut bytes = 0;
+            let fitting = rest.iter().take_while(|(_, lines)| {
+                bytes += lines.len();
+                bytes <= self.body_bytes_max
+            });
+            let (sent, later) = rest.split_at(fitting.count().max(1));
+            let body: String = sent.iter().map(|(_, lines)| &**lines).collect();
+            let answer = self.send(&body).await?;
+            match (answer.status, sent) {
+                (200, _) => {
+                    let rejected = rejected_documents(&answer.body, sent.len())?.into_iter();
+                    refused.extend(
+                        rejected.filter_map(|(at, reason)| Some((sent.get(at)?.0, reason))),
+                    );
+                }
+                (413, [(index, _)]) => refused.push((*index, summary(&answer))),
+                (413, _) => {
+                    self.body_bytes_max = body.len() / 2;
+                    continue;
+                }
+                _ => return Err(retriable(&answer, self.clock.wall_ms())),
+            }
+            rest = later;
+        }
+        Ok(refused)
     }
 }
 
 impl Sink for OpenSearchSink {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         Box::pin(async move {
-            let (mut refused, mut body, mut places) = (Vec::new(), String::new(), Vec::new());
-            for (place, item) in batch.items.iter().enumerate() {
-                match self.lines(item) {
-                    Ok(lines) => {
-                        body.push_str(&lines);
-                        places.push(place);
-                    }
-                    Err(reason) => refused.push((place, reason)),
-                }
-                let is_last = place + 1 == batch.items.len();
-                if !places.is_empty() && (is_last || body.len() >= BODY_BYTES) {
-                    let found = self.send(&body, places.len()).await?.into_iter();
-                    let found = found.filter_map(|(at, reason)| Some((*places.get(at)?, reason)));
-                    refused.extend(found);
-                    (body, places) = (String::new(), Vec::new());
+            let mut indexed = self.index(&batch.items).await;
+            // A data stream is append-only, so it cannot hold one document per key.
+            if indexed.as_ref().is_err_and(|error| error.reason.contains(NEEDS_CREATE))
+                && !self.is_by_key
+                && self.data_streams.insert(self.index_of(batch.partition.topic.as_str()))
+            {
+                indexed = self.index(&batch.items).await;
+            }
+            match indexed {
+                Ok(refused) => Ok(WriteOutcome { refused, ..WriteOutcome::default() }),
+                Err(error) => {
+                    Err(SinkError { reason: format!("{}: {}", self.url, error.reason), ..error })
                 }
             }
-            Ok(WriteOutcome { refused, ..WriteOutcome::default() })
         })
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_document_has_its_own_answer() {
-        let one = |action: &str, status: u16| json!({ action: { "status": status, "error": { "type": "t", "reason": "r" } } });
-        let judged = |items: Vec<Value>| {
-            let count = items.len();
-            judge(&json!({ "items": items }), count)
-        };
-        let mixed =
-            vec![one("index", 201), one("index", 400), one("delete", 404), one("index", 404)];
-        assert_eq!(judged(mixed), Ok(vec![(1, "t: r".to_owned()), (3, "t: r".to_owned())]));
-        assert_eq!(judged(vec![one("index", 400), one("index", 429)]), Err("t: r".to_owned()));
-        assert!(judge(&json!({ "items": [] }), 1).is_err() && judge(&Value::Null, 0).is_err());
-    }
-}
+mod tests;

@@ -2,19 +2,23 @@
 //!
 //! Offsets are stored in the table `keld_offsets`, in the same transaction as the rows, so
 //! redelivered records are skipped.
+//!
+//! A record that violates a foreign key is deferred, because the row that it needs may be in another
+//! partition. After `sink.foreign.key.wait.ms` it goes to the dead-letter topic.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_env::Env;
+use keld_env::{Env, Monotonic};
 use keld_pipes::postgres::{Type, literal, quoted};
-use keld_pipes::upsert::{TargetTable, UpsertError};
+use keld_pipes::upsert::{TargetColumn, TargetTable, UpsertError, Writable};
 use keld_pipes::{Form, Item, Kind, Setting};
 use keld_types::{TopicName, TopicPartition};
 use serde_json::{Value, json};
 
-use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
-use crate::postgres::{self, PgConfig, PgConnection, is_data_error};
+use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
+use crate::postgres::{self, PgConfig, PgConnection, is_data_error, sqlstate};
 use crate::worker_context::CA_CERTIFICATES;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -41,8 +45,25 @@ const KIND: Kind = Kind {
             form: Form::Text,
             about: "the target table; {topic} is replaced by the topic name; if empty, the last part of the topic name",
         },
+        Setting {
+            name: "truncate",
+            default: Some("false"),
+            form: Form::Word(&["true", "false"]),
+            about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition",
+        },
+        Setting {
+            name: "foreign.key.wait.ms",
+            default: Some("300000"),
+            form: Form::Number(0, 86_400_000),
+            about: "how long a record that violates a foreign key waits for other records, in milliseconds",
+        },
     ],
 };
+
+/// The timeout for a statement, below the consumer's maximum poll interval.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(240);
+
+const FOREIGN_KEY_VIOLATION: &str = "23503";
 
 /// Creates the offsets table. `refused` lists the records of the last batch that the database
 /// rejected.
@@ -56,8 +77,12 @@ struct PostgresSink {
     login: PgConfig,
     table: String,
     wire: Option<PgConnection>,
-    /// Topic ids, which reveal a recreated topic.
-    ids: BTreeMap<TopicName, String>,
+    /// The id of each topic, which reveals a recreated topic, and its number of partitions.
+    topics: BTreeMap<TopicName, (String, usize)>,
+    applies_truncate: bool,
+    foreign_key_wait: Duration,
+    /// The offset at which each partition was last deferred, and since when.
+    waiting: BTreeMap<TopicPartition, (i64, Monotonic)>,
     targets: BTreeMap<TopicName, TargetTable>,
 }
 
@@ -70,7 +95,10 @@ fn open(flow: SinkContext) -> SinkFuture {
         login,
         table: flow.options.text("table").to_owned(),
         wire: None,
-        ids: BTreeMap::new(),
+        topics: BTreeMap::new(),
+        applies_truncate: flow.options.is("truncate"),
+        foreign_key_wait: Duration::from_millis(flow.options.number("foreign.key.wait.ms")),
+        waiting: BTreeMap::new(),
         targets: BTreeMap::new(),
     };
     let sink = login.map(|login| Box::new(sink(login)) as Box<dyn Sink>);
@@ -84,7 +112,8 @@ impl PostgresSink {
         }
         let mut wire = PgConnection::open(&self.env, &self.login, false).await?;
         // `literal` relies on standard string quoting, whatever the server's default is.
-        wire.rows("SET standard_conforming_strings = on").await?;
+        wire.rows("SET standard_conforming_strings = on; SET lock_timeout = '30s'").await?;
+        wire.timeout = Some(STATEMENT_TIMEOUT);
         let schema = wire.value("SELECT quote_ident(coalesce(current_schema(), 'public'))").await?;
         let create = format!("USAGE, CREATE ON SCHEMA {schema}");
         wire.rows(OFFSETS).await.map_err(|error| self.login.suggest_grant(error, &create))?;
@@ -126,22 +155,59 @@ impl PostgresSink {
             return Ok(target.clone());
         }
         let name = self.table_of(topic);
-        let columns = format!(
-            "SELECT attname, atttypid, atttypmod FROM pg_attribute WHERE attrelid = {}::regclass AND attnum > 0 \
-             AND NOT attisdropped AND attgenerated = ''",
+        let query = format!(
+            "SELECT attname, atttypid, atttypmod, attidentity, attgenerated FROM pg_attribute \
+             WHERE attrelid = to_regclass({}) AND attnum > 0 AND NOT attisdropped",
             literal(&quoted(&name))
         );
-        let columns = wire.rows(&columns).await?.into_iter().filter_map(|row| match &row[..] {
-            [Some(name), Some(id), Some(modifier)] => Some((
-                name.clone(),
-                Type { id: id.parse().ok()?, modifier: modifier.parse().ok()? },
-            )),
-            _ => None,
-        });
+        let mut columns = Vec::new();
+        for [name, id, modifier, identity, generated] in wire.texts(&query).await? {
+            let mut of = Type {
+                id: id.parse().unwrap_or_default(),
+                modifier: modifier.parse().unwrap_or(-1),
+            };
+            wire.resolve_domain(&mut of).await?;
+            let writable = match (&*identity, &*generated) {
+                ("a", _) => Writable::OnInsert,
+                (_, "") => Writable::Always,
+                _ => Writable::Never,
+            };
+            columns.push(TargetColumn { name, of, writable });
+        }
+        if columns.is_empty() {
+            return Err(format!("table {name} does not exist: create it, or set sink.table"));
+        }
+        // Across partitions, rows that were inserted after the `TRUNCATE` could arrive before it.
+        let is_ordered = self.topics.get(topic).is_some_and(|(_, partitions)| *partitions == 1);
+        let applies_truncate = self.applies_truncate && is_ordered;
         let target =
-            TargetTable { columns: columns.collect(), keys: wire.keys(&name).await?, name };
+            TargetTable { columns, keys: wire.primary_key(&name).await?, name, applies_truncate };
         self.targets.insert(topic.clone(), target.clone());
         Ok(target)
+    }
+
+    fn may_defer(&self, partition: &TopicPartition) -> bool {
+        let now = self.env.clock.monotonic();
+        let since = self.waiting.get(partition).map_or(now, |(_, since)| *since);
+        now < since + self.foreign_key_wait
+    }
+
+    /// Records where a partition waits. An expired wait lasts while batches keep violating foreign
+    /// keys, so that a run of orphan rows waits only once.
+    fn track_wait(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Option<i64>,
+        refused: &[(usize, String)],
+    ) {
+        let known = self.waiting.get(partition).map(|(offset, _)| *offset);
+        if let Some(offset) = offset.filter(|offset| known != Some(*offset)) {
+            self.waiting.insert(partition.clone(), (offset, self.env.clock.monotonic()));
+        } else if offset.is_none()
+            && refused.iter().all(|(_, it)| sqlstate(it) != FOREIGN_KEY_VIOLATION)
+        {
+            self.waiting.remove(partition);
+        }
     }
 
     /// Writes a batch and its offset in one transaction.
@@ -152,13 +218,14 @@ impl PostgresSink {
     ) -> Result<WriteOutcome, String> {
         let TopicPartition { topic, partition } = &batch.partition;
         let target = self.target(wire, topic).await?;
-        let id = self.ids.get(topic).cloned().unwrap_or_default();
+        let (id, _) = self.topics.get(topic).cloned().unwrap_or_default();
         let place = format!(
             "pipe = {} AND topic = {} AND part = {partition}",
             literal(&self.pipe),
             literal(topic.as_str())
         );
-        wire.rows("BEGIN").await?;
+        // A deferred constraint would fail the commit, and not show which row violates it.
+        wire.rows("BEGIN; SET CONSTRAINTS ALL IMMEDIATE").await?;
         let first = format!(
             "INSERT INTO keld_offsets VALUES ({}, {}, {partition}, {}, 0, '[]') ON CONFLICT DO NOTHING",
             literal(&self.pipe),
@@ -189,8 +256,14 @@ impl PostgresSink {
                 Some((place, told[1].as_str()?.to_owned()))
             })
             .collect();
+        let mut deferred = None;
         if next < batch.next.get() {
-            let found = insert(wire, &target, items).await?;
+            let WriteOutcome { refused: found, deferred: blocked, .. } =
+                insert(wire, &target, items, self.may_defer(&batch.partition)).await?;
+            let blocked_at =
+                blocked.as_ref().and_then(|(index, _)| Some(items.get(*index)?.offset));
+            self.track_wait(&batch.partition, blocked_at, &found);
+            deferred = blocked.map(|(index, reason)| (new + index, reason));
             let offsets = found.iter().filter_map(|(place, reason)| {
                 items.get(*place).map(|item| json!([item.offset, reason]))
             });
@@ -198,23 +271,25 @@ impl PostgresSink {
             let moved = format!(
                 "UPDATE keld_offsets SET topic_id = {}, next = {}, refused = {offsets} WHERE {place}",
                 literal(&id),
-                batch.next
+                blocked_at.unwrap_or(batch.next.get())
             );
             wire.rows(&moved).await?;
             refused.extend(found.into_iter().map(|(place, reason)| (new + place, reason)));
         }
         wire.rows("COMMIT").await?;
-        Ok(WriteOutcome { refused, ..WriteOutcome::default() })
+        Ok(WriteOutcome { refused, deferred, ..WriteOutcome::default() })
     }
 }
 
 /// Writes items, and returns those that the database rejects. It finds them by bisecting the batch.
+/// With `may_defer`, it stops at the first item that violates a foreign key.
 async fn insert(
     wire: &mut PgConnection,
     target: &TargetTable,
     items: &[Item],
-) -> Result<Vec<(usize, String)>, String> {
-    let mut refused = Vec::new();
+    may_defer: bool,
+) -> Result<WriteOutcome, String> {
+    let mut refused: Vec<(usize, String)> = Vec::new();
     // A stack of the ranges that remain to be written.
     let mut left = vec![(0, items)];
     while let Some((place, items)) = left.pop() {
@@ -247,6 +322,11 @@ async fn insert(
             }
         };
         if let [_] = items {
+            if may_defer && sqlstate(&reason) == FOREIGN_KEY_VIOLATION {
+                refused.retain(|(index, _)| *index < place);
+                let deferred = Some((place, reason));
+                return Ok(WriteOutcome { refused, deferred, ..WriteOutcome::default() });
+            }
             refused.push((place, reason));
             continue;
         }
@@ -254,7 +334,7 @@ async fn insert(
         left.push((place + first.len(), second));
         left.push((place, first));
     }
-    Ok(refused)
+    Ok(WriteOutcome { refused, ..WriteOutcome::default() })
 }
 
 impl Sink for PostgresSink {
@@ -265,13 +345,15 @@ impl Sink for PostgresSink {
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let topic = self.client.topic(&partition.topic, false).await;
-            let id = topic.map_err(|error| error.to_string())?.id.to_string();
-            self.ids.insert(partition.topic.clone(), id);
+            let topic = topic.map_err(|error| error.to_string())?;
+            self.topics
+                .insert(partition.topic.clone(), (topic.id.to_string(), topic.partitions.len()));
+            self.targets.remove(&partition.topic);
             Ok(())
         })
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         Box::pin(async move {
             let mut wire = self.connected().await?;
             let written = self.carry(&mut wire, batch).await;
@@ -281,7 +363,7 @@ impl Sink for PostgresSink {
                 // altered.
                 Err(_) => self.targets.clear(),
             }
-            written.map_err(|error| self.explain(&batch.partition.topic, error))
+            written.map_err(|error| self.explain(&batch.partition.topic, error).into())
         })
     }
 }

@@ -14,13 +14,13 @@ use futures_util::future::BoxFuture;
 use keld_pipes::{Form, Kind, Setting};
 use keld_schemas::Schema;
 use keld_tables::{
-    Columns, CommitContext, CommitError, DataFile, OffsetRange, Row, TableChange, merge_data_files,
-    write_data_file,
+    Columns, CommitContext, CommitError, DataFile, OffsetRange, Row, TableChange, TimeUnits,
+    merge_data_files, write_data_file,
 };
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::catalog::{Catalog, CommitOutcome};
-use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
@@ -109,7 +109,8 @@ struct TableSink {
     told: BTreeMap<String, keld_tables::ColumnType>,
     /// The configured column types, merged with those of the latest schema.
     kinds: Arc<BTreeMap<String, keld_tables::ColumnType>>,
-    schema: Option<Arc<Schema>>,
+    /// The schema of the last record that had one, with the units of its timestamps.
+    schema: Option<(Arc<Schema>, Arc<TimeUnits>)>,
     held: BTreeMap<TopicPartition, PartitionBuffer>,
 }
 
@@ -172,6 +173,22 @@ impl TableSink {
 
     fn token(&self) -> String {
         format!("{:016x}", self.place.env.random.next_u64())
+    }
+
+    /// Takes column types from a record's schema, and returns the units of its timestamps.
+    fn use_schema(&mut self, schema: &Arc<Schema>) -> Arc<TimeUnits> {
+        if let Some((known, units)) = &self.schema
+            && Arc::ptr_eq(known, schema)
+        {
+            return Arc::clone(units);
+        }
+        // Configured types override those of the schema.
+        let mut kinds = keld_tables::column_types(schema);
+        kinds.extend(self.told.clone());
+        let units = Arc::new(keld_tables::time_units(schema));
+        (self.kinds, self.schema) =
+            (Arc::new(kinds), Some((Arc::clone(schema), Arc::clone(&units))));
+        units
     }
 
     /// Commits all buffered rows of a topic, and returns the offsets to commit to the group.
@@ -351,33 +368,35 @@ impl Sink for TableSink {
         }
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         let now = self.place.env.clock.monotonic();
-        if let Some(schema) = &batch.schema
-            && self.schema.as_ref().is_none_or(|known| !Arc::ptr_eq(known, schema))
-        {
-            // Configured types override those of the schema.
-            let mut kinds = keld_tables::column_types(schema);
-            kinds.extend(self.told.clone());
-            (self.kinds, self.schema) = (Arc::new(kinds), Some(Arc::clone(schema)));
-        }
+        let units: Vec<_> =
+            batch.schemas.iter().map(|schema| Some(self.use_schema(schema.as_ref()?))).collect();
         let held = self.held.get_mut(&batch.partition);
         let written = held
             .ok_or_else(|| format!("partition {} is not assigned to this sink", batch.partition))
             .map(|held| {
                 let rows = Arc::make_mut(&mut held.rows);
-                for item in batch.items.iter().filter(|item| item.offset >= held.next) {
+                for (item, time_units) in
+                    batch.items.iter().zip(units).filter(|(item, _)| item.offset >= held.next)
+                {
                     let (key, value) = (item.key.clone(), item.bytes());
                     let length =
                         |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |it| it.len());
                     held.bytes += length(&key) + length(&value) + ROW_BYTES;
-                    rows.push(Row { offset: item.offset, time_ms: item.timestamp_ms, key, value });
+                    rows.push(Row {
+                        offset: item.offset,
+                        time_ms: item.timestamp_ms,
+                        key,
+                        value,
+                        time_units,
+                    });
                 }
                 held.next = held.next.max(batch.next.get());
                 held.since.get_or_insert(now);
                 WriteOutcome { is_buffered: true, ..WriteOutcome::default() }
             });
-        Box::pin(std::future::ready(written))
+        Box::pin(std::future::ready(written.map_err(SinkError::from)))
     }
 
     fn settle(

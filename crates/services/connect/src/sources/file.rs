@@ -18,12 +18,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_pipes::lines::{MultilineStart, TextSegment};
-use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
+use keld_pipes::{Event, Form, Item, Kind, LevelScale, Options, Setting};
 use keld_transport::timer;
 
 use self::discovery::{FileId, Glob, read, scan};
 use self::tailed_file::{FilePosition, TailedFile};
-use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::interface::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
 use crate::positions::{Position, PositionScope, Positions};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
@@ -57,6 +57,7 @@ const KIND: Kind = Kind {
             form: Form::Number(1024, 900_000),
             about: "the maximum event size in bytes; a longer line is split into events with attrs.part",
         },
+        LEVEL_SCALE,
     ],
 };
 
@@ -80,7 +81,7 @@ fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, Stri
         pieces.push(piece);
     }
     pieces.extend(followed.rest());
-    Ok(pieces.into_iter().map(|piece| item(piece, "sample", now_ns)).collect())
+    Ok(pieces.into_iter().map(|piece| item(options, piece, "sample", now_ns)).collect())
 }
 
 fn bytes_max(options: &Options) -> usize {
@@ -100,8 +101,9 @@ fn begins(options: &Options) -> Result<MultilineStart, String> {
     }
 }
 
-fn item(piece: TextSegment, path: &str, now_ns: i64) -> Item {
-    let mut event = Event::of_line(&piece.text, now_ns);
+fn item(options: &Options, piece: TextSegment, path: &str, now_ns: i64) -> Item {
+    let scale = LevelScale::of_name(options.text(LEVEL_SCALE.name));
+    let mut event = Event::of_line_scaled(&piece.text, now_ns, scale);
     event.attrs.insert("file".to_owned(), path.into());
     if piece.part > 0 {
         event.attrs.insert("part".to_owned(), piece.part.into());
@@ -187,11 +189,13 @@ fn run(flow: SourceContext) -> SourceFuture {
                 while items.len() < EVENTS_MAX
                     && let Some(piece) = file.next_piece()
                 {
-                    items.push(item(piece, &file.path, now_ns));
+                    items.push(item(options, piece, &file.path, now_ns));
                 }
                 file.is_behind = items.len() >= EVENTS_MAX;
                 if !file.is_behind {
-                    items.extend(file.overdue(now).map(|piece| item(piece, &file.path, now_ns)));
+                    items.extend(
+                        file.overdue(now).map(|piece| item(options, piece, &file.path, now_ns)),
+                    );
                 }
                 if file.is_done(now) {
                     done.push(*id);

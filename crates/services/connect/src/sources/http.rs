@@ -15,11 +15,11 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use keld_http::unescaped;
-use keld_pipes::{Event, Form, Item, Kind, Options, Setting, bodies};
+use keld_pipes::{Event, Form, Item, Kind, LevelScale, Options, Setting, bodies};
 use serde_json::{Map, Value, json};
 
 use crate::http_server::{self, RequestGuard, answer, field, refusal};
-use crate::interface::{Source, SourceContext, SourceFuture};
+use crate::interface::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
 use crate::source_writer::{EventCounts, IncomingEvent};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
@@ -40,6 +40,7 @@ const KIND: Kind = Kind {
             form: Form::Word(&["true", "false"]),
             about: "whether to normalize each value to a log event with ts, level and msg; false keeps the JSON as sent",
         },
+        LEVEL_SCALE,
         http_server::TOKEN,
         http_server::ORIGINS,
         http_server::BODY,
@@ -82,6 +83,7 @@ fn told(tally: &EventCounts) -> Value {
 struct Posted {
     value: Value,
     is_event: bool,
+    scale: LevelScale,
     now_ns: i64,
 }
 
@@ -93,7 +95,7 @@ impl IncomingEvent for Posted {
     fn into_item(self) -> Item {
         let now_ms = self.now_ns.div_euclid(1_000_000);
         match self.is_event {
-            true => Event::of_json(self.value, self.now_ns).into_item(now_ms),
+            true => Event::of_json_scaled(self.value, self.now_ns, self.scale).into_item(now_ms),
             false => Item::new(self.value, now_ms),
         }
     }
@@ -101,7 +103,8 @@ impl IncomingEvent for Posted {
 
 fn posted(options: &Options, values: Vec<Value>, now_ns: i64) -> Vec<Posted> {
     let is_event = options.is("envelope");
-    values.into_iter().map(|value| Posted { value, is_event, now_ns }).collect()
+    let scale = LevelScale::of_name(options.text(LEVEL_SCALE.name));
+    values.into_iter().map(|value| Posted { value, is_event, scale, now_ns }).collect()
 }
 
 fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
@@ -114,7 +117,11 @@ fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
     }
     match kind {
         "application/x-www-form-urlencoded" if !looks_like_json => Ok(vec![form(body)]),
-        "text/plain" if !looks_like_json => {
+        "text/plain" => {
+            // Browsers send JSON as plain text, but log lines also start with brackets.
+            if looks_like_json && let Ok(values) = bodies::values(body) {
+                return Ok(values);
+            }
             let text = keld_config::Text::of_bytes(body.to_vec()).text;
             Ok(text.lines().filter(|line| !line.is_empty()).map(Value::from).collect())
         }
@@ -133,8 +140,10 @@ fn cloud_event(headers: &HeaderMap, kind: &str, body: &[u8]) -> Value {
     let mut event: Map<String, Value> = attributes.collect();
     let is_json = kind.ends_with("json") || kind.is_empty();
     let read = || is_json.then(|| serde_json::from_slice(body).ok()).flatten();
-    let data = read().unwrap_or_else(|| String::from_utf8_lossy(body).into_owned().into());
-    event.insert("data".to_owned(), data);
+    match read().or_else(|| std::str::from_utf8(body).ok().map(Value::from)) {
+        Some(data) => event.insert("data".to_owned(), data),
+        None => event.insert("data_base64".to_owned(), keld_types::base64::encode(body).into()),
+    };
     event.into()
 }
 
@@ -169,6 +178,8 @@ mod tests {
         let python = read(form, "levelname=INFO&args=%28%29&exc_info=None&name=shop");
         assert_eq!(python, Ok(vec![json!({ "levelname": "INFO", "name": "shop" })]));
         assert_eq!(read("text/plain; charset=utf-8", "a\n\nb"), Ok(vec![json!("a"), json!("b")]));
+        assert_eq!(read("text/plain", "[12:00] up"), Ok(vec![json!("[12:00] up")]));
+        assert_eq!(read("text/plain", "[1]"), Ok(vec![json!(1)]));
         assert!(read("application/json", "a").is_err());
         let headers = [("ce-specversion", "1.0"), ("ce-type", "order%20made")];
         let headers = headers.map(|(name, value)| {

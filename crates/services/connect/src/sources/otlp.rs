@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use keld_pipes::{Event, Form, Item, Kind, Options, Setting, otlp};
+use serde_json::json;
 
 use crate::grpc;
-use crate::http_server::{self, RequestGuard, field, refusal};
+use crate::http_server::{self, Reason, RequestGuard, field, refusal};
 use crate::interface::{Source, SourceContext, SourceFuture};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
@@ -50,11 +52,48 @@ fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, Str
 
 async fn take(gate: Arc<RequestGuard>, request: Request) -> Response {
     let is_call = grpc::is_call(request.headers());
-    let response = taken(&gate, request, is_call).await.unwrap_or_else(|refused| refused);
-    if is_call { grpc::answer(&response) } else { response }
+    let is_json = field(request.headers(), header::CONTENT_TYPE).starts_with("application/json");
+    let rejected = match export(&gate, request, is_call, is_json).await {
+        Ok(rejected) => rejected,
+        Err(response) if is_call => return grpc::answer(&response, &[]),
+        Err(response) => return with_status_body(response, is_json),
+    };
+    // An empty response means that all records were accepted.
+    let message = format!("the rejected records are in topic {}", gate.flow().pipe.errors);
+    if is_json {
+        let partial =
+            json!({ "rejectedLogRecords": rejected.to_string(), "errorMessage": message });
+        let body = if rejected == 0 { json!({}) } else { json!({ "partialSuccess": partial }) };
+        return http_server::answer(StatusCode::OK, &body);
+    }
+    let body = if rejected == 0 { Vec::new() } else { otlp::partial_success(rejected, &message) };
+    if is_call {
+        return grpc::answer(&StatusCode::OK.into_response(), &body);
+    }
+    ([(header::CONTENT_TYPE, PROTOBUF)], body).into_response()
 }
 
-async fn taken(gate: &RequestGuard, request: Request, is_call: bool) -> Result<Response, Response> {
+/// Gives an error response the `google.rpc.Status` body that OTLP requires, in the request's encoding.
+fn with_status_body(mut response: Response, is_json: bool) -> Response {
+    let Some(Reason(reason)) = response.extensions().get().cloned() else { return response };
+    let code = grpc::status(response.status());
+    *response.body_mut() = if is_json {
+        // Every source that listens for HTTP has the field `error`.
+        Body::from(json!({ "code": code, "message": reason, "error": reason }).to_string())
+    } else {
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(PROTOBUF));
+        Body::from(otlp::failure_status(code, &reason))
+    };
+    response
+}
+
+/// Writes the records of an export request, and returns how many went to the dead-letter topic.
+async fn export(
+    gate: &RequestGuard,
+    request: Request,
+    is_call: bool,
+    is_json: bool,
+) -> Result<u64, Response> {
     if request.uri().path() != if is_call { CALL } else { PATH } {
         let text = "only logs are accepted: use /v1/logs or the gRPC LogsService";
         return Err(refusal(StatusCode::NOT_FOUND, text));
@@ -65,20 +104,10 @@ async fn taken(gate: &RequestGuard, request: Request, is_call: bool) -> Result<R
     }
     let flow = gate.flow();
     let now_ns = flow.now_ns();
-    let is_json = field(&headers, header::CONTENT_TYPE).starts_with("application/json");
-    let events = match is_json {
-        true => otlp::of_json(&body, now_ns),
-        false => otlp::of_protobuf(&body, now_ns),
-    };
+    let events =
+        if is_json { otlp::of_json(&body, now_ns) } else { otlp::of_protobuf(&body, now_ns) };
     let events = events.map_err(|error| refusal(StatusCode::BAD_REQUEST, &error.to_string()))?;
-    flow.writer
-        .write(items(events, now_ns))
-        .await
-        .map_err(|refused| http_server::later(&refused))?;
-    // An empty response means that all records were accepted.
-    if is_json {
-        return Ok(http_server::answer(StatusCode::OK, &serde_json::json!({})));
-    }
-    let kind = HeaderValue::from_static(PROTOBUF);
-    Ok((StatusCode::OK, [(header::CONTENT_TYPE, kind)]).into_response())
+    let counts = flow.writer.write(items(events, now_ns)).await;
+    let counts = counts.map_err(|error| http_server::later(&error))?;
+    Ok(counts.values().map(|counts| counts.errors).sum())
 }

@@ -130,10 +130,11 @@ async fn receive(
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     let mut writes = FuturesUnordered::new();
     loop {
-        let now_ns = flow.now_ns();
         let mut items = Vec::new();
         // Drain all available datagrams, since a batch costs little more than a single message.
         let came = poll_fn(|context| {
+            // Read the clock on arrival, not before the wait.
+            let now_ns = flow.now_ns();
             while items.len() < DATAGRAMS_MAX {
                 match socket.poll_receive(context, &mut buffer) {
                     Poll::Ready(Ok((length, _))) => {

@@ -1,6 +1,7 @@
 //! Converts between PostgreSQL values and Debezium's JSON encoding with
 //! `decimal.handling.mode=string`.
 
+use jiff::civil::DateTime;
 use keld_types::base64;
 use serde_json::Value;
 
@@ -20,9 +21,20 @@ const DATE: u32 = 1082;
 const TIME: u32 = 1083;
 const TIMESTAMP: u32 = 1114;
 const TIMESTAMP_WITH_ZONE: u32 = 1184;
+const INTERVAL: u32 = 1186;
 const JSONB: u32 = 3802;
 
+/// Types from this OID on are not built in, and may be domains.
+const FIRST_CUSTOM: u32 = 10_000;
+
 const DAY_US: i64 = 86_400_000_000;
+
+/// Debezium's numbers for the infinite values of `timestamp`, in any unit.
+const INFINITIES: [(&str, i64); 2] =
+    [("infinity", 9_223_372_036_825_200_000), ("-infinity", -9_223_372_036_832_400_000)];
+
+/// The Gregorian calendar repeats every 400 years, which have this many microseconds.
+const CYCLE_US: i64 = 146_097 * DAY_US;
 
 /// The PostgreSQL data type of a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +48,11 @@ pub struct Type {
 impl Type {
     pub(crate) const fn of(id: u32) -> Self {
         Self { id, modifier: -1 }
+    }
+
+    /// Whether PostgreSQL itself defines the type, so that it cannot be a domain.
+    pub const fn is_built_in(self) -> bool {
+        self.id < FIRST_CUSTOM
     }
 
     /// The unit of Debezium's numeric encoding of this date or time type, in microseconds.
@@ -62,14 +79,21 @@ impl Type {
     /// Converts PostgreSQL's text format to JSON. Returns `None` if the text should be used as a
     /// string.
     pub(crate) fn value(self, text: &str) -> Option<Value> {
-        let count = |text: &str| Some(time::us_of_text(text)?.div_euclid(self.unit_us()).into());
+        let count = |text: &str| Some(parse_us(text)?.div_euclid(self.unit_us()).into());
         match self.id {
             BOOLEAN => Some((text == "t").into()),
             BIGINT | SMALLINT | INTEGER | OID => text.parse::<i64>().ok().map(Value::from),
             REAL | DOUBLE => text.parse::<f64>().ok().filter(|it| it.is_finite()).map(Value::from),
-            DATE => count(&format!("{text} 00:00:00")),
+            DATE => match text.strip_suffix(" BC") {
+                Some(date) => count(&format!("{date} 00:00:00 BC")),
+                None => count(&format!("{text} 00:00:00")),
+            },
+            TIME if text == "24:00:00" => count("1970-01-02 00:00:00"),
             TIME => count(&format!("1970-01-01 {text}")),
-            TIMESTAMP => count(text),
+            TIMESTAMP => match INFINITIES.iter().find(|(name, _)| *name == text) {
+                Some((_, number)) => Some((*number).into()),
+                None => count(text),
+            },
             TIMESTAMP_WITH_ZONE => {
                 // The connection's time zone is UTC.
                 let text = text.strip_suffix("+00")?.replacen(' ', "T", 1);
@@ -117,11 +141,15 @@ impl Type {
     pub(crate) fn cell(self, value: &Value) -> Option<Value> {
         let moment = || time::civil_of_us(value.as_i64()?.checked_mul(self.unit_us())?);
         match self.id {
-            DATE => Some(moment()?.date().to_string().into()),
+            DATE => Some(format_moment(moment()?, "").into()),
+            TIME if value.as_i64() == Some(DAY_US / self.unit_us()) => Some("24:00:00".into()),
+            INTERVAL => Some(format!("{} microseconds", value.as_i64()?).into()),
             TIME => Some(time::time_of_day(moment()?).into()),
-            TIMESTAMP => {
-                moment().map(|it| format!("{} {}", it.date(), time::time_of_day(it)).into())
-            }
+            TIMESTAMP => match INFINITIES.iter().find(|(_, number)| *value == *number) {
+                Some((name, _)) => Some((*name).into()),
+                None => moment()
+                    .map(|it| format_moment(it, &format!(" {}", time::time_of_day(it))).into()),
+            },
             JSON | JSONB => serde_json::from_str(value.as_str()?).ok(),
             BYTES => {
                 let bytes = base64::decode_lenient(value.as_str()?)?;
@@ -131,6 +159,22 @@ impl Type {
             _ => None,
         }
     }
+}
+
+/// Parses a timestamp without a zone, which may end in ` BC`, into microseconds.
+fn parse_us(text: &str) -> Option<i64> {
+    let Some(text) = text.strip_suffix(" BC") else { return time::us_of_text(text) };
+    // 1 BC is the year 0. PostgreSQL starts in 4713 BC, so 12 cycles later every year is positive.
+    let (year, rest) = text.split_once('-')?;
+    let shifted = 12 * 400 + 1 - i32::from(year.parse::<u16>().ok()?);
+    Some(time::us_of_text(&format!("{shifted:04}-{rest}"))? - 12 * CYCLE_US)
+}
+
+/// Formats a date and the text that follows it, with ` BC` for the years before 1.
+fn format_moment(moment: DateTime, time: &str) -> String {
+    let (year, era) =
+        if moment.year() > 0 { (moment.year(), "") } else { (1 - moment.year(), " BC") };
+    format!("{year:04}-{:02}-{:02}{time}{era}", moment.month(), moment.day())
 }
 
 #[cfg(test)]
@@ -164,6 +208,10 @@ mod tests {
         for (id, modifier, text, value) in [
             (DATE, -1, "9999-12-31", json!(2_932_896)),
             (DATE, -1, "0001-01-01", json!(-719_162)),
+            (DATE, -1, "0001-12-31 BC", json!(-719_163)),
+            (TIMESTAMP, 3, "0001-12-31 23:59:59.000 BC", json!(-62_135_596_801_000_i64)),
+            (TIMESTAMP, -1, "infinity", json!(9_223_372_036_825_200_000_i64)),
+            (TIME, 0, "24:00:00", json!(86_400_000)),
             (TIME, -1, "00:00:01.000002", json!(1_000_002)),
             (TIMESTAMP, -1, "1969-12-31 23:59:58.500", json!(-1_500_000)),
             (TIMESTAMP, 3, "9999-12-31 23:59:59.999", json!(253_402_300_799_999_i64)),

@@ -138,3 +138,16 @@ fn what_is_no_step_is_told_with_an_example() {
         assert!(refused.contains(reason), "{text}: {refused}");
     }
 }
+
+#[test]
+fn mask_finds_its_field_in_a_line_that_is_not_valid_json() {
+    let step = Transform::parse("mask .attrs.card keep 4").expect("valid");
+    for (line, expected) in [
+        (r#"{"card": "41111234", "cut"#, r#"{"card": "****1234", "cut"#),
+        (r#"{"n":1,"card":41111234"#, r#"{"n":1,"card":****1234"#),
+    ] {
+        let mut item = crate::Event::of_line(line, 0).into_item(0);
+        assert_eq!(step.apply(&mut item, &customers()), Ok(true));
+        assert_eq!(item.json().expect("JSON")["msg"], expected);
+    }
+}

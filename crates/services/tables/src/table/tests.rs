@@ -37,6 +37,7 @@ fn row(offset: i64, value: &str) -> Row {
         offset,
         time_ms: offset,
         key: None,
+        time_units: None,
         value: Some(Bytes::copy_from_slice(value.as_bytes())),
     }
 }

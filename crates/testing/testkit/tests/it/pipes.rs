@@ -1,7 +1,9 @@
-//! Pipes: programs that others made send events, nodes are killed, sinks refuse, and everything is counted.
+//! Pipes with stock clients, killed nodes and failing sinks. Every event must be accounted for.
 
+mod bad_records;
 mod calls;
 mod converting;
+mod copying;
 mod databases;
 mod debezium;
 mod killing;

@@ -228,6 +228,7 @@ impl SlotSnapshot {
     async fn export(env: &Env, login: &PgConfig, slot: &str) -> Result<Self, String> {
         let mut exporter = PgConnection::open(env, login, true).await?;
         exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;
+        exporter.timeout = None;
         let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");
         let created = exporter.texts(&create).await?.pop();
         let [_, lsn, name, _] = created.ok_or("PostgreSQL exported no snapshot")?;

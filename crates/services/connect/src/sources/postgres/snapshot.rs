@@ -43,6 +43,8 @@ impl SnapshotReader<'_> {
         tables.retain(|table| table.is_logged && only.is_none_or(|only| only.contains(&table.oid)));
         let mut postponed = BTreeSet::new();
         for table in tables {
+            // A table may be locked or scanned for a long time. The watchdog notices a frozen server.
+            reader.timeout = None;
             let pid = reader.value("SELECT pg_backend_pid()").await?;
             let has_yielded = AtomicBool::new(false);
             let read = tokio::select! {
@@ -102,7 +104,7 @@ impl SnapshotReader<'_> {
         {
             is_complete = is_same_file == "t";
             if is_complete {
-                let keys = reader.keys_of(&oid.to_string()).await?;
+                let keys = reader.record_key(oid).await?;
                 reader.ask(&format!("SELECT {columns} FROM {only} {name} {filter}")).await?;
                 let table = Table { schema, name: table, columns: Vec::new() };
                 self.write_rows(checkpoint, reader, table, &keys).await?;

@@ -55,6 +55,17 @@ impl Session<'_> {
         Ok(wire)
     }
 
+    /// Completes the description of a table from the catalog, so that it matches that of a snapshot.
+    async fn describe(&mut self, oid: u32, has_key: bool) -> Result<(), String> {
+        if !has_key {
+            self.changes.set_keys(oid, &self.control.record_key(oid).await?);
+        }
+        for of in self.changes.custom_types(oid) {
+            self.control.resolve_domain(of).await?;
+        }
+        Ok(())
+    }
+
     /// Writes changes from the checkpoint's position on. Returns false if it stopped before `end`
     /// because a snapshot was requested.
     pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, String> {
@@ -111,9 +122,8 @@ impl Session<'_> {
                                 position = WalPosition { end: lsn, ..WalPosition::default() };
                             }
                         }
-                        DecodedMessage::WithoutKey(oid) => {
-                            let keys = self.control.keys_of(&oid.to_string()).await?;
-                            self.changes.set_keys(oid, &keys);
+                        DecodedMessage::Relation { oid, has_key } => {
+                            self.describe(oid, has_key).await?
                         }
                         DecodedMessage::Nothing => {}
                     }

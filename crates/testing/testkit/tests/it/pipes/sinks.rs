@@ -154,11 +154,9 @@ fn check(node: &TestNode, at: &str, certs: &Path, taken: &Mutex<Vec<i64>>) -> St
         if letters.is_empty() { Err("not yet") } else { Ok(letters) }
     });
     assert_eq!(letters.len(), 1, "{letters:?}");
-    for part in [
-        "{\"n\":13}",
-        "__connect.errors.offset=13",
-        "__connect.errors.exception.message=HTTP 422",
-    ] {
+    for part in
+        ["{\"n\":13}", "__connect.errors.offset=13", "__connect.errors.exception.message=HTTP 422"]
+    {
         assert!(letters[0].contains(part), "no {part} in {letters:?}");
     }
     let shown = keld(node, &["pipe", "explain", &topic], "").expect("known");
@@ -231,5 +229,20 @@ fn a_client_of_kafka_connect_manages_pipes() {
     let output = output.expect("Python runs");
     let told = String::from_utf8_lossy(&output.stdout);
     assert_eq!(told, "managed\n", "{}", String::from_utf8_lossy(&output.stderr));
+
+    let request = |method: &str, path: &str, body: Value| {
+        call(&at, method, &format!("/connectors{path}"), &body).expect("a response")
+    };
+    let config = json!({ "connector.class": "GenerateSource", "source.count": "3" });
+    assert_eq!(request("PUT", "/three/config", config).0, 201);
+    eventually("the source has an offset", || {
+        let (_, offsets) = request("GET", "/three/offsets", Value::Null);
+        (offsets["offsets"][0]["offset"]["position"] == 3).then_some(()).ok_or(offsets)
+    });
+    let (status, states) = request("POST", "/three/restart?includeTasks=true", Value::Null);
+    assert_eq!((status, &states["connector"]["state"]), (202, &json!("RESTARTING")));
+    assert_eq!(request("PUT", "/three/stop", Value::Null).0, 202);
+    let (_, states) = request("GET", "/three/status", Value::Null);
+    assert_eq!((&states["connector"]["state"], &states["tasks"]), (&json!("STOPPED"), &json!([])));
     drop(node);
 }

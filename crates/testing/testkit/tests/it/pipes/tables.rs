@@ -111,7 +111,7 @@ fn tables_have_each_record_once_while_they_are_written_and_nodes_are_killed() {
     assert!(files.as_u64() < Some(2 * ROUNDS as u64), "{files} files");
     for table in &tables {
         let sql = "select count(*), count(note), min(epoch(seen))::bigint, min(\"to\"), \
-                   count(distinct (_partition, _offset)) from events group by note order by note";
+                   count(distinct (_topic_partition, _offset)) from events group by note order by note";
         let half = ROUNDS / 2 * RECORDS;
         let told = reader.ask(table, sql).expect("a table");
         let noon = 1_798_113_600;

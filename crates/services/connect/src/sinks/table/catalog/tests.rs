@@ -35,7 +35,8 @@ where
 fn prepare(table: &Table, second: i64) -> Commit {
     let mut columns = table.columns();
     let span = OffsetRange { partition: 0, first: second, next: second + 1 };
-    let rows = [Row { offset: second, time_ms: 0, key: None, value: Some("{}".into()) }];
+    let rows =
+        [Row { offset: second, time_ms: 0, key: None, time_units: None, value: Some("{}".into()) }];
     let (file, _) = write_data_file(span, &rows, &mut columns, &|_| None, "x").expect("a file");
     let properties = [(format!("row.{second}"), String::new())].into();
     let change =

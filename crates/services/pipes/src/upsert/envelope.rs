@@ -1,0 +1,124 @@
+//! Reads the row change in a record: a plain JSON object or Debezium's envelope, with or without
+//! Kafka Connect's `schema` and `payload` wrapper.
+
+use keld_types::base64;
+use serde_json::{Map, Value};
+
+use crate::item::{Item, Payload};
+use crate::postgres::UNCHANGED;
+
+/// A row as a JSON object.
+pub(super) type Fields = Map<String, Value>;
+
+/// The placeholder for an unchanged TOAST value in a `bytea` column: [`UNCHANGED`] in base64.
+const UNCHANGED_BYTES: &str = "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==";
+
+/// The maximum size of a binary decimal that is decoded, which takes quadratic time. It holds the 1,000
+/// digits that a `numeric` column can declare.
+const DECIMAL_BYTES_MAX: usize = 512;
+
+/// What a record does to its table.
+pub(super) enum Operation {
+    Upsert(Fields),
+    /// With the old row, as far as the record has it.
+    Delete(Fields),
+    Truncate,
+}
+
+pub(super) fn operation(item: &Item) -> Result<Operation, String> {
+    let value = match &item.value {
+        Payload::Nothing => Value::Null,
+        Payload::Json(value) => value.clone(),
+        Payload::Bytes(bytes) => serde_json::from_slice(bytes)
+            .map_err(|error| format!("the value is not valid JSON: {error}"))?,
+    };
+    match without_schema(value) {
+        Value::Null => Ok(Operation::Delete(Fields::new())),
+        Value::Object(mut fields) if fields.contains_key("op") && fields.contains_key("after") => {
+            Ok(match (fields.shift_remove("before"), fields.shift_remove("after")) {
+                _ if fields["op"] == "t" => Operation::Truncate,
+                (_, Some(Value::Object(after))) => Operation::Upsert(after),
+                (Some(Value::Object(before)), _) => Operation::Delete(before),
+                _ => Operation::Delete(Fields::new()),
+            })
+        }
+        Value::Object(fields) => Ok(Operation::Upsert(fields)),
+        _ => Err("the value is not a JSON object".to_owned()),
+    }
+}
+
+/// A record key as JSON. Text that is not JSON becomes a string, and binary data `None`.
+pub(super) fn key(bytes: &[u8]) -> Option<Value> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    Some(text.parse().map_or_else(|_| text.into(), without_schema))
+}
+
+/// Whether a value stands for an unchanged TOAST value, which PostgreSQL did not send.
+pub(super) fn is_unchanged(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text == UNCHANGED || text == UNCHANGED_BYTES,
+        Value::Array(items) => matches!(&items[..], [only] if *only == UNCHANGED),
+        _ => false,
+    }
+}
+
+/// Removes the wrapper that `JsonConverter` adds with `schemas.enable=true`.
+fn without_schema(mut value: Value) -> Value {
+    let is_wrapped =
+        value.as_object().is_some_and(|it| it.len() == 2 && it.contains_key("payload"))
+            && value["schema"]["type"].is_string();
+    if !is_wrapped {
+        return value;
+    }
+    let mut payload = value["payload"].take();
+    decode_decimals(&value["schema"], &mut payload);
+    payload
+}
+
+/// Replaces binary decimals by their digits. The JSON parser bounds the depth.
+fn decode_decimals(schema: &Value, value: &mut Value) {
+    let digits = match schema["name"].as_str() {
+        Some("org.apache.kafka.connect.data.Decimal") => {
+            decimal(value, schema["parameters"]["scale"].as_str().and_then(|it| it.parse().ok()))
+        }
+        Some("io.debezium.data.VariableScaleDecimal") => {
+            decimal(&value["value"], value["scale"].as_i64())
+        }
+        _ => None,
+    };
+    if let Some(digits) = digits {
+        *value = digits.into();
+    }
+    for element in value.as_array_mut().into_iter().flatten() {
+        decode_decimals(&schema["items"], element);
+    }
+    for field in schema["fields"].as_array().into_iter().flatten() {
+        if let Some(inner) = field["field"].as_str().and_then(|name| value.get_mut(name)) {
+            decode_decimals(field, inner);
+        }
+    }
+}
+
+/// Formats a big-endian two's complement integer in base64, divided by 10 to the power of `scale`.
+fn decimal(unscaled: &Value, scale: Option<i64>) -> Option<String> {
+    let bytes = base64::decode(unscaled.as_str()?).filter(|it| it.len() <= DECIMAL_BYTES_MAX)?;
+    let is_negative = *bytes.first()? >= 0x80;
+    // Least significant first. The magnitude of a negative number is its complement plus one.
+    let mut digits: Vec<u32> = vec![0];
+    let mut multiply_add = |factor: u32, mut carry: u32| {
+        for digit in &mut digits {
+            carry += *digit * factor;
+            (*digit, carry) = (carry % 10, carry / 10);
+        }
+        while carry > 0 {
+            digits.push(carry % 10);
+            carry /= 10;
+        }
+    };
+    bytes
+        .iter()
+        .for_each(|byte| multiply_add(256, (if is_negative { !byte } else { *byte }).into()));
+    multiply_add(1, is_negative.into());
+    let text: String = digits.iter().rev().filter_map(|it| char::from_digit(*it, 10)).collect();
+    Some(format!("{}{text}e{}", if is_negative { "-" } else { "" }, scale?.checked_neg()?))
+}
