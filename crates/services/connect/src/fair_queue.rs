@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_goes_on_at_a_time_and_only_a_line_that_lasts_is_overload() {
+    fn senders_take_turns_and_only_a_lasting_queue_is_overload() {
         let (turns, at) = (FairQueue::new(), Duration::from_millis);
         let mut line = [0, 60, 70].map(|ms| Box::pin(turns.next(at(ms))));
         let mut goes_on = |place: usize| line[place].as_mut().now_or_never().is_some();

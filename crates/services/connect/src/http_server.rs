@@ -54,19 +54,19 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Authenticates requests to a source and limits their bodies.
 #[derive(Debug)]
 pub(crate) struct RequestGuard {
-    flow: SourceContext,
+    ctx: SourceContext,
     bytes_max: usize,
     bodies: Semaphore,
 }
 
 impl RequestGuard {
-    fn new(flow: SourceContext) -> Arc<Self> {
-        let bytes_max = usize::try_from(flow.options.number(BODY.name)).unwrap_or(usize::MAX);
-        Arc::new(Self { flow, bytes_max, bodies: Semaphore::new(BODIES_MAX) })
+    fn new(ctx: SourceContext) -> Arc<Self> {
+        let bytes_max = usize::try_from(ctx.options.number(BODY.name)).unwrap_or(usize::MAX);
+        Arc::new(Self { ctx, bytes_max, bodies: Semaphore::new(BODIES_MAX) })
     }
 
-    pub(crate) fn flow(&self) -> &SourceContext {
-        &self.flow
+    pub(crate) fn ctx(&self) -> &SourceContext {
+        &self.ctx
     }
 
     /// The maximum size of a decompressed body.
@@ -80,7 +80,7 @@ impl RequestGuard {
         let (head, body) = request.into_parts();
         let origin = head.headers.get(header::ORIGIN);
         if let Some(origin) = origin
-            && !is_named(&self.flow.options, origin)
+            && !is_named(&self.ctx.options, origin)
         {
             let page = String::from_utf8_lossy(origin.as_bytes());
             return Err(refusal(
@@ -97,7 +97,7 @@ impl RequestGuard {
                 "method not allowed: send events with POST",
             ));
         }
-        let token = self.flow.options.text(TOKEN.name);
+        let token = self.ctx.options.text(TOKEN.name);
         let shown = head.headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
         let shown = shown.and_then(|shown| shown.strip_prefix(b"Bearer ")).unwrap_or_default();
         if !token.is_empty() && !is_same(token.as_bytes(), shown) {
@@ -107,10 +107,10 @@ impl RequestGuard {
             ));
         }
         // Wait before the body is buffered.
-        self.flow.writer.ready().await.map_err(|refused| later(&refused))?;
+        self.ctx.writer.ready().await.map_err(|refused| later(&refused))?;
         // The semaphore is never closed.
         let reading = self.bodies.acquire().await;
-        let clock = &*self.flow.place.env.clock;
+        let clock = &*self.ctx.place.env.clock;
         let read = whole_body(body, self.bytes_max);
         let read = timer::until(clock, clock.monotonic() + BODY_TIMEOUT, read).await;
         drop(reading);
@@ -126,14 +126,14 @@ impl RequestGuard {
             }
         };
         if body.len() > TURN_BYTES {
-            self.flow.writer.turn().await;
+            self.ctx.writer.turn().await;
         }
         Ok((head.headers, body))
     }
 
     /// Adds CORS headers if the origin is allowed.
     fn allow(&self, origin: Option<HeaderValue>, mut response: Response) -> Response {
-        if let Some(origin) = origin.filter(|origin| is_named(&self.flow.options, origin)) {
+        if let Some(origin) = origin.filter(|origin| is_named(&self.ctx.options, origin)) {
             let headers = response.headers_mut();
             headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
             let names = HeaderValue::from_static("content-type, authorization");
@@ -204,45 +204,45 @@ pub(crate) fn later(refused: &WriteError) -> Response {
 }
 
 /// Runs a source that passes every request to `take`.
-pub(crate) fn serve<F, A>(flow: SourceContext, take: F) -> SourceFuture
+pub(crate) fn serve<F, A>(ctx: SourceContext, take: F) -> SourceFuture
 where
     F: Fn(Arc<RequestGuard>, Request) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Response> + Send,
 {
-    let gate = RequestGuard::new(flow);
-    let routes = routes(&gate, take);
+    let guard = RequestGuard::new(ctx);
+    let routes = routes(&guard, take);
     Box::pin(async move {
-        listen(gate.flow(), routes).await?;
+        listen(guard.ctx(), routes).await?;
         std::future::pending().await
     })
 }
 
 /// A router that passes every request to `take` and adds CORS headers.
-fn routes<F, A>(gate: &Arc<RequestGuard>, take: F) -> Router
+fn routes<F, A>(guard: &Arc<RequestGuard>, take: F) -> Router
 where
     F: Fn(Arc<RequestGuard>, Request) -> A + Clone + Send + Sync + 'static,
     A: Future<Output = Response> + Send,
 {
-    let gate = Arc::clone(gate);
+    let guard = Arc::clone(guard);
     Router::new().fallback(move |request: Request| {
-        let (gate, take) = (Arc::clone(&gate), take.clone());
+        let (guard, take) = (Arc::clone(&guard), take.clone());
         async move {
             let origin = request.headers().get(header::ORIGIN).cloned();
-            let response = take(Arc::clone(&gate), request).await;
-            gate.allow(origin, response)
+            let response = take(Arc::clone(&guard), request).await;
+            guard.allow(origin, response)
         }
     })
 }
 
 /// Listens on the addresses in `source.listen` until the source stops.
-async fn listen(flow: &SourceContext, routes: Router) -> Result<(), String> {
+async fn listen(ctx: &SourceContext, routes: Router) -> Result<(), String> {
     let mut listeners = Vec::new();
-    for text in flow.options.list("listen") {
-        let listener = listener(text, "https", flow.place.https.as_ref())?;
-        let has_token = !flow.options.text(TOKEN.name).is_empty();
+    for text in ctx.options.list("listen") {
+        let listener = listener(text, "https", ctx.place.https.as_ref())?;
+        let has_token = !ctx.options.text(TOKEN.name).is_empty();
         if !listener.at.is_local() && listener.ssl.is_none() && !has_token {
             tracing::warn!(
-                pipe = flow.pipe.name,
+                pipe = ctx.pipe.name,
                 "{text} accepts events without authentication: set source.token, or use https:// with \
                  ssl.client.auth=required"
             );
@@ -251,9 +251,9 @@ async fn listen(flow: &SourceContext, routes: Router) -> Result<(), String> {
     }
     let config = HttpConfig { listeners, explicit: true };
     let site = Site { name: "a pipe's source", option: "source.listen", routes };
-    let at = keld_http::serve(&flow.place.env, &config, site).await;
+    let at = keld_http::serve(&ctx.place.env, &config, site).await;
     let at = at.map_err(|error| error.to_string())?;
-    flow.report.listens(at.iter().map(ToString::to_string).collect());
+    ctx.report.listens(at.iter().map(ToString::to_string).collect());
     Ok(())
 }
 

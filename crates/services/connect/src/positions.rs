@@ -64,17 +64,17 @@ pub(crate) fn to_value(position: &impl serde::Serialize) -> Value {
 impl Positions {
     /// Fences the previous instance of the pipe, and returns its committed positions.
     pub(crate) async fn begin(
-        flow: &SourceContext,
+        ctx: &SourceContext,
         scope: PositionScope,
     ) -> Result<(Self, BTreeMap<String, Value>), String> {
-        let client = &flow.place.client;
+        let client = &ctx.place.client;
         make_topic(client, TOPIC).await.map_err(|error| error.to_string())?;
         let place = match scope {
-            PositionScope::Worker => &flow.place.name,
+            PositionScope::Worker => &ctx.place.name,
             PositionScope::Cluster => "*",
         };
-        let prefix = format!("{}/{place}/", flow.pipe.name);
-        let id = TransactionalId::new(format!("keld-pipe-{}-{place}", flow.pipe.name));
+        let prefix = format!("{}/{place}/", ctx.pipe.name);
+        let id = TransactionalId::new(format!("keld-pipe-{}-{place}", ctx.pipe.name));
         let config = ProducerConfig {
             create_topics: false,
             batch_bytes: BATCH_BYTES,
@@ -92,18 +92,18 @@ impl Positions {
     /// committed positions.
     pub(crate) async fn write(
         &mut self,
-        flow: &SourceContext,
+        ctx: &SourceContext,
         items: Vec<Item>,
         positions: Vec<Position>,
     ) -> Result<(), String> {
-        let classes = flow.writer.classes();
+        let classes = ctx.writer.classes();
         let mut tally = EventCounts::new();
         self.producer().begin().map_err(|error| error.to_string())?;
         for (number, item) in (1..).zip(items) {
             if number % TURN_EVENTS == 0 {
-                flow.writer.turn().await;
+                ctx.writer.turn().await;
             }
-            let ready = flow.writer.prepare(&classes, item, &mut tally).await;
+            let ready = ctx.writer.prepare(&classes, item, &mut tally).await;
             if let Some(ready) = ready.map_err(|refused| refused.reason())? {
                 if !ready.class.is_empty() {
                     tally.entry(ready.class).or_default().written += 1;
@@ -123,7 +123,7 @@ impl Positions {
             self.send(record).await?;
         }
         self.commit().await.map_err(|error| error.to_string())?;
-        flow.report.count(tally);
+        ctx.report.count(tally);
         Ok(())
     }
 

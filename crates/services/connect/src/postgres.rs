@@ -167,61 +167,68 @@ fn malformed() -> String {
 }
 
 impl PgConnection {
-    /// Connects and authenticates. `is_stream` opens a logical replication connection.
-    pub(crate) async fn open(env: &Env, login: &PgConfig, is_stream: bool) -> Result<Self, String> {
-        within(&*env.clock, Some(TIMEOUT), Self::connect(env, login, is_stream)).await?
+    /// Connects and authenticates. `is_replication` opens a logical replication connection.
+    pub(crate) async fn open(
+        env: &Env,
+        config: &PgConfig,
+        is_replication: bool,
+    ) -> Result<Self, String> {
+        within(&*env.clock, Some(TIMEOUT), Self::connect(env, config, is_replication)).await?
     }
 
-    async fn connect(env: &Env, login: &PgConfig, is_stream: bool) -> Result<Self, String> {
+    async fn connect(env: &Env, config: &PgConfig, is_replication: bool) -> Result<Self, String> {
         let told = |error: std::io::Error| error.to_string();
-        let stream = env.network.connect(login.address.clone()).await;
+        let stream = env.network.connect(config.address.clone()).await;
         let stream = stream.map_err(|error| format!("cannot connect to PostgreSQL: {error}"))?;
-        let mut wire = Self {
+        let mut connection = Self {
             stream,
             received: BytesMut::new(),
             clock: Arc::clone(&env.clock),
             timeout: Some(TIMEOUT),
         };
-        if let Some(tls) = login.tls.clone() {
-            wire.send(&message(None, &TLS_REQUEST.to_be_bytes())).await?;
+        if let Some(tls) = config.tls.clone() {
+            connection.send(&message(None, &TLS_REQUEST.to_be_bytes())).await?;
             let mut answer = [0];
-            poll_fn(|context| wire.stream.poll_read(context, &mut answer)).await.map_err(told)?;
+            poll_fn(|context| connection.stream.poll_read(context, &mut answer))
+                .await
+                .map_err(told)?;
             if answer != *b"S" {
                 return Err("the PostgreSQL server does not support TLS: enable ssl there, or set tls=false".to_owned());
             }
             let own = env.clone();
             let connector = env.block("TLS", move || TlsConnector::new(&own, &tls)).await;
             let connector = connector.ok_or_else(malformed)?.map_err(|error| error.to_string())?;
-            let stream = connector.connect(wire.stream, &login.address).await.map_err(told)?;
-            wire.stream = Box::new(stream);
+            let stream =
+                connector.connect(connection.stream, &config.address).await.map_err(told)?;
+            connection.stream = Box::new(stream);
         }
         let mut start = VERSION.to_be_bytes().to_vec();
         let mut parameters = vec![
-            ("user", &*login.user),
-            ("database", &login.database),
+            ("user", &*config.user),
+            ("database", &config.database),
             ("client_encoding", "UTF8"),
             ("TimeZone", "UTC"),
             ("DateStyle", "ISO"),
             ("application_name", "keld"),
         ];
-        if is_stream {
+        if is_replication {
             parameters.push(("replication", "database"));
         }
         for (name, value) in parameters {
             start.extend(format!("{name}\0{value}\0").into_bytes());
         }
         start.push(0);
-        wire.send(&message(None, &start)).await?;
-        wire.log_in(login, &env.random.uuid().to_string()).await.map_err(|error| {
-            let connect = format!("CONNECT ON DATABASE {}", identifier(&login.database));
-            if is_stream { error } else { login.suggest_grant(error, &connect) }
+        connection.send(&message(None, &start)).await?;
+        connection.log_in(config, &env.random.uuid().to_string()).await.map_err(|error| {
+            let connect = format!("CONNECT ON DATABASE {}", identifier(&config.database));
+            if is_replication { error } else { config.suggest_grant(error, &connect) }
         })?;
         // The database's own defaults could round floats, or change the text of `bytea` values.
-        wire.rows("SET extra_float_digits = 3; SET bytea_output = hex").await?;
-        Ok(wire)
+        connection.rows("SET extra_float_digits = 3; SET bytea_output = hex").await?;
+        Ok(connection)
     }
 
-    async fn log_in(&mut self, login: &PgConfig, nonce: &str) -> Result<(), String> {
+    async fn log_in(&mut self, config: &PgConfig, nonce: &str) -> Result<(), String> {
         let mut exchange = None;
         loop {
             let (kind, content) = self.next().await?;
@@ -230,13 +237,13 @@ impl PgConnection {
                     let (step, rest) = content.split_at_checked(4).ok_or_else(malformed)?;
                     match step {
                         [.., 0] => {}
-                        [.., 3] if login.tls.is_some() => {
-                            let password = format!("{}\0", login.password);
+                        [.., 3] if config.tls.is_some() => {
+                            let password = format!("{}\0", config.password);
                             self.send(&message(Some(b'p'), password.as_bytes())).await?;
                         }
                         [.., 10] => {
                             let hash = ScramHash::Sha256;
-                            let (user, password) = (String::new(), login.password.clone());
+                            let (user, password) = (String::new(), config.password.clone());
                             let scram =
                                 ClientCredentials::Scram { hash, user, password, is_token: false };
                             let (begun, first) = ClientExchange::begin(scram, nonce);

@@ -69,14 +69,14 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
             };
             let writer = Arc::new(SourceWriter::new(job, lookups));
             let PipeContext { place, pipe, report, .. } = job.clone();
-            let flow = SourceContext { place, pipe, options: options.clone(), writer, report };
+            let ctx = SourceContext { place, pipe, options: options.clone(), writer, report };
             if source.is_single_node {
-                return run_as_leader(source, flow, &job.end).await;
+                return run_as_leader(source, ctx, &job.end).await;
             }
             tokio::select! {
                 biased;
                 () = job.end.cancelled() => None,
-                Err(reason) = (source.run)(flow) => Some(reason),
+                Err(reason) = (source.run)(ctx) => Some(reason),
             }
         }
         PipeDirection::Out { from, kind, options } => {
@@ -84,10 +84,10 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
                 return Some(format!("unknown connector type {}", kind.name));
             };
             let (place, pipe) = (job.place.clone(), Arc::clone(&job.pipe));
-            let flow = SinkContext { place, pipe, options: options.clone() };
+            let ctx = SinkContext { place, pipe, options: options.clone() };
             let opened = async {
                 lookups.ready().await;
-                (sink.open)(flow).await
+                (sink.open)(ctx).await
             };
             let opened = tokio::select! {
                 () = job.end.cancelled() => return None,
@@ -105,15 +105,15 @@ async fn carry(job: &PipeContext, lookups: &Arc<Lookups>) -> Option<String> {
 /// assigned the only partition of `__keld_pipes`.
 async fn run_as_leader(
     source: Source,
-    flow: SourceContext,
+    ctx: SourceContext,
     end: &CancellationToken,
 ) -> Option<String> {
     let (topics, config) = ([TopicName::new(TOPIC)], ConsumerConfig::default());
-    let mut consumer = match join(&flow.place.client, &flow.pipe, topics, config) {
+    let mut consumer = match join(&ctx.place.client, &ctx.pipe, topics, config) {
         Ok(consumer) => consumer,
         Err(error) => return Some(error.to_string()),
     };
-    flow.report.is("waiting", "another node runs the pipe");
+    ctx.report.is("waiting", "another node runs the pipe");
     let mut running: Option<SourceFuture> = None;
     let ended = loop {
         let run = async {
@@ -137,12 +137,12 @@ async fn run_as_leader(
             if let RebalanceEvent::Assigned(partitions) = event {
                 // The partition serves only for leader election.
                 consumer.pause(&partitions).ok();
-                running = Some((source.run)(flow.clone()));
+                running = Some((source.run)(ctx.clone()));
             }
         }
         match running {
-            Some(_) => flow.report.is("running", ""),
-            None => flow.report.is("waiting", "another node runs the pipe"),
+            Some(_) => ctx.report.is("running", ""),
+            None => ctx.report.is("waiting", "another node runs the pipe"),
         }
     };
     drop(running);

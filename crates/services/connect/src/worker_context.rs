@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_do_not_lead_out_of_the_folders() {
+    fn symbolic_links_cannot_escape_the_allowed_directories() {
         let root = tempfile::tempdir().expect("a folder");
         let (logs, keys) = (root.path().join("logs"), root.path().join("keys"));
         for folder in [&logs, &keys] {

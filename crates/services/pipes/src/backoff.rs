@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_and_begin_anew_after_a_good_run() {
+    fn the_backoff_doubles_and_resets_after_a_long_run() {
         let mut restarts = RestartBackoff::default();
         let pauses: Vec<u64> = (0..8).map(|_| restarts.failed(Duration::ZERO).as_secs()).collect();
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);

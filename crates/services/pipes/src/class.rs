@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_counts_before_what_it_means_and_has_one_class() {
+    fn an_exact_level_name_wins_over_its_normalized_level() {
         let classes = parse("critical.levels=fatal,audit,notice own.levels=error own.acks=1");
         let classes = classes.expect("valid");
         let of = |word| &*classes.of_level(word).name;
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_with_what_would() {
+    fn invalid_settings_are_rejected_with_a_correction() {
         for (text, reason) in [
             ("levels=error", "write CLASS.SETTING"),
             ("critical.akcs=all", "did you mean acks?"),

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_read_as_its_name_says_stays_an_attribute() {
+    fn an_unparsable_field_stays_an_attribute() {
         assert_eq!(
             read(
                 json!({ "time": "soon", "level": { "deep": 1 }, "message": ["a"], "name": "anna" })

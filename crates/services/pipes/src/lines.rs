@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn another_encoding_is_read_and_told() {
+    fn windows_1252_is_decoded_and_marked() {
         let mut framer = LineFramer::new(0, Encoding::Utf8, 100);
         framer.push(b"Jos\xe9\n");
         let piece = framer.next_piece().expect("a line");

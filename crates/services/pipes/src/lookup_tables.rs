@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_found_however_they_are_written_and_the_last_record_counts() {
+    fn keys_are_normalized_and_the_last_record_wins() {
         let mut latest = LookupTables::new(["a"].into_iter(), 1000);
         let mut put = |key: &str, value: Value| {
             let value = (!value.is_null()).then(|| value.to_string());
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_has_a_bound_that_old_records_do_not_count_for() {
+    fn replaced_records_do_not_count_towards_the_memory_limit() {
         let mut latest = LookupTables::new(["a"].into_iter(), 250);
         for _ in 0..10 {
             assert_eq!(latest.put("a", Some(b"1"), Some(b"1")), Ok(()));

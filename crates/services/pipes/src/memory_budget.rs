@@ -116,7 +116,7 @@ mod tests {
     use crate::class::Classes;
 
     #[test]
-    fn chatter_leaves_room_for_what_matters() {
+    fn debug_events_leave_memory_for_critical_ones() {
         let classes = Classes::default();
         let mut room = MemoryBudget::new(1000);
         let try_reserve =
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn chatter_leaves_time_for_what_matters() {
+    fn debug_events_are_sampled_under_cpu_overload() {
         let classes = Classes::default();
         let mut room = MemoryBudget::new(1 << 20);
         let mut count = |class: &str| {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_event_gets_in_alone() {
+    fn an_empty_budget_admits_an_event_of_any_size() {
         let classes = Classes::default();
         let mut room = MemoryBudget::new(100);
         assert_eq!(room.try_reserve(classes.get("normal"), 5000), Admission::In);

@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_say_the_same() {
+    fn protobuf_and_json_give_the_same_events() {
         let pair = |name: &str, value: Vec<u8>| {
             field(6, &[field(1, name.as_bytes()), field(2, &value)].concat())
         };
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused_and_depth_has_a_bound() {
+    fn malformed_and_deeply_nested_requests_are_rejected() {
         assert!(of_protobuf(b"\x0a\x05ab", 0).is_err());
         assert!(of_json(b"{}", 0).is_err() && of_json(b"{", 0).is_err());
         let mut deep = field(1, b"x");

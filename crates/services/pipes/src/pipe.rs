@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pipe_goes_one_way_and_has_every_setting() {
+    fn sources_and_sinks_are_parsed_with_their_defaults() {
         let pipe = parse("source=web|source.listen=a:1|step.10=key .b|step.9=filter .a|nodes=1, 2");
         let pipe = pipe.expect("valid");
         let PipeDirection::In { options, to, .. } = &pipe.way else { panic!("inwards") };
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn words_may_have_capital_letters() {
+    fn enumerated_values_are_case_insensitive() {
         assert_eq!(parse("source=WEB|source.listen=a").expect("valid").kind().name, "web");
         let forms = [Form::Word(&["true", "false"]), Form::Text];
         assert_eq!(forms.map(|form| form.spelled("False")), ["false", "False"]);
@@ -538,7 +538,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_what_would_be_right() {
+    fn invalid_configurations_are_rejected_with_a_correction() {
         for (text, reason) in [
             ("", "needs source= (web) or sink= (web)"),
             ("source=web|sink=web", "not both"),

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn records_say_what_was_decided() {
+    fn changes_are_replayed_from_their_records() {
         let mut state = State::default();
         assert_eq!(change(&mut state, &declare("a", "source=web", false)), Ok(1));
         assert_eq!(change(&mut state, &declare("a", "source=web", false)), Ok(0), "as it is");
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn classes_that_pipes_name_stay() {
+    fn a_class_in_use_cannot_be_removed() {
         let mut state = State::default();
         let classes = |text: &str| Change::Classes(settings(text));
         assert!(change(&mut state, &declare("a", "source=web class=own", false)).is_err());
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_changes_nothing() {
+    fn malformed_records_leave_the_state_unchanged() {
         let mut state = State::default();
         for (key, value) in [
             (&b"pipe/a"[..], Some(&b"{"[..])),

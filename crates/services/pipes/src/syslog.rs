@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_announced_and_too_long_is_refused_and_lines_are_cut() {
+    fn an_absurd_frame_length_is_rejected_and_long_lines_are_split() {
         let mut frames = SyslogFramer::default();
         frames.push(b"99999999 x");
         assert_eq!(frames.next_message(), Err(TooLong("99999999".to_owned())));

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_fits_is_taken_and_bounds_hold_what_was() {
+    fn only_fitting_values_are_stored_and_bounds_cover_them() {
         let mut cells = ColumnValues::new(ColumnType::Long);
         assert!(cells.put_json(&json!(7)) && cells.put_json(&json!(null)));
         assert!(!cells.put_json(&json!(1.5)) && !cells.put_json(&json!("7")));

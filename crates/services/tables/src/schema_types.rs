@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn schemas_tell_what_first_values_would_not() {
+    fn schemas_declare_column_types() {
         let avro = r#"{"type":"record","name":"a","fields":[
             {"name":"total","type":["null","double"]}, {"name":"n","type":"int"},
             {"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},

@@ -44,11 +44,11 @@ struct OutputFile {
     length: u64,
 }
 
-fn open(flow: SinkContext) -> SinkFuture {
+fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
-        let folder = PathBuf::from(flow.options.text("folder"));
-        flow.place.folders.check(&folder)?;
-        Ok(Box::new(FileSink { place: flow.place, folder, open: BTreeMap::new() }) as Box<dyn Sink>)
+        let folder = PathBuf::from(ctx.options.text("folder"));
+        ctx.place.folders.check(&folder)?;
+        Ok(Box::new(FileSink { place: ctx.place, folder, open: BTreeMap::new() }) as Box<dyn Sink>)
     })
 }
 
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_not_committed_is_cut_and_rotated_files_are_begun_anew() {
+    fn uncommitted_lines_are_truncated_and_rotated_files_are_recreated() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("a-0.jsonl");
         let read = |path: &Path| std::fs::read_to_string(path).expect("there");

@@ -91,9 +91,9 @@ struct PartialDelivery {
     refused: Vec<(usize, String)>,
 }
 
-fn open(flow: SinkContext) -> SinkFuture {
+fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
-        let options = &flow.options;
+        let options = &ctx.options;
         let format = options.text("format").to_owned();
         let kind = match &*format {
             "ndjson" => "application/x-ndjson",
@@ -102,12 +102,12 @@ fn open(flow: SinkContext) -> SinkFuture {
         };
         let head = head(options, kind)?;
         let url = options.text("url").to_owned();
-        let endpoint = endpoint(&flow.place, options, "sink.url", url.clone()).await?;
+        let endpoint = endpoint(&ctx.place, options, "sink.url", url.clone()).await?;
         Ok(Box::new(HttpSink {
-            clock: Arc::clone(&flow.place.env.clock),
+            clock: Arc::clone(&ctx.place.env.clock),
             endpoint,
             shown: url.split('?').next().unwrap_or_default().to_owned(),
-            pipe: flow.pipe.name.clone(),
+            pipe: ctx.pipe.name.clone(),
             head,
             format,
             batch: usize::try_from(options.number("batch")).unwrap_or(1),
@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_wrong_with_the_values_refuses_them() {
+    fn only_a_fault_of_the_values_rejects_them() {
         let judged = |status: u16| {
             classify(&Answer { status, body: b"no\r\nway".to_vec(), ..Answer::default() }, 0)
         };

@@ -93,13 +93,13 @@ struct OpenSearchSink {
     data_streams: BTreeSet<String>,
 }
 
-fn open(flow: SinkContext) -> SinkFuture {
+fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
-        let options = &flow.options;
+        let options = &ctx.options;
         let url = options.text("url").trim_end_matches('/');
-        let endpoint = endpoint(&flow.place, options, "sink.url", format!("{url}/_bulk")).await?;
+        let endpoint = endpoint(&ctx.place, options, "sink.url", format!("{url}/_bulk")).await?;
         Ok(Box::new(OpenSearchSink {
-            clock: Arc::clone(&flow.place.env.clock),
+            clock: Arc::clone(&ctx.place.env.clock),
             endpoint,
             url: url.split('?').next().unwrap_or_default().to_owned(),
             head: head(options, "application/x-ndjson")?,

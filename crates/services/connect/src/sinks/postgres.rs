@@ -74,9 +74,9 @@ struct PostgresSink {
     env: Env,
     client: keld_client::Client,
     pipe: String,
-    login: PgConfig,
+    config: PgConfig,
     table: String,
-    wire: Option<PgConnection>,
+    connection: Option<PgConnection>,
     /// The id of each topic, which reveals a recreated topic, and its number of partitions.
     topics: BTreeMap<TopicName, (String, usize)>,
     applies_truncate: bool,
@@ -86,38 +86,42 @@ struct PostgresSink {
     targets: BTreeMap<TopicName, TargetTable>,
 }
 
-fn open(flow: SinkContext) -> SinkFuture {
-    let login = PgConfig::new(&flow.place, &flow.options);
-    let sink = |login| PostgresSink {
-        env: flow.place.env.clone(),
-        client: flow.place.client.clone(),
-        pipe: flow.pipe.name.clone(),
-        login,
-        table: flow.options.text("table").to_owned(),
-        wire: None,
+fn open(ctx: SinkContext) -> SinkFuture {
+    let config = PgConfig::new(&ctx.place, &ctx.options);
+    let sink = |config| PostgresSink {
+        env: ctx.place.env.clone(),
+        client: ctx.place.client.clone(),
+        pipe: ctx.pipe.name.clone(),
+        config,
+        table: ctx.options.text("table").to_owned(),
+        connection: None,
         topics: BTreeMap::new(),
-        applies_truncate: flow.options.is("truncate"),
-        foreign_key_wait: Duration::from_millis(flow.options.number("foreign.key.wait.ms")),
+        applies_truncate: ctx.options.is("truncate"),
+        foreign_key_wait: Duration::from_millis(ctx.options.number("foreign.key.wait.ms")),
         waiting: BTreeMap::new(),
         targets: BTreeMap::new(),
     };
-    let sink = login.map(|login| Box::new(sink(login)) as Box<dyn Sink>);
+    let sink = config.map(|config| Box::new(sink(config)) as Box<dyn Sink>);
     Box::pin(std::future::ready(sink))
 }
 
 impl PostgresSink {
     async fn connected(&mut self) -> Result<PgConnection, String> {
-        if let Some(wire) = self.wire.take() {
-            return Ok(wire);
+        if let Some(connection) = self.connection.take() {
+            return Ok(connection);
         }
-        let mut wire = PgConnection::open(&self.env, &self.login, false).await?;
+        let mut connection = PgConnection::open(&self.env, &self.config, false).await?;
         // `literal` relies on standard string quoting, whatever the server's default is.
-        wire.rows("SET standard_conforming_strings = on; SET lock_timeout = '30s'").await?;
-        wire.timeout = Some(STATEMENT_TIMEOUT);
-        let schema = wire.value("SELECT quote_ident(coalesce(current_schema(), 'public'))").await?;
+        connection.rows("SET standard_conforming_strings = on; SET lock_timeout = '30s'").await?;
+        connection.timeout = Some(STATEMENT_TIMEOUT);
+        let schema =
+            connection.value("SELECT quote_ident(coalesce(current_schema(), 'public'))").await?;
         let create = format!("USAGE, CREATE ON SCHEMA {schema}");
-        wire.rows(OFFSETS).await.map_err(|error| self.login.suggest_grant(error, &create))?;
-        Ok(wire)
+        connection
+            .rows(OFFSETS)
+            .await
+            .map_err(|error| self.config.suggest_grant(error, &create))?;
+        Ok(connection)
     }
 
     fn table_of(&self, topic: &TopicName) -> String {
@@ -142,13 +146,13 @@ impl PostgresSink {
             _ if error.contains("keld_offsets") => "SELECT, INSERT, UPDATE ON keld_offsets".into(),
             _ => format!("SELECT, INSERT, UPDATE, DELETE ON {}", quoted(&table)),
         };
-        self.login.suggest_grant(error, &privilege)
+        self.config.suggest_grant(error, &privilege)
     }
 
     /// The columns and key of a topic's target table, cached until a write fails.
     async fn target(
         &mut self,
-        wire: &mut PgConnection,
+        connection: &mut PgConnection,
         topic: &TopicName,
     ) -> Result<TargetTable, String> {
         if let Some(target) = self.targets.get(topic) {
@@ -161,12 +165,12 @@ impl PostgresSink {
             literal(&quoted(&name))
         );
         let mut columns = Vec::new();
-        for [name, id, modifier, identity, generated] in wire.texts(&query).await? {
+        for [name, id, modifier, identity, generated] in connection.texts(&query).await? {
             let mut of = Type {
                 id: id.parse().unwrap_or_default(),
                 modifier: modifier.parse().unwrap_or(-1),
             };
-            wire.resolve_domain(&mut of).await?;
+            connection.resolve_domain(&mut of).await?;
             let writable = match (&*identity, &*generated) {
                 ("a", _) => Writable::OnInsert,
                 (_, "") => Writable::Always,
@@ -180,8 +184,12 @@ impl PostgresSink {
         // Across partitions, rows that were inserted after the `TRUNCATE` could arrive before it.
         let is_ordered = self.topics.get(topic).is_some_and(|(_, partitions)| *partitions == 1);
         let applies_truncate = self.applies_truncate && is_ordered;
-        let target =
-            TargetTable { columns, keys: wire.primary_key(&name).await?, name, applies_truncate };
+        let target = TargetTable {
+            columns,
+            keys: connection.primary_key(&name).await?,
+            name,
+            applies_truncate,
+        };
         self.targets.insert(topic.clone(), target.clone());
         Ok(target)
     }
@@ -213,11 +221,11 @@ impl PostgresSink {
     /// Writes a batch and its offset in one transaction.
     async fn carry(
         &mut self,
-        wire: &mut PgConnection,
+        connection: &mut PgConnection,
         batch: &Batch,
     ) -> Result<WriteOutcome, String> {
         let TopicPartition { topic, partition } = &batch.partition;
-        let target = self.target(wire, topic).await?;
+        let target = self.target(connection, topic).await?;
         let (id, _) = self.topics.get(topic).cloned().unwrap_or_default();
         let place = format!(
             "pipe = {} AND topic = {} AND part = {partition}",
@@ -225,18 +233,18 @@ impl PostgresSink {
             literal(topic.as_str())
         );
         // A deferred constraint would fail the commit, and not show which row violates it.
-        wire.rows("BEGIN; SET CONSTRAINTS ALL IMMEDIATE").await?;
+        connection.rows("BEGIN; SET CONSTRAINTS ALL IMMEDIATE").await?;
         let first = format!(
             "INSERT INTO keld_offsets VALUES ({}, {}, {partition}, {}, 0, '[]') ON CONFLICT DO NOTHING",
             literal(&self.pipe),
             literal(topic.as_str()),
             literal(&id)
         );
-        wire.rows(&first).await?;
+        connection.rows(&first).await?;
         // The row lock serializes writers that both believe that they own the partition.
         let known =
             format!("SELECT topic_id, next, refused FROM keld_offsets WHERE {place} FOR UPDATE");
-        let known = wire.rows(&known).await?.into_iter().next().unwrap_or_default();
+        let known = connection.rows(&known).await?.into_iter().next().unwrap_or_default();
         let (next, told) = match &known[..] {
             [Some(known), Some(next), Some(refused)] if *known == id => {
                 (next.parse().unwrap_or(0), serde_json::from_str(refused).unwrap_or_default())
@@ -259,7 +267,7 @@ impl PostgresSink {
         let mut deferred = None;
         if next < batch.next.get() {
             let WriteOutcome { refused: found, deferred: blocked, .. } =
-                insert(wire, &target, items, self.may_defer(&batch.partition)).await?;
+                insert(connection, &target, items, self.may_defer(&batch.partition)).await?;
             let blocked_at =
                 blocked.as_ref().and_then(|(index, _)| Some(items.get(*index)?.offset));
             self.track_wait(&batch.partition, blocked_at, &found);
@@ -273,10 +281,10 @@ impl PostgresSink {
                 literal(&id),
                 blocked_at.unwrap_or(batch.next.get())
             );
-            wire.rows(&moved).await?;
+            connection.rows(&moved).await?;
             refused.extend(found.into_iter().map(|(place, reason)| (new + place, reason)));
         }
-        wire.rows("COMMIT").await?;
+        connection.rows("COMMIT").await?;
         Ok(WriteOutcome { refused, deferred, ..WriteOutcome::default() })
     }
 }
@@ -284,7 +292,7 @@ impl PostgresSink {
 /// Writes items, and returns those that the database rejects. It finds them by bisecting the batch.
 /// With `may_defer`, it stops at the first item that violates a foreign key.
 async fn insert(
-    wire: &mut PgConnection,
+    connection: &mut PgConnection,
     target: &TargetTable,
     items: &[Item],
     may_defer: bool,
@@ -298,16 +306,16 @@ async fn insert(
         }
         let reason = match target.sql(items) {
             Ok(statements) => {
-                wire.rows("SAVEPOINT batch").await?;
+                connection.rows("SAVEPOINT batch").await?;
                 let sql = statements.join("; ");
-                match wire.attempt(&sql).await? {
+                match connection.attempt(&sql).await? {
                     Ok(()) => {
-                        wire.rows("RELEASE batch").await?;
+                        connection.rows("RELEASE batch").await?;
                         continue;
                     }
                     Err(reason) if !is_data_error(&reason) => return Err(reason),
                     Err(reason) => {
-                        wire.rows("ROLLBACK TO batch").await?;
+                        connection.rows("ROLLBACK TO batch").await?;
                         reason
                     }
                 }
@@ -355,10 +363,10 @@ impl Sink for PostgresSink {
 
     fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         Box::pin(async move {
-            let mut wire = self.connected().await?;
-            let written = self.carry(&mut wire, batch).await;
+            let mut connection = self.connected().await?;
+            let written = self.carry(&mut connection, batch).await;
             match &written {
-                Ok(_) => self.wire = Some(wire),
+                Ok(_) => self.connection = Some(connection),
                 // Dropping the connection rolls the transaction back. The table may have been
                 // altered.
                 Err(_) => self.targets.clear(),

@@ -135,17 +135,17 @@ struct PendingFiles {
     offset_updates: Vec<(String, Option<String>, String)>,
 }
 
-fn open(flow: SinkContext) -> SinkFuture {
+fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
-        let options = &flow.options;
+        let options = &ctx.options;
         let kinds = options.all("column.").filter_map(|(name, kind)| {
             keld_tables::ColumnType::parse(kind).map(|kind| (name.to_owned(), kind))
         });
         let told: BTreeMap<String, keld_tables::ColumnType> = kinds.collect();
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
         let tables = TableSink {
-            prefix: format!("keld.{}.", flow.pipe.name),
-            catalog: Catalog::new(storage::open(&flow.place, options).await?),
+            prefix: format!("keld.{}.", ctx.pipe.name),
+            catalog: Catalog::new(storage::open(&ctx.place, options).await?),
             interval: Duration::from_millis(options.number("interval.ms")),
             file_bytes_max: signed("file.bytes"),
             history_ms: signed("history.ms"),
@@ -153,7 +153,7 @@ fn open(flow: SinkContext) -> SinkFuture {
             told,
             schema: None,
             held: BTreeMap::new(),
-            place: flow.place.clone(),
+            place: ctx.place.clone(),
         };
         Ok(Box::new(tables) as Box<dyn Sink>)
     })

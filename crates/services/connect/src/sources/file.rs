@@ -114,13 +114,13 @@ fn item(options: &Options, piece: TextSegment, path: &str, now_ns: i64) -> Item 
     event.into_item(now_ns.div_euclid(1_000_000))
 }
 
-fn run(flow: SourceContext) -> SourceFuture {
+fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
-        let options = &flow.options;
+        let options = &ctx.options;
         let globs = options.list("paths").map(Glob::parse).collect::<Result<Vec<_>, _>>()?;
         let globs: Arc<[Glob]> = globs.into();
         let (begins, bytes_max) = (begins(options)?, bytes_max(options));
-        let (mut positions, mut known) = Positions::begin(&flow, PositionScope::Worker).await?;
+        let (mut positions, mut known) = Positions::begin(&ctx, PositionScope::Worker).await?;
         let mut is_new = known.remove(BEGUN).is_none();
         let mut known: BTreeMap<FileId, FilePosition> = known
             .into_iter()
@@ -129,7 +129,7 @@ fn run(flow: SourceContext) -> SourceFuture {
             })
             .collect();
         let mut files: BTreeMap<FileId, TailedFile> = BTreeMap::new();
-        let env = &flow.place.env;
+        let env = &ctx.place.env;
         let mut look_at = env.clock.monotonic();
         let mut turn = 0;
         loop {
@@ -139,12 +139,12 @@ fn run(flow: SourceContext) -> SourceFuture {
                 look_at = now + SCAN_INTERVAL;
                 let lost = known.iter().map(|(id, at)| (*id, at.path.clone())).collect();
                 let there = files.iter().map(|(id, file)| (*id, file.path.clone())).collect();
-                let (disk, folders) = (Arc::clone(&env.disk), flow.place.folders.clone());
+                let (disk, folders) = (Arc::clone(&env.disk), ctx.place.folders.clone());
                 let globs = Arc::clone(&globs);
                 let work = move || scan(&*disk, &globs, &folders, there, lost);
                 let found = env.block("look for files", work).await;
                 let found = found.ok_or("internal error while scanning for files")?;
-                flow.report.is("running", found.problems.first().map_or("", |problem| problem));
+                ctx.report.is("running", found.problems.first().map_or("", |problem| problem));
                 for (id, file) in &mut files {
                     let path = found.paths.get(id);
                     file.is_named = path.is_some();
@@ -181,7 +181,7 @@ fn run(flow: SourceContext) -> SourceFuture {
                     file.take(bytes, now);
                 }
             }
-            let now_ns = flow.now_ns();
+            let now_ns = ctx.now_ns();
             let mut items = Vec::new();
             let mut done = Vec::new();
             for (id, file) in &mut files {
@@ -211,7 +211,7 @@ fn run(flow: SourceContext) -> SourceFuture {
                 timer::sleep(&*env.clock, POLL_INTERVAL).await;
                 continue;
             }
-            positions.write(&flow, items, changes).await?;
+            positions.write(&ctx, items, changes).await?;
         }
     })
 }

@@ -50,11 +50,11 @@ fn sample(_options: &Options, _body: &[u8], now_ns: i64) -> Result<Vec<Item>, St
     Ok((0..LEVELS.len() as u64).map(|number| item(number, now_ns)).collect())
 }
 
-fn run(flow: SourceContext) -> SourceFuture {
+fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
-        let clock = &*flow.place.env.clock;
-        let (rate, count) = (flow.options.number("rate"), flow.options.number("count"));
-        let (mut positions, known) = Positions::begin(&flow, PositionScope::Cluster).await?;
+        let clock = &*ctx.place.env.clock;
+        let (rate, count) = (ctx.options.number("rate"), ctx.options.number("count"));
+        let (mut positions, known) = Positions::begin(&ctx, PositionScope::Cluster).await?;
         let mut made = known.get("made").and_then(Value::as_u64).unwrap_or_default();
         loop {
             let most = if count == 0 { u64::MAX } else { count - made.min(count) };
@@ -62,10 +62,10 @@ fn run(flow: SourceContext) -> SourceFuture {
                 std::future::pending::<()>().await;
             }
             let next = made + rate.div_ceil(ROUNDS).min(most);
-            let now_ns = flow.now_ns();
+            let now_ns = ctx.now_ns();
             let items = (made..next).map(|number| item(number, now_ns)).collect();
             let position = ("made".to_owned(), Some(json!(next)));
-            positions.write(&flow, items, vec![position]).await?;
+            positions.write(&ctx, items, vec![position]).await?;
             let pause = Duration::from_millis((next - made) * 1000 / rate.max(1));
             made = next;
             timer::sleep(clock, pause).await;

@@ -47,16 +47,16 @@ const KIND: Kind = Kind {
     ],
 };
 
-fn run(flow: SourceContext) -> SourceFuture {
-    http_server::serve(flow, take)
+fn run(ctx: SourceContext) -> SourceFuture {
+    http_server::serve(ctx, take)
 }
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
     Ok(posted(options, bodies::values(body)?, now_ns).into_iter().map(Posted::into_item).collect())
 }
 
-async fn take(gate: Arc<RequestGuard>, request: Request) -> Response {
-    let (headers, body) = match gate.read(request).await {
+async fn take(guard: Arc<RequestGuard>, request: Request) -> Response {
+    let (headers, body) = match guard.read(request).await {
         Ok(read) => read,
         Err(response) => return response,
     };
@@ -64,8 +64,8 @@ async fn take(gate: Arc<RequestGuard>, request: Request) -> Response {
         Ok(values) => values,
         Err(reason) => return refusal(StatusCode::BAD_REQUEST, &reason),
     };
-    let flow = gate.flow();
-    match flow.writer.write(posted(&flow.options, values, flow.now_ns())).await {
+    let ctx = guard.ctx();
+    match ctx.writer.write(posted(&ctx.options, values, ctx.now_ns())).await {
         Ok(tally) => answer(StatusCode::OK, &told(&tally)),
         Err(refused) => http_server::later(&refused),
     }
@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bodies_are_read_by_what_they_are_called_and_by_what_they_are() {
+    fn bodies_are_parsed_by_content_type_and_content() {
         let read = |kind: &str, body: &str| {
             let headers = [(header::CONTENT_TYPE, kind.parse().expect("a type"))];
             values(&headers.into_iter().collect(), body.as_bytes())

@@ -37,8 +37,8 @@ const PROTOBUF: &str = "application/x-protobuf";
 const PATH: &str = "/v1/logs";
 const CALL: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 
-fn run(flow: SourceContext) -> SourceFuture {
-    http_server::serve(flow, take)
+fn run(ctx: SourceContext) -> SourceFuture {
+    http_server::serve(ctx, take)
 }
 
 fn items(events: Vec<Event>, now_ns: i64) -> Vec<Item> {
@@ -50,16 +50,16 @@ fn sample(_options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, Str
     Ok(items(otlp::of_json(body, now_ns)?, now_ns))
 }
 
-async fn take(gate: Arc<RequestGuard>, request: Request) -> Response {
+async fn take(guard: Arc<RequestGuard>, request: Request) -> Response {
     let is_call = grpc::is_call(request.headers());
     let is_json = field(request.headers(), header::CONTENT_TYPE).starts_with("application/json");
-    let rejected = match export(&gate, request, is_call, is_json).await {
+    let rejected = match export(&guard, request, is_call, is_json).await {
         Ok(rejected) => rejected,
         Err(response) if is_call => return grpc::answer(&response, &[]),
         Err(response) => return with_status_body(response, is_json),
     };
     // An empty response means that all records were accepted.
-    let message = format!("the rejected records are in topic {}", gate.flow().pipe.errors);
+    let message = format!("the rejected records are in topic {}", guard.ctx().pipe.errors);
     if is_json {
         let partial =
             json!({ "rejectedLogRecords": rejected.to_string(), "errorMessage": message });
@@ -89,7 +89,7 @@ fn with_status_body(mut response: Response, is_json: bool) -> Response {
 
 /// Writes the records of an export request, and returns how many went to the dead-letter topic.
 async fn export(
-    gate: &RequestGuard,
+    guard: &RequestGuard,
     request: Request,
     is_call: bool,
     is_json: bool,
@@ -98,16 +98,16 @@ async fn export(
         let text = "only logs are accepted: use /v1/logs or the gRPC LogsService";
         return Err(refusal(StatusCode::NOT_FOUND, text));
     }
-    let (headers, mut body) = gate.read(request).await?;
+    let (headers, mut body) = guard.read(request).await?;
     if is_call {
-        body = grpc::message(&headers, &body, gate.bytes_max())?;
+        body = grpc::message(&headers, &body, guard.bytes_max())?;
     }
-    let flow = gate.flow();
-    let now_ns = flow.now_ns();
+    let ctx = guard.ctx();
+    let now_ns = ctx.now_ns();
     let events =
         if is_json { otlp::of_json(&body, now_ns) } else { otlp::of_protobuf(&body, now_ns) };
     let events = events.map_err(|error| refusal(StatusCode::BAD_REQUEST, &error.to_string()))?;
-    let counts = flow.writer.write(items(events, now_ns)).await;
+    let counts = ctx.writer.write(items(events, now_ns)).await;
     let counts = counts.map_err(|error| http_server::later(&error))?;
     Ok(counts.values().map(|counts| counts.errors).sum())
 }

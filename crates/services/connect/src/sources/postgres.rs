@@ -82,16 +82,16 @@ fn sample(_options: &Options, _body: &[u8], _now_ns: i64) -> Result<Vec<Item>, S
     Err("the postgres source takes no sample input: test the transforms with a sink pipe on a record of its topic".to_owned())
 }
 
-fn run(flow: SourceContext) -> SourceFuture {
+fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
-        let Err(error) = async { Session::open(&flow).await?.run().await }.await;
-        Err(privileges::explain(&flow, error).await)
+        let Err(error) = async { Session::open(&ctx).await?.run().await }.await;
+        Err(privileges::explain(&ctx, error).await)
     })
 }
 
 /// A running `postgres` source.
 struct Session<'a> {
-    login: PgConfig,
+    config: PgConfig,
     /// The connection for catalog queries and changes of publications.
     control: PgConnection,
     checkpoint: Checkpoint<'a>,
@@ -102,23 +102,23 @@ struct Session<'a> {
 
 impl<'a> Session<'a> {
     /// Finds the slot, and creates or repairs the publications.
-    async fn open(flow: &'a SourceContext) -> Result<Self, String> {
-        let (env, options) = (&flow.place.env, &flow.options);
-        let login = PgConfig::new(&flow.place, options)?;
-        let mut checkpoint = Checkpoint::load(flow).await?;
-        let cluster = flow.place.client.metadata().cluster_id.clone();
+    async fn open(ctx: &'a SourceContext) -> Result<Self, String> {
+        let (env, options) = (&ctx.place.env, &ctx.options);
+        let config = PgConfig::new(&ctx.place, options)?;
+        let mut checkpoint = Checkpoint::load(ctx).await?;
+        let cluster = ctx.place.client.metadata().cluster_id.clone();
         let owner = OwnerLabel {
-            pipe: flow.pipe.name.clone(),
+            pipe: ctx.pipe.name.clone(),
             cluster: cluster.ok_or("the cluster has not reported its id")?,
             tables: options.list("tables").map(str::to_owned).collect(),
         };
-        let mut control = PgConnection::open(env, &login, false).await?;
+        let mut control = PgConnection::open(env, &config, false).await?;
         control.rows(CONTROL_SETTINGS).await?;
         // Nothing is created in a database that cannot be followed.
         if control.value("SHOW wal_level").await? != "logical" {
             return Err("set wal_level=logical in PostgreSQL and restart it".to_owned());
         }
-        let mut replication = PgConnection::open(env, &login, true).await?;
+        let mut replication = PgConnection::open(env, &config, true).await?;
         let (slot, claim) =
             Slot::resolve(&mut control, &mut replication, &mut checkpoint, &owner).await?;
         drop(replication);
@@ -137,15 +137,15 @@ impl<'a> Session<'a> {
         publications.reconcile(&mut control, &mut checkpoint).await?;
         let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
         let changes =
-            PgOutputDecoder::new(prefix.unwrap_or(&flow.pipe.name), options.text("database"));
-        Ok(Self { login, control, checkpoint, slot, publications, changes })
+            PgOutputDecoder::new(prefix.unwrap_or(&ctx.pipe.name), options.text("database"));
+        Ok(Self { config, control, checkpoint, slot, publications, changes })
     }
 
     async fn run(mut self) -> Result<Infallible, String> {
         if self.checkpoint.position.is_none() {
             self.initial_snapshot().await?;
         }
-        let clock = &*self.checkpoint.flow.place.env.clock;
+        let clock = &*self.checkpoint.ctx.place.env.clock;
         loop {
             let split_lsn = self.checkpoint.split_lsn;
             let end = if self.checkpoint.position.is_some_and(|it| it.end < split_lsn) {
@@ -163,9 +163,9 @@ impl<'a> Session<'a> {
 
     /// Creates the slot and reads all tables.
     async fn initial_snapshot(&mut self) -> Result<(), String> {
-        let env = &self.checkpoint.flow.place.env;
+        let env = &self.checkpoint.ctx.place.env;
         self.slot.remove(env, &mut self.control).await?;
-        let snapshot = match self.slot.create(env, &self.login).await {
+        let snapshot = match self.slot.create(env, &self.config).await {
             Err(error) if sqlstate(&error) == "42710" => {
                 // Another client has just created a slot of this name.
                 self.checkpoint.claim = None;
@@ -174,8 +174,8 @@ impl<'a> Session<'a> {
             }
             created => created?,
         };
-        let (login, changes, publications) = (&self.login, &self.changes, &self.publications);
-        let reader = SnapshotReader { login, changes, publications, snapshot: &snapshot.name };
+        let (config, changes, publications) = (&self.config, &self.changes, &self.publications);
+        let reader = SnapshotReader { config, changes, publications, snapshot: &snapshot.name };
         match reader.read(&mut self.checkpoint, None).await {
             Ok(postponed) => self.checkpoint.pending = postponed,
             Err(error) => {
@@ -191,8 +191,8 @@ impl<'a> Session<'a> {
 
     /// Reads the tables that need a snapshot. Returns false if the next attempt should wait.
     async fn pending_snapshot(&mut self) -> Result<bool, String> {
-        let env = &self.checkpoint.flow.place.env;
-        let exported = SlotSnapshot::temporary(env, &self.login).await;
+        let env = &self.checkpoint.ctx.place.env;
+        let exported = SlotSnapshot::temporary(env, &self.config).await;
         let error = exported.as_ref().err().map(|error| format!(": {error}"));
         self.checkpoint.snapshot_error = error.unwrap_or_default();
         let Ok(snapshot) = exported else { return Ok(false) };
@@ -200,8 +200,8 @@ impl<'a> Session<'a> {
             return Ok(true);
         }
         let pending = self.checkpoint.pending.clone();
-        let (login, changes, publications) = (&self.login, &self.changes, &self.publications);
-        let reader = SnapshotReader { login, changes, publications, snapshot: &snapshot.name };
+        let (config, changes, publications) = (&self.config, &self.changes, &self.publications);
+        let reader = SnapshotReader { config, changes, publications, snapshot: &snapshot.name };
         self.checkpoint.pending = reader.read(&mut self.checkpoint, Some(&pending)).await?;
         self.checkpoint.save().await?;
         Ok(self.checkpoint.pending.is_empty())

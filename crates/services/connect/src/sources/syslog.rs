@@ -69,27 +69,27 @@ fn item(message: &[u8], now_ns: i64) -> Item {
     Event::of_syslog(message, now_ns).into_item(now_ns.div_euclid(1_000_000))
 }
 
-fn run(flow: SourceContext) -> SourceFuture {
+fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
         let (mut at, mut tasks) = (Vec::new(), Vec::new());
-        for text in flow.options.list("listen") {
-            let found = listener(text, "tls", flow.place.https.as_ref())?;
+        for text in ctx.options.list("listen") {
+            let found = listener(text, "tls", ctx.place.https.as_ref())?;
             let address = Address { host: found.at.host, port: found.at.port };
-            let network = &flow.place.env.network;
+            let network = &ctx.place.env.network;
             let told = |error: std::io::Error| format!("source.listen: {error}");
             let scheme = text.split_once("://").map_or("", |(scheme, _)| scheme);
             let task: BoxFuture<'_, Result<Infallible, String>> = match scheme {
                 "udp" => {
                     let socket = network.datagrams(address).await.map_err(told)?;
                     at.push(format!("udp://{}", socket.local_address()));
-                    Box::pin(receive(&flow, socket))
+                    Box::pin(receive(&ctx, socket))
                 }
                 "tcp" | "tls" => {
-                    let tls = found.ssl.map(|ssl| TlsAcceptor::new(&flow.place.env, &ssl));
+                    let tls = found.ssl.map(|ssl| TlsAcceptor::new(&ctx.place.env, &ssl));
                     let tls = tls.transpose().map_err(|error| format!("source.listen: {error}"))?;
                     let listener = network.listen(address, BACKLOG).await.map_err(told)?;
                     at.push(format!("{scheme}://{}", listener.local_address()));
-                    Box::pin(accept(&flow, listener, tls.map(Arc::new)))
+                    Box::pin(accept(&ctx, listener, tls.map(Arc::new)))
                 }
                 _ => {
                     return Err(format!(
@@ -102,7 +102,7 @@ fn run(flow: SourceContext) -> SourceFuture {
         if tasks.is_empty() {
             return Err("source.listen names no address".to_owned());
         }
-        flow.report.listens(at);
+        ctx.report.listens(at);
         match try_join_all(tasks).await {
             Err(reason) => Err(reason),
             Ok(_) => Err("all listeners have stopped".to_owned()),
@@ -111,20 +111,20 @@ fn run(flow: SourceContext) -> SourceFuture {
 }
 
 /// Writes messages, retrying until that succeeds, because the client will not resend them.
-async fn write(flow: &SourceContext, items: Vec<Item>) {
+async fn write(ctx: &SourceContext, items: Vec<Item>) {
     // Events that may be shed do not fail the write, so only events that must be kept cause a
     // retry.
-    while let Err(refused) = flow.writer.write(items.clone()).await {
+    while let Err(refused) = ctx.writer.write(items.clone()).await {
         if let WriteError::Failed(reason) = &refused {
-            flow.report.is("failed", reason);
+            ctx.report.is("failed", reason);
         }
-        timer::sleep(&*flow.place.env.clock, RETRY_BACKOFF).await;
+        timer::sleep(&*ctx.place.env.clock, RETRY_BACKOFF).await;
     }
-    flow.report.is("running", "");
+    ctx.report.is("running", "");
 }
 
 async fn receive(
-    flow: &SourceContext,
+    ctx: &SourceContext,
     mut socket: Box<dyn Datagrams>,
 ) -> Result<Infallible, String> {
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
@@ -134,7 +134,7 @@ async fn receive(
         // Drain all available datagrams, since a batch costs little more than a single message.
         let came = poll_fn(|context| {
             // Read the clock on arrival, not before the wait.
-            let now_ns = flow.now_ns();
+            let now_ns = ctx.now_ns();
             while items.len() < DATAGRAMS_MAX {
                 match socket.poll_receive(context, &mut buffer) {
                     Poll::Ready(Ok((length, _))) => {
@@ -154,12 +154,12 @@ async fn receive(
                 came.map_err(|error| format!("cannot receive datagrams: {error}"))?;
             }
         }
-        writes.push(write(flow, items));
+        writes.push(write(ctx, items));
     }
 }
 
 async fn accept(
-    flow: &SourceContext,
+    ctx: &SourceContext,
     mut listener: Box<dyn keld_env::Listener>,
     tls: Option<Arc<TlsAcceptor>>,
 ) -> Result<Infallible, String> {
@@ -169,14 +169,14 @@ async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "cannot accept a syslog connection");
-                timer::sleep(&*flow.place.env.clock, RETRY_BACKOFF).await;
+                timer::sleep(&*ctx.place.env.clock, RETRY_BACKOFF).await;
                 continue;
             }
         };
-        let (flow, tls) = (flow.clone(), tls.clone());
-        let spawn = Arc::clone(&flow.place.env.spawn);
+        let (ctx, tls) = (ctx.clone(), tls.clone());
+        let spawn = Arc::clone(&ctx.place.env.spawn);
         let serve = async move {
-            let clock = &*flow.place.env.clock;
+            let clock = &*ctx.place.env.clock;
             let stream: Box<dyn Stream> = match tls {
                 None => stream,
                 Some(tls) => {
@@ -187,22 +187,22 @@ async fn accept(
                     }
                 }
             };
-            if let Err(reason) = read(&flow, stream).await {
-                tracing::warn!(pipe = flow.pipe.name, %peer, reason, "closed a syslog connection");
+            if let Err(reason) = read(&ctx, stream).await {
+                tracing::warn!(pipe = ctx.pipe.name, %peer, reason, "closed a syslog connection");
             }
         };
         spawn.spawn("syslog", Box::pin(serve));
     }
 }
 
-async fn read(flow: &SourceContext, mut stream: Box<dyn Stream>) -> Result<(), String> {
+async fn read(ctx: &SourceContext, mut stream: Box<dyn Stream>) -> Result<(), String> {
     let mut frames = SyslogFramer::default();
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let length = poll_fn(|context| stream.poll_read(context, &mut buffer)).await;
         let length = length.map_err(|error| error.to_string())?;
         frames.push(buffer.get(..length).unwrap_or_default());
-        let now_ns = flow.now_ns();
+        let now_ns = ctx.now_ns();
         let mut items = Vec::new();
         let broken = loop {
             match frames.next_message() {
@@ -215,7 +215,7 @@ async fn read(flow: &SourceContext, mut stream: Box<dyn Stream>) -> Result<(), S
             items.extend(frames.rest().map(|message| item(&message, now_ns)));
         }
         if !items.is_empty() {
-            write(flow, items).await;
+            write(ctx, items).await;
         }
         match broken {
             Some(reason) => return Err(reason),

@@ -67,7 +67,7 @@ fn item_of(text: &'static str) -> Item {
 }
 
 #[test]
-fn what_is_no_json_can_be_filtered_and_nothing_else() {
+fn a_value_that_is_not_json_can_only_be_filtered() {
     let mut plain = item_of("plain");
     let apply = |step: &str, item: &mut Item| {
         Transform::parse(step).expect("valid").apply(item, &customers())
@@ -79,7 +79,7 @@ fn what_is_no_json_can_be_filtered_and_nothing_else() {
 }
 
 #[test]
-fn an_event_gets_what_a_topic_says_of_its_key() {
+fn enrich_looks_up_the_key_in_a_topic() {
     let changed = after(&[
         "enrich customers by .attrs.user as .attrs.customer",
         "enrich customers by .attrs.card as .attrs.other",
@@ -118,7 +118,7 @@ fn a_value_is_written_by_its_schema_or_stays_as_it_came() {
 }
 
 #[test]
-fn what_is_no_step_is_told_with_an_example() {
+fn an_invalid_transform_is_rejected_with_an_example() {
     for (text, reason) in [
         ("fliter .a", "did you mean filter?"),
         ("filter", "for example, write `filter .level != trace`"),

@@ -61,7 +61,7 @@ fn append(files: &mut Files, table: &Table, rows: &[Row], random: u128) -> Table
 }
 
 #[test]
-fn files_are_merged_and_forgotten_and_no_row_is() {
+fn compaction_and_expiry_keep_every_row() {
     let (mut files, mut table) = (Files::new(), Table::new(PLACE));
     for number in 1..=40 {
         let value = if number < 20 { "{\"a\":1}" } else { "{\"a\":1,\"b\":\"x\"}" };
@@ -99,7 +99,7 @@ fn files_are_merged_and_forgotten_and_no_row_is() {
 }
 
 #[test]
-fn two_cannot_give_one_number_to_different_columns() {
+fn concurrent_writers_cannot_reuse_a_column_id() {
     let mut files = Files::new();
     let base = append(&mut files, &Table::new(PLACE), &[row(1, "{\"a\":1}")], 1);
     let later = append(&mut files, &base, &[row(2, "{\"b\":true}")], 2);
@@ -113,7 +113,7 @@ fn two_cannot_give_one_number_to_different_columns() {
 }
 
 #[test]
-fn what_is_no_table_of_ours_is_refused_with_the_reason() {
+fn an_unsupported_table_is_rejected_with_the_reason() {
     for (document, reason) in [
         ("{", "EOF"),
         ("{\"format-version\":3}", "only version 2"),

@@ -25,12 +25,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 
-/// A node that runs pipes, which may use the files of a folder.
+/// Starts a node whose pipes may use the files in `folder`.
 fn node(folder: &Path) -> TestNode {
     node_with(folder, &[])
 }
 
-/// The same with other options.
+/// Like [`node`], with more options.
 fn node_with(folder: &Path, others: &[(&str, &str)]) -> TestNode {
     let options = NodeOptions::default()
         .with("keld.pipes.enable", "true")
@@ -39,7 +39,7 @@ fn node_with(folder: &Path, others: &[(&str, &str)]) -> TestNode {
     TestNode::started(Broker::Keld, options).unwrap_or_else(|error| panic!("start: {error:#}"))
 }
 
-/// Ends a program that a test has started.
+/// Kills a child process on drop.
 pub(crate) struct Killed(pub(crate) Child);
 
 impl Drop for Killed {
@@ -50,14 +50,14 @@ impl Drop for Killed {
     }
 }
 
-/// Certificates for this machine, in a folder within another: `ca.pem`, and `node.pem` with its key.
+/// Creates certificates for localhost in a subdirectory: `ca.pem`, and `node.pem` with its key.
 fn certify(folder: &Path) -> PathBuf {
     let certs = folder.join("certs");
     crate::security::certify(&certs.display().to_string(), &[]);
     certs
 }
 
-/// Speaks TLS for a server that does not, and gives the address.
+/// Starts a TLS proxy for a plaintext server, and returns its address.
 fn protect(port: &str, certs: &Path) -> (Killed, String) {
     let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
     let mut command = Command::new(python);
@@ -70,7 +70,7 @@ fn protect(port: &str, certs: &Path) -> (Killed, String) {
     (Killed(child), format!("127.0.0.1:{}", line.trim()))
 }
 
-/// Declares a pipe and gives the addresses where it listens.
+/// Creates a pipe, and returns the addresses on which it listens.
 #[track_caller]
 fn create(node: &TestNode, name: &str, settings: &[&str]) -> Vec<String> {
     let mut words = vec!["pipe", "create", name];
@@ -87,10 +87,10 @@ fn read(node: &TestNode, topic: &str, format: &str) -> Vec<String> {
     try_read(node, topic, format).unwrap_or_else(|error| panic!("{topic}: {error}"))
 }
 
-/// The same, where the topic may not be there yet.
+/// Like [`read`], for a topic that may not exist yet.
 fn try_read(node: &TestNode, topic: &str, format: &str) -> Result<Vec<String>, String> {
     let kcat = setup::kcat().unwrap_or_else(|error| panic!("kcat: {error:#}"));
-    // Of a topic that is just being made it may wait for ever.
+    // kcat can hang on a topic that is still being created.
     let output = Command::new("timeout")
         .arg("20")
         .arg(kcat)
@@ -115,21 +115,21 @@ fn try_read(node: &TestNode, topic: &str, format: &str) -> Result<Vec<String>, S
     Ok(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect())
 }
 
-/// The same as JSON.
+/// Like [`read`], parsed as JSON.
 #[track_caller]
 fn values(node: &TestNode, topic: &str) -> Vec<Value> {
     let lines = read(node, topic, "%s\n");
     lines.iter().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-/// Senders of chatter, and how much each sends.
+/// The number of senders of debug events, and how much each sends.
 const CHATTERERS: usize = 4;
 const BODIES: usize = 15;
 const BODY_EVENTS: usize = 400;
 const CRITICAL: usize = 200;
 
 #[test]
-fn chatter_is_shed_and_counted_while_critical_events_all_come() {
+fn debug_events_are_shed_and_counted_while_all_critical_events_arrive() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = node(folder.path());
     let to = unique("load");
@@ -137,7 +137,7 @@ fn chatter_is_shed_and_counted_while_critical_events_all_come() {
     let template = format!("to={to}-{{class}}");
     let at = create(&node, &to, &[&settings[..], &[&template]].concat());
     let post = |body: &Value| call(&at[0], "POST", "/", body).expect("an answer");
-    // Even a sample of one body has no room, however the senders meet.
+    // Even the sampled events of one body exceed the budget, however the senders interleave.
     let chatter: Vec<Value> = (0..BODY_EVENTS)
         .map(|number| json!({ "level": "debug", "msg": "x".repeat(700), "n": number }))
         .collect();
@@ -176,7 +176,7 @@ fn chatter_is_shed_and_counted_while_critical_events_all_come() {
         (count == told[0]).then_some(()).ok_or(count)
     });
 
-    // The same in the cluster's own words, changed while it runs.
+    // The status and the metrics have the same counts.
     keld_testkit::eventually("the counts are told", || {
         let said = keld(&node, &["pipe", "explain", &to, "-o", "json"], "").expect("known");
         let said: Value = serde_json::from_str(&said).expect("JSON");
@@ -204,7 +204,7 @@ fn chatter_is_shed_and_counted_while_critical_events_all_come() {
 }
 
 #[test]
-fn a_folder_declares_pipes_and_what_is_wrong_is_told_at_once() {
+fn apply_declares_pipes_and_errors_are_reported_at_once() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = node(folder.path());
     let path = folder.path().to_str().expect("text");
@@ -233,7 +233,7 @@ fn a_folder_declares_pipes_and_what_is_wrong_is_told_at_once() {
         let mut words = vec!["pipe", "create", &name];
         settings.iter().for_each(|setting| words.extend(["-c", setting]));
         let told = keld(&node, &words, "").err();
-        // Of several files the others are read: the pipe runs.
+        // A file source keeps running despite a forbidden path, so only its status has the reason.
         keld_testkit::eventually("the reason is told", || {
             let explain = || keld(&node, &["pipe", "explain", &name], "").expect("known");
             let told = told.clone().unwrap_or_else(explain);
@@ -250,7 +250,7 @@ fn a_folder_declares_pipes_and_what_is_wrong_is_told_at_once() {
 }
 
 #[test]
-fn chatter_uses_up_no_quota_but_its_own() {
+fn debug_events_use_only_their_own_quota() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = node(folder.path());
     let at = create(&node, "web", &["source=http", "source.listen=127.0.0.1:0"]);
@@ -273,7 +273,7 @@ fn chatter_uses_up_no_quota_but_its_own() {
 fn a_paused_pipe_leaves_no_transaction_open() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = node(folder.path());
-    // So much that it is always within one.
+    // So many lines that the source is nearly always within a transaction.
     let file = folder.path().join("long.log");
     std::fs::write(&file, "a line\n".repeat(5_000_000)).expect("written");
     create(&node, "lines", &["source=file", &format!("source.paths={}", file.display())]);
@@ -283,7 +283,7 @@ fn a_paused_pipe_leaves_no_transaction_open() {
     };
     keld_testkit::eventually("it writes", || is_open(true));
     keld(&node, &["pipe", "pause", "lines"], "").expect("paused");
-    // Its coordinator would end it after a minute. Between two of them none is open, either.
+    // The coordinator would abort it after a minute. Check repeatedly, to skip a gap between two.
     let patience = std::time::Duration::from_secs(40);
     keld_testkit::eventually_within("it is ended", patience, || {
         (0..5).try_for_each(|_| is_open(false))

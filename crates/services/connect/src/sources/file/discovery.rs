@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_stand_for_letters_of_a_name() {
+    fn wildcards_match_within_one_name() {
         for (pattern, name, expected) in [
             ("*.log", "a.log", true),
             ("*.log", "a.log.1", false),
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_found_below_folders_that_may_be_read_and_packed_ones_are_not_text() {
+    fn only_text_files_in_allowed_directories_are_found() {
         let root = tempfile::tempdir().expect("a folder");
         for (name, text) in
             [("a/x.log", &b"one\n"[..]), ("b/x.log", b"two\n"), ("b/y.log", b"\x1f\x8b\x08")]

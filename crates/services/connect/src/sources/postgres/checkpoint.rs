@@ -46,7 +46,7 @@ pub(super) struct SlotClaim {
 
 /// The state of the source, and the transactional producer that stores it with the records.
 pub(super) struct Checkpoint<'a> {
-    pub(super) flow: &'a SourceContext,
+    pub(super) ctx: &'a SourceContext,
     positions: Positions,
     /// `None` until the initial snapshot is complete.
     pub(super) position: Option<WalPosition>,
@@ -64,14 +64,14 @@ pub(super) struct Checkpoint<'a> {
 
 impl<'a> Checkpoint<'a> {
     /// Fences the previous instance of the pipe and reads its state.
-    pub(super) async fn load(flow: &'a SourceContext) -> Result<Self, String> {
-        let (positions, stored) = Positions::begin(flow, PositionScope::Cluster).await?;
+    pub(super) async fn load(ctx: &'a SourceContext) -> Result<Self, String> {
+        let (positions, stored) = Positions::begin(ctx, PositionScope::Cluster).await?;
         let corrupt = |error| format!("the pipe's stored position is invalid: {error}");
         let position = stored.get(POSITION_KEY).map(WalPosition::deserialize);
         let source = stored.get(SOURCE_KEY).map(SourceRecord::deserialize);
         let source = source.transpose().map_err(corrupt)?.unwrap_or_default();
         Ok(Self {
-            flow,
+            ctx,
             positions,
             position: position.transpose().map_err(corrupt)?,
             claim: source.slot.zip(source.server).map(|(name, server)| SlotClaim { name, server }),
@@ -84,7 +84,7 @@ impl<'a> Checkpoint<'a> {
 
     /// Writes records without changing the stored state.
     pub(super) async fn write(&mut self, items: Vec<Item>) -> Result<(), String> {
-        self.positions.write(self.flow, items, Vec::new()).await
+        self.positions.write(self.ctx, items, Vec::new()).await
     }
 
     /// Writes records and the position after them in one transaction.
@@ -94,7 +94,7 @@ impl<'a> Checkpoint<'a> {
         position: WalPosition,
     ) -> Result<(), String> {
         self.position = Some(position);
-        self.positions.write(self.flow, items, vec![self.position_entry()]).await
+        self.positions.write(self.ctx, items, vec![self.position_entry()]).await
     }
 
     fn position_entry(&self) -> (String, Option<Value>) {
@@ -110,7 +110,7 @@ impl<'a> Checkpoint<'a> {
             pending: self.pending.clone(),
         });
         let entries = vec![self.position_entry(), (SOURCE_KEY.to_owned(), Some(source))];
-        self.positions.write(self.flow, Vec::new(), entries).await
+        self.positions.write(self.ctx, Vec::new(), entries).await
     }
 
     /// Discards the position, so that all tables are read again.
@@ -120,7 +120,7 @@ impl<'a> Checkpoint<'a> {
             return Ok(());
         }
         tracing::warn!(
-            pipe = self.flow.pipe.name,
+            pipe = self.ctx.pipe.name,
             "{reason}: taking a new snapshot of all tables; rows deleted meanwhile get no event"
         );
         self.save().await

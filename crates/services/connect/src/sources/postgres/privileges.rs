@@ -7,15 +7,15 @@ use crate::interface::SourceContext;
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConfig, PgConnection, sqlstate};
 
 /// Adds the missing grants to a privilege error. Returns other errors unchanged.
-pub(super) async fn explain(flow: &SourceContext, error: String) -> String {
+pub(super) async fn explain(ctx: &SourceContext, error: String) -> String {
     if sqlstate(&error) != INSUFFICIENT_PRIVILEGE {
         return error;
     }
-    match missing_grants(flow).await {
+    match missing_grants(ctx).await {
         Ok(grants) if !grants.is_empty() => {
             format!("{error}: as an administrator, run {};", grants.join("; "))
         }
-        Ok(_) if flow.options.list("tables").next().is_none() => {
+        Ok(_) if ctx.options.list("tables").next().is_none() => {
             format!(
                 "{error}: capturing all tables needs a superuser, so list them in source.tables"
             )
@@ -24,10 +24,10 @@ pub(super) async fn explain(flow: &SourceContext, error: String) -> String {
     }
 }
 
-async fn missing_grants(flow: &SourceContext) -> Result<Vec<String>, String> {
-    let config = PgConfig::new(&flow.place, &flow.options)?;
-    let mut connection = PgConnection::open(&flow.place.env, &config, false).await?;
-    let tables: Vec<String> = flow.options.list("tables").map(literal).collect();
+async fn missing_grants(ctx: &SourceContext) -> Result<Vec<String>, String> {
+    let config = PgConfig::new(&ctx.place, &ctx.options)?;
+    let mut connection = PgConnection::open(&ctx.place.env, &config, false).await?;
+    let tables: Vec<String> = ctx.options.list("tables").map(literal).collect();
     // Tables are matched by name, because `to_regclass` fails without `USAGE` on their schema.
     // Membership in a superuser's role would grant far more than the table, so it is never suggested.
     let query = format!(
@@ -54,7 +54,7 @@ async fn missing_grants(flow: &SourceContext) -> Result<Vec<String>, String> {
              WHERE is_managed AND NOT pg_has_role(relowner, 'USAGE') \
          ORDER BY 1",
         tables = tables.join(", "),
-        publication = literal(&default_name(&flow.pipe.name)),
+        publication = literal(&default_name(&ctx.pipe.name)),
     );
     Ok(connection.texts(&query).await?.into_iter().map(|[statement]| statement).collect())
 }

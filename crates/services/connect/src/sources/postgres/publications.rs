@@ -152,13 +152,13 @@ impl Publications {
             // one must stay complete until they have ended.
             let xid = control.value("SELECT txid_current()").await?;
             let ended = format!("SELECT txid_snapshot_xmin(txid_current_snapshot()) > {xid}");
-            let flow = checkpoint.flow;
+            let ctx = checkpoint.ctx;
             while control.value(&ended).await? != "t" {
-                flow.report.warn(&format!(
+                ctx.report.warn(&format!(
                     "waiting for transactions older than {xid} to end before updating publication {}",
                     self.full
                 ));
-                timer::sleep(&*flow.place.env.clock, TRANSACTION_POLL).await;
+                timer::sleep(&*ctx.place.env.clock, TRANSACTION_POLL).await;
             }
             checkpoint.split_lsn =
                 parse_lsn(&control.value("SELECT pg_current_wal_insert_lsn()").await?)?;
@@ -219,7 +219,7 @@ impl Publications {
         warn_of(&mut warnings, "a snapshot is pending for", &pending, &checkpoint.snapshot_error);
         warnings.extend(self.notes.iter().cloned());
         let warning = warnings.join("; ");
-        if checkpoint.flow.report.warn(&warning) && !warning.is_empty() {
+        if checkpoint.ctx.report.warn(&warning) && !warning.is_empty() {
             tracing::warn!(pipe = self.owner.pipe, "{warning}");
         }
         Ok(())

@@ -201,9 +201,9 @@ impl Slot {
     pub(super) async fn create(
         &mut self,
         env: &Env,
-        login: &PgConfig,
+        config: &PgConfig,
     ) -> Result<SlotSnapshot, String> {
-        let snapshot = SlotSnapshot::export(env, login, &quoted(&self.name)).await?;
+        let snapshot = SlotSnapshot::export(env, config, &quoted(&self.name)).await?;
         self.exists = true;
         Ok(snapshot)
     }
@@ -219,14 +219,14 @@ pub(super) struct SlotSnapshot {
 
 impl SlotSnapshot {
     /// Exports a snapshot from a temporary slot, which the server drops when the connection closes.
-    pub(super) async fn temporary(env: &Env, login: &PgConfig) -> Result<Self, String> {
+    pub(super) async fn temporary(env: &Env, config: &PgConfig) -> Result<Self, String> {
         let slot = format!("keld_snapshot_{:016x} TEMPORARY", env.random.next_u64());
-        Self::export(env, login, &slot).await
+        Self::export(env, config, &slot).await
     }
 
     /// Creating a slot waits for the transactions that are open, but blocks none.
-    async fn export(env: &Env, login: &PgConfig, slot: &str) -> Result<Self, String> {
-        let mut exporter = PgConnection::open(env, login, true).await?;
+    async fn export(env: &Env, config: &PgConfig, slot: &str) -> Result<Self, String> {
+        let mut exporter = PgConnection::open(env, config, true).await?;
         exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;
         exporter.timeout = None;
         let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");

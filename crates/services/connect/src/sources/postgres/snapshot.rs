@@ -23,7 +23,7 @@ const LOCK_POLL: Duration = Duration::from_millis(250);
 
 /// One snapshot of some tables of a publication.
 pub(super) struct SnapshotReader<'a> {
-    pub(super) login: &'a PgConfig,
+    pub(super) config: &'a PgConfig,
     pub(super) changes: &'a PgOutputDecoder,
     pub(super) publications: &'a Publications,
     /// The name of the exported snapshot.
@@ -37,8 +37,8 @@ impl SnapshotReader<'_> {
         checkpoint: &mut Checkpoint<'_>,
         only: Option<&BTreeSet<u32>>,
     ) -> Result<BTreeSet<u32>, String> {
-        let env = &checkpoint.flow.place.env;
-        let mut reader = PgConnection::open(env, self.login, false).await?;
+        let env = &checkpoint.ctx.place.env;
+        let mut reader = PgConnection::open(env, self.config, false).await?;
         let mut tables = catalog::tables(&mut reader, self.publications.scope()).await?;
         tables.retain(|table| table.is_logged && only.is_none_or(|only| only.contains(&table.oid)));
         let mut postponed = BTreeSet::new();
@@ -49,11 +49,11 @@ impl SnapshotReader<'_> {
             let has_yielded = AtomicBool::new(false);
             let read = tokio::select! {
                 read = self.read_table(checkpoint, &mut reader, table.oid, &table.name) => read,
-                Err(reason) = watchdog(env, self.login, &pid, &has_yielded) => return Err(reason),
+                Err(reason) = watchdog(env, self.config, &pid, &has_yielded) => return Err(reason),
             };
             let has_yielded = has_yielded.into_inner();
             if has_yielded {
-                reader = PgConnection::open(env, self.login, false).await?;
+                reader = PgConnection::open(env, self.config, false).await?;
             }
             match read {
                 Ok(true) => continue,
@@ -62,7 +62,7 @@ impl SnapshotReader<'_> {
                 }
                 _ => postponed.insert(table.oid),
             };
-            let pipe = &checkpoint.flow.pipe.name;
+            let pipe = &checkpoint.ctx.pipe.name;
             tracing::warn!(pipe, "snapshot of {} postponed because of concurrent DDL", table.name);
         }
         Ok(postponed)
@@ -135,7 +135,7 @@ impl SnapshotReader<'_> {
                 }
                 Row::Values(row) => {
                     bytes += row.iter().flatten().map(String::len).sum::<usize>();
-                    let now_ms = checkpoint.flow.place.env.clock.wall_ms();
+                    let now_ms = checkpoint.ctx.place.env.clock.wall_ms();
                     items.push(self.changes.row(&table, row, now_ms));
                 }
                 Row::End if items.is_empty() => return Ok(()),
@@ -152,19 +152,19 @@ impl SnapshotReader<'_> {
 /// Terminates the pipe's own backend `pid` once another session waits for one of its locks.
 async fn watchdog(
     env: &Env,
-    login: &PgConfig,
+    config: &PgConfig,
     pid: &str,
     has_yielded: &AtomicBool,
 ) -> Result<Infallible, String> {
     // Most tables are read before a connection is needed.
     timer::sleep(&*env.clock, LOCK_POLL).await;
-    let mut wire = PgConnection::open(env, login, false).await?;
+    let mut connection = PgConnection::open(env, config, false).await?;
     let blocked =
         format!("SELECT 1 FROM pg_locks WHERE NOT granted AND {pid} = ANY (pg_blocking_pids(pid))");
-    while wire.rows(&blocked).await?.is_empty() {
+    while connection.rows(&blocked).await?.is_empty() {
         timer::sleep(&*env.clock, LOCK_POLL).await;
     }
     has_yielded.store(true, Ordering::Relaxed);
-    wire.rows(&format!("SELECT pg_terminate_backend({pid})")).await?;
+    connection.rows(&format!("SELECT pg_terminate_backend({pid})")).await?;
     std::future::pending().await
 }

@@ -41,9 +41,9 @@ fn inserted_table(change: &[u8]) -> Option<u32> {
 
 impl Session<'_> {
     async fn start_replication(&mut self, lsn: u64) -> Result<PgConnection, String> {
-        let env = &self.checkpoint.flow.place.env;
+        let env = &self.checkpoint.ctx.place.env;
         self.slot.await_release(env, &mut self.control).await?;
-        let mut wire = PgConnection::open(env, &self.login, true).await?;
+        let mut connection = PgConnection::open(env, &self.config, true).await?;
         let start = format!(
             "START_REPLICATION SLOT {} LOGICAL {:X}/{:X} (proto_version '1', publication_names {})",
             quoted(&self.slot.name),
@@ -51,8 +51,8 @@ impl Session<'_> {
             lsn & 0xffff_ffff,
             self.publications.names(lsn < self.checkpoint.split_lsn)
         );
-        wire.begin_copy(&start).await?;
-        Ok(wire)
+        connection.begin_copy(&start).await?;
+        Ok(connection)
     }
 
     /// Completes the description of a table from the catalog, so that it matches that of a snapshot.
@@ -69,11 +69,11 @@ impl Session<'_> {
     /// Writes changes from the checkpoint's position on. Returns false if it stopped before `end`
     /// because a snapshot was requested.
     pub(super) async fn stream(&mut self, end: StreamEnd) -> Result<bool, String> {
-        let clock = &*self.checkpoint.flow.place.env.clock;
+        let clock = &*self.checkpoint.ctx.place.env.clock;
         let mut position = self.checkpoint.position.unwrap_or_default();
         let end_lsn = if let StreamEnd::Lsn(lsn) = end { lsn } else { u64::MAX };
         let requests = self.checkpoint.snapshot_requests;
-        let mut wire = self.start_replication(position.end).await?;
+        let mut connection = self.start_replication(position.end).await?;
         let (mut items, mut bytes, mut is_dirty, mut in_transaction) =
             (Vec::new(), 0, false, false);
         // Changes of the open transaction: those written before a restart, and those received.
@@ -82,7 +82,8 @@ impl Session<'_> {
         let mut has_resumed = false;
         let mut tick = clock.monotonic() + TICK_MIN;
         loop {
-            let message = timer::until(clock, tick, wire.next_copied()).await.ok().transpose()?;
+            let message =
+                timer::until(clock, tick, connection.next_copied()).await.ok().transpose()?;
             let message = message.unwrap_or_default();
             let now_ms = clock.wall_ms();
             let (mut must_confirm, mut is_at_end) = (false, false);
@@ -144,7 +145,7 @@ impl Session<'_> {
                 return self.checkpoint.advance(items, position).await.map(|()| true);
             }
             let is_tick = clock.monotonic() >= tick;
-            let is_idle = !in_transaction && (is_tick || !wire.has_more());
+            let is_idle = !in_transaction && (is_tick || !connection.has_more());
             if is_dirty && (is_idle || items.len() >= ITEMS_MAX || bytes >= BYTES_MAX) {
                 self.checkpoint.advance(std::mem::take(&mut items), position).await?;
                 (is_dirty, bytes, must_confirm) = (false, 0, true);
@@ -152,7 +153,7 @@ impl Session<'_> {
             }
             if must_confirm || is_tick {
                 // The reply is a keepalive, which moves `confirmed` over WAL of other tables.
-                wire.confirm(confirmed, now_ms, is_tick).await?;
+                connection.confirm(confirmed, now_ms, is_tick).await?;
             }
             if is_tick {
                 let began = clock.monotonic();

@@ -37,7 +37,7 @@ fn customers(node: &TestNode, folder: &Path) {
 }
 
 #[test]
-fn calls_by_grpc_are_answered_and_events_get_what_a_topic_says_of_their_keys() {
+fn grpc_exports_are_accepted_and_enriched_from_a_topic() {
     let folder = tempfile::tempdir().expect("a folder");
     let certs = certify(folder.path());
     let keystore = certs.join("node.pem").display().to_string();

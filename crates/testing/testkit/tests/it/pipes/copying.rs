@@ -61,7 +61,7 @@ fn a_copy_equals_its_source() {
                 if copy == expected {
                     Ok(())
                 } else {
-                    Err(keld(&node, &["pipe", "explain", "copy"], ""))
+                    Err(keld(&node, &["pipe", "explain", "copy"], "")?)
                 }
             });
         }

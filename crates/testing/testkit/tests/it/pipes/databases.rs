@@ -149,7 +149,7 @@ fn drop_slot(database: &Database) {
 }
 
 #[test]
-fn a_reading_anew_that_fails_is_not_taken_for_done() {
+fn a_failed_snapshot_is_repeated() {
     let [root, data] = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
     let database = Database::start(data.path());
     database.sql(&format!(

@@ -19,10 +19,10 @@ const PAGE: &str = concat!(
     include_str!("../../../../../../docs/pipes/transforms.md"),
 );
 
-/// What the page listens at: somebody may do so on this machine.
+/// The ports in the docs, which may be in use on this machine.
 const PORTS: [&str; 4] = ["8088", "4317", "4318", "5514"];
 
-/// Runs a block in a folder; what it prints.
+/// Runs a code block in a directory, and returns its output.
 fn run(node: &TestNode, folder: &Path, kind: &str, block: &str) -> String {
     let python = setup::events_python().unwrap_or_else(|error| panic!("{error:#}"));
     let keld = setup::keld_binary().expect("the binary");
@@ -78,7 +78,7 @@ fn the_recipes_for_events_work_as_they_stand() {
     let node = node(folder.path());
     let mut page = PAGE.to_owned();
     let ports = PORTS.map(|_| free_port().expect("a port").to_string());
-    // In two steps: one number may be a part of another.
+    // Replace in two passes, because one port number may contain another.
     let places = ["@web@", "@grpc@", "@otlp@", "@syslog@"];
     PORTS.iter().zip(places).for_each(|(port, place)| page = page.replace(port, place));
     ports.iter().zip(places).for_each(|(port, place)| page = page.replace(place, port));
@@ -123,7 +123,7 @@ fn the_recipes_for_events_work_as_they_stand() {
                  keld pipe test orders.properties --records customers=olga";
     let tried = run(&node, folder.path(), "sh", given);
     assert!(tried.contains("\"customer\":{\"name\":\"Olga\"}"), "{tried}");
-    // The same packed, and by gRPC as the page says.
+    // Repeat the export with compression, and over gRPC.
     let python = page.split("```python\n").find(|block| block.contains("proto.http"));
     let python = python.and_then(|block| block.split("\n```").next()).expect("a program");
     let packed =
@@ -153,7 +153,7 @@ fn the_recipes_for_events_work_as_they_stand() {
         .arg("job is missing")
         .status();
     assert!(sent.expect("logger runs").success());
-    // Whoever told it, in one form.
+    // Every sender yields the same event format.
     let expected = [
         ("no stock", "", "error"),
         ("no stock of lamps", "", "error"),

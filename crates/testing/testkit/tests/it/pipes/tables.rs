@@ -9,12 +9,12 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-/// A program that reads tables, and is a store that speaks S3.
+/// A Python process that queries tables and runs an S3 server.
 struct Reader {
     child: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
-    /// Where the store is.
+    /// The URL of the S3 server.
     endpoint: String,
 }
 
@@ -53,7 +53,7 @@ impl Reader {
     }
 }
 
-/// Records come in so many rounds; in the second half they have one more member.
+/// The number of rounds of records. Those of the second half have one more field.
 const ROUNDS: usize = 10;
 const RECORDS: usize = 400;
 
@@ -90,7 +90,7 @@ fn tables_have_each_record_once_while_they_are_written_and_nodes_are_killed() {
         let written = keld(&node, &["produce", &topic, "--key-delimiter", "\t"], &lines);
         written.unwrap_or_else(|error| panic!("{error}"));
         if round % 4 == 3 {
-            // Perhaps a file is written, perhaps it is committed, perhaps the offsets are.
+            // The kill may hit the writing of a file, the table commit or the offset commit.
             node.kill();
             node.start().unwrap_or_else(|error| panic!("start: {error:#}"));
         }
@@ -107,7 +107,7 @@ fn tables_have_each_record_once_while_they_are_written_and_nodes_are_killed() {
             files = told["files"].clone();
         }
     }
-    // A file each round and partition, had they not been merged.
+    // Without compaction there would be one file per round and partition.
     assert!(files.as_u64() < Some(2 * ROUNDS as u64), "{files} files");
     for table in &tables {
         let sql = "select count(*), count(note), min(epoch(seen))::bigint, min(\"to\"), \
@@ -119,7 +119,7 @@ fn tables_have_each_record_once_while_they_are_written_and_nodes_are_killed() {
             json!([[half, half, noon + 3600, null, half], [half, 0, noon, "{\"shop\":0}", half]]);
         assert_eq!(told["rows"], expected, "{table}");
     }
-    // The schema knows what a first value of 5 would not tell.
+    // The schema makes the column a double, although its first value is 5.
     let sql = "select typeof(total), total, epoch(seen)::bigint from events";
     let told = reader.ask(&format!("{folder}/{typed}"), sql).expect("a table");
     assert_eq!(told["rows"], json!([["DOUBLE", 5.0, 1_798_113_600]]));
