@@ -8,14 +8,15 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use http_body_util::{BodyExt as _, Full};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use crate::http_server::{BodyError, Reason, field, unpacked};
 
-/// An empty gRPC message.
-const NOTHING: [u8; 5] = [0; 5];
+/// The ASCII characters that are percent-encoded in `grpc-message`.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The gRPC status `OK`.
-const DONE: u16 = 0;
+const STATUS_OK: u16 = 0;
 
 /// Whether a request has a gRPC content type.
 pub(crate) fn is_call(headers: &HeaderMap) -> bool {
@@ -28,27 +29,29 @@ pub(crate) fn message(
     body: &[u8],
     bytes_max: usize,
 ) -> Result<Vec<u8>, BodyError> {
-    let unfit = |status, reason: &str| BodyError(status, reason.to_owned());
-    let wrong = || unfit(StatusCode::BAD_REQUEST, "the call has not one whole message");
-    let ([is_packed, length @ ..], message) = body.split_first_chunk::<5>().ok_or_else(wrong)?;
+    let rejected = |status, reason: &str| BodyError(status, reason.to_owned());
+    let wrong =
+        || rejected(StatusCode::BAD_REQUEST, "the call must contain exactly one complete message");
+    let ([is_compressed, length @ ..], message) =
+        body.split_first_chunk::<5>().ok_or_else(wrong)?;
     if usize::try_from(u32::from_be_bytes(*length)) != Ok(message.len()) {
         return Err(wrong());
     }
-    match (is_packed, headers.get("grpc-encoding").map(HeaderValue::as_bytes)) {
+    match (is_compressed, headers.get("grpc-encoding").map(HeaderValue::as_bytes)) {
         (0, _) => Ok(message.to_vec()),
         (1, Some(b"gzip")) => unpacked(message, bytes_max),
         _ => {
-            let text = "messages come as they are, or by gzip";
-            Err(unfit(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
+            let text = "unsupported grpc-encoding: use gzip or identity";
+            Err(rejected(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))
         }
     }
 }
 
 /// Maps an HTTP status to a gRPC status. OpenTelemetry exporters retry after 4
 /// (`DEADLINE_EXCEEDED`) and 14 (`UNAVAILABLE`).
-fn status(answer: StatusCode) -> u16 {
+pub(crate) fn status(answer: StatusCode) -> u16 {
     match answer.as_u16() {
-        200 => DONE,
+        200 => STATUS_OK,
         400 => 3,
         401 => 16,
         403 => 7,
@@ -60,17 +63,14 @@ fn status(answer: StatusCode) -> u16 {
     }
 }
 
-/// Converts an HTTP response to the equivalent gRPC response.
-pub(crate) fn answer(response: &Response) -> Response {
+/// Converts the status of an HTTP response to a gRPC response, which has `message` if it is a success.
+pub(crate) fn answer(response: &Response, message: &[u8]) -> Response {
     let status = status(response.status());
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", status.into());
     if let Some(Reason(reason)) = response.extensions().get() {
-        let letters = reason.bytes().map(|byte| match byte {
-            b'%' | ..b' ' | 0x7f.. => format!("%{byte:02X}"),
-            _ => char::from(byte).to_string(),
-        });
-        if let Ok(text) = HeaderValue::try_from(letters.collect::<String>()) {
+        let encoded = utf8_percent_encode(reason, ESCAPED).to_string();
+        if let Ok(text) = HeaderValue::try_from(encoded) {
             trailers.insert("grpc-message", text);
         }
     }
@@ -78,7 +78,10 @@ pub(crate) fn answer(response: &Response) -> Response {
         (header::CONTENT_TYPE, HeaderValue::from_static("application/grpc")),
         (header::HeaderName::from_static("grpc-accept-encoding"), HeaderValue::from_static("gzip")),
     ];
-    let body = Full::from(if status == DONE { &NOTHING[..] } else { &[] });
+    let length = u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes();
+    let frame =
+        if status == STATUS_OK { [&[0], &length[..], message].concat() } else { Vec::new() };
+    let body = Full::<bytes::Bytes>::from(frame);
     let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
     (head, Body::new(body)).into_response()
 }
@@ -91,9 +94,9 @@ mod tests {
     use futures_util::FutureExt as _;
 
     #[test]
-    fn what_may_come_again_is_told_so() {
+    fn retriable_failures_have_a_retriable_status() {
         let told = |response: &Response| {
-            let body = answer(response).into_body().collect().now_or_never();
+            let body = answer(response, &[]).into_body().collect().now_or_never();
             let trailers = body.expect("it is there").expect("whole").trailers().cloned();
             let trailers = trailers.expect("trailers");
             let text = |name: &str| trailers[name].to_str().expect("text").to_owned();

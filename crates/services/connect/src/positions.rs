@@ -19,6 +19,7 @@ use serde_json::Value;
 use crate::config_store::make_topic;
 use crate::interface::SourceContext;
 use crate::source_writer::{BATCH_BYTES, EventCounts, TURN_EVENTS};
+use crate::topics::RECORD_BYTES_MAX;
 
 /// The compacted single-partition topic of source positions.
 const TOPIC: &str = "__keld_pipe_positions";
@@ -55,23 +56,29 @@ pub(crate) enum PositionScope {
 /// The name of a source partition, such as a file, and its position. `None` deletes the position.
 pub(crate) type Position = (String, Option<Value>);
 
+/// Converts a source's position to the JSON that is stored.
+pub(crate) fn to_value(position: &impl serde::Serialize) -> Value {
+    serde_json::to_value(position).expect("positions have only string keys")
+}
+
 impl Positions {
     /// Fences the previous instance of the pipe, and returns its committed positions.
     pub(crate) async fn begin(
-        flow: &SourceContext,
+        ctx: &SourceContext,
         scope: PositionScope,
     ) -> Result<(Self, BTreeMap<String, Value>), String> {
-        let client = &flow.place.client;
+        let client = &ctx.place.client;
         make_topic(client, TOPIC).await.map_err(|error| error.to_string())?;
         let place = match scope {
-            PositionScope::Worker => &flow.place.name,
+            PositionScope::Worker => &ctx.place.name,
             PositionScope::Cluster => "*",
         };
-        let prefix = format!("{}/{place}/", flow.pipe.name);
-        let id = TransactionalId::new(format!("keld-pipe-{}-{place}", flow.pipe.name));
+        let prefix = format!("{}/{place}/", ctx.pipe.name);
+        let id = TransactionalId::new(format!("keld-pipe-{}-{place}", ctx.pipe.name));
         let config = ProducerConfig {
             create_topics: false,
             batch_bytes: BATCH_BYTES,
+            request_bytes_max: RECORD_BYTES_MAX,
             ..ProducerConfig::default()
         };
         let producer =
@@ -85,18 +92,18 @@ impl Positions {
     /// committed positions.
     pub(crate) async fn write(
         &mut self,
-        flow: &SourceContext,
+        ctx: &SourceContext,
         items: Vec<Item>,
         positions: Vec<Position>,
     ) -> Result<(), String> {
-        let classes = flow.writer.classes();
+        let classes = ctx.writer.classes();
         let mut tally = EventCounts::new();
         self.producer().begin().map_err(|error| error.to_string())?;
         for (number, item) in (1..).zip(items) {
             if number % TURN_EVENTS == 0 {
-                flow.writer.turn().await;
+                ctx.writer.turn().await;
             }
-            let ready = flow.writer.prepare(&classes, item, &mut tally).await;
+            let ready = ctx.writer.prepare(&classes, item, &mut tally).await;
             if let Some(ready) = ready.map_err(|refused| refused.reason())? {
                 if !ready.class.is_empty() {
                     tally.entry(ready.class).or_default().written += 1;
@@ -116,7 +123,7 @@ impl Positions {
             self.send(record).await?;
         }
         self.commit().await.map_err(|error| error.to_string())?;
-        flow.report.count(tally);
+        ctx.report.count(tally);
         Ok(())
     }
 
@@ -153,7 +160,10 @@ impl Drop for Positions {
 }
 
 /// Reads the committed positions whose keys start with `prefix`.
-async fn read(client: &Client, prefix: &str) -> Result<BTreeMap<String, Value>, ClientError> {
+pub(crate) async fn read(
+    client: &Client,
+    prefix: &str,
+) -> Result<BTreeMap<String, Value>, ClientError> {
     let partition = TopicPartition::new(TopicName::new(TOPIC), PartitionIndex::new(0));
     let log = SharedLog::new(client, partition.clone());
     let (mut next, end) = (log.start().await?, log.end().await?);

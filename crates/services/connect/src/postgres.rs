@@ -5,14 +5,17 @@
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::SslOptions;
-use keld_env::{Address, Env, Stream};
-use keld_pipes::postgres::{EPOCH_US, Type, literal, quoted};
+use keld_env::{Address, Clock, Env, Stream};
+use keld_pipes::postgres::{EPOCH_US, Type, identifier, literal, quoted};
 use keld_pipes::{Form, Options, Setting};
 use keld_security::sasl::scram::ScramHash;
 use keld_security::sasl::{ClientCredentials, ClientExchange};
+use keld_transport::timer;
 use keld_transport::tls::TlsConnector;
 
 use crate::worker_context::WorkerContext;
@@ -26,23 +29,33 @@ const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
 const READ_BYTES: usize = 64 * 1024;
 
+/// The timeout for connecting, and by default for each response.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The SQLSTATE of a missing privilege.
+pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
 /// The first of the connection settings that the `postgres` source and sink share.
-pub(crate) const HOST: Setting =
-    Setting { name: "host", default: Some("127.0.0.1"), form: Form::Text, about: "the server" };
+pub(crate) const HOST: Setting = Setting {
+    name: "host",
+    default: Some("127.0.0.1"),
+    form: Form::Text,
+    about: "the host name or address of the PostgreSQL server",
+};
 pub(crate) const PORT: Setting = Setting {
     name: "port",
     default: Some("5432"),
     form: Form::Number(1, 65_535),
-    about: "its port",
+    about: "the port of the PostgreSQL server",
 };
 pub(crate) const TLS: Setting = Setting {
     name: "tls",
     default: Some("false"),
     form: Form::Word(&["true", "false"]),
-    about: "whether to speak TLS",
+    about: "whether to connect with TLS",
 };
 pub(crate) const DATABASE: Setting =
-    Setting { name: "database", default: None, form: Form::Text, about: "the database" };
+    Setting { name: "database", default: None, form: Form::Text, about: "the database name" };
 pub(crate) const PASSWORD: Setting = Setting {
     name: "password",
     default: Some(""),
@@ -72,12 +85,27 @@ impl PgConfig {
             password: options.text("password").to_owned(),
         })
     }
+
+    /// Adds the statement that grants `privilege`, such as `SELECT ON orders`, to a privilege error.
+    /// Returns other errors unchanged.
+    pub(crate) fn suggest_grant(&self, error: String, privilege: &str) -> String {
+        if sqlstate(&error) != INSUFFICIENT_PRIVILEGE {
+            return error;
+        }
+        format!(
+            "{error}: as an administrator, run GRANT {privilege} TO {};",
+            identifier(&self.user)
+        )
+    }
 }
 
 /// A connection to PostgreSQL.
 pub(crate) struct PgConnection {
     stream: Box<dyn Stream>,
     received: BytesMut,
+    clock: Arc<dyn Clock>,
+    /// How long the server may stay silent or not read. `None` for statements that can take any time.
+    pub(crate) timeout: Option<Duration>,
 }
 
 /// One element of a streamed query result.
@@ -99,10 +127,11 @@ pub(crate) fn sqlstate(error: &str) -> &str {
     error.rsplit_once('(').map_or("", |(_, code)| code.trim_end_matches(')'))
 }
 
-/// Whether a server error is a data exception or constraint violation, which a retry cannot fix.
+/// Whether a server error is caused by the rows: a cardinality violation, data exception, constraint
+/// violation, or a value too large for an index.
 pub(crate) fn is_data_error(server_error: &str) -> bool {
     let code = sqlstate(server_error);
-    code.starts_with("22") || code.starts_with("23")
+    ["21", "22", "23", "54000"].iter().any(|class| code.starts_with(class))
 }
 
 /// Formats an `ErrorResponse`, whose fields each have a type byte and a string.
@@ -113,73 +142,108 @@ fn server_error(content: &[u8]) -> String {
         let found = fields.find_map(|field| field.strip_prefix(&[wanted]));
         String::from_utf8_lossy(found.unwrap_or_default()).into_owned()
     };
-    format!("PostgreSQL says: {} ({})", text(b'M'), text(b'C'))
+    format!("PostgreSQL error: {} ({})", text(b'M'), text(b'C'))
+}
+
+/// Runs an exchange with the server within `timeout`, if there is one.
+async fn within<T>(
+    clock: &dyn Clock,
+    timeout: Option<Duration>,
+    exchange: impl Future<Output = T>,
+) -> Result<T, String> {
+    let Some(timeout) = timeout else { return Ok(exchange.await) };
+    let result = timer::until(clock, clock.monotonic() + timeout, exchange).await;
+    result.map_err(|timer::Elapsed| {
+        format!("PostgreSQL did not respond within {} s", timeout.as_secs())
+    })
 }
 
 fn lost() -> String {
     "the connection to PostgreSQL was lost".to_owned()
 }
 
-fn cut() -> String {
-    "PostgreSQL's answer cannot be read".to_owned()
+fn malformed() -> String {
+    "received a malformed response from PostgreSQL".to_owned()
 }
 
 impl PgConnection {
-    /// Connects and authenticates. `is_stream` opens a logical replication connection.
-    pub(crate) async fn open(env: &Env, login: &PgConfig, is_stream: bool) -> Result<Self, String> {
+    /// Connects and authenticates. `is_replication` opens a logical replication connection.
+    pub(crate) async fn open(
+        env: &Env,
+        config: &PgConfig,
+        is_replication: bool,
+    ) -> Result<Self, String> {
+        within(&*env.clock, Some(TIMEOUT), Self::connect(env, config, is_replication)).await?
+    }
+
+    async fn connect(env: &Env, config: &PgConfig, is_replication: bool) -> Result<Self, String> {
         let told = |error: std::io::Error| error.to_string();
-        let stream = env.network.connect(login.address.clone()).await.map_err(told)?;
-        let mut wire = Self { stream, received: BytesMut::new() };
-        if let Some(tls) = login.tls.clone() {
-            wire.send(&message(None, &TLS_REQUEST.to_be_bytes())).await?;
+        let stream = env.network.connect(config.address.clone()).await;
+        let stream = stream.map_err(|error| format!("cannot connect to PostgreSQL: {error}"))?;
+        let mut connection = Self {
+            stream,
+            received: BytesMut::new(),
+            clock: Arc::clone(&env.clock),
+            timeout: Some(TIMEOUT),
+        };
+        if let Some(tls) = config.tls.clone() {
+            connection.send(&message(None, &TLS_REQUEST.to_be_bytes())).await?;
             let mut answer = [0];
-            poll_fn(|context| wire.stream.poll_read(context, &mut answer)).await.map_err(told)?;
+            poll_fn(|context| connection.stream.poll_read(context, &mut answer))
+                .await
+                .map_err(told)?;
             if answer != *b"S" {
-                return Err("the server has no TLS: set tls=false if that is right".to_owned());
+                return Err("the PostgreSQL server does not support TLS: enable ssl there, or set tls=false".to_owned());
             }
             let own = env.clone();
             let connector = env.block("TLS", move || TlsConnector::new(&own, &tls)).await;
-            let connector = connector.ok_or_else(cut)?.map_err(|error| error.to_string())?;
-            let stream = connector.connect(wire.stream, &login.address).await.map_err(told)?;
-            wire = Self { stream: Box::new(stream), received: BytesMut::new() };
+            let connector = connector.ok_or_else(malformed)?.map_err(|error| error.to_string())?;
+            let stream =
+                connector.connect(connection.stream, &config.address).await.map_err(told)?;
+            connection.stream = Box::new(stream);
         }
         let mut start = VERSION.to_be_bytes().to_vec();
         let mut parameters = vec![
-            ("user", &*login.user),
-            ("database", &login.database),
+            ("user", &*config.user),
+            ("database", &config.database),
             ("client_encoding", "UTF8"),
             ("TimeZone", "UTC"),
             ("DateStyle", "ISO"),
             ("application_name", "keld"),
         ];
-        if is_stream {
+        if is_replication {
             parameters.push(("replication", "database"));
         }
         for (name, value) in parameters {
             start.extend(format!("{name}\0{value}\0").into_bytes());
         }
         start.push(0);
-        wire.send(&message(None, &start)).await?;
-        wire.log_in(login, &env.random.uuid().to_string()).await?;
-        Ok(wire)
+        connection.send(&message(None, &start)).await?;
+        connection.log_in(config, &env.random.uuid().to_string()).await.map_err(|error| {
+            let connect = format!("CONNECT ON DATABASE {}", identifier(&config.database));
+            if is_replication { error } else { config.suggest_grant(error, &connect) }
+        })?;
+        // The database's own defaults could round floats, or change the text of `bytea` values.
+        connection.rows("SET extra_float_digits = 3; SET bytea_output = hex").await?;
+        Ok(connection)
     }
 
-    async fn log_in(&mut self, login: &PgConfig, nonce: &str) -> Result<(), String> {
+    async fn log_in(&mut self, config: &PgConfig, nonce: &str) -> Result<(), String> {
         let mut exchange = None;
         loop {
             let (kind, content) = self.next().await?;
             match kind {
                 b'R' => {
-                    let (step, rest) = content.split_at_checked(4).ok_or_else(cut)?;
+                    let (step, rest) = content.split_at_checked(4).ok_or_else(malformed)?;
                     match step {
                         [.., 0] => {}
-                        [.., 3] if login.tls.is_some() => {
-                            let password = format!("{}\0", login.password);
+                        [.., 3] if config.tls.is_some() => {
+                            let password = format!("{}\0", config.password);
                             self.send(&message(Some(b'p'), password.as_bytes())).await?;
                         }
                         [.., 10] => {
                             let hash = ScramHash::Sha256;
-                            let (user, password) = (String::new(), login.password.clone());
+                            let (user, password) = (String::new(), config.password.clone());
                             let scram =
                                 ClientCredentials::Scram { hash, user, password, is_token: false };
                             let (begun, first) = ClientExchange::begin(scram, nonce);
@@ -190,15 +254,15 @@ impl PgConnection {
                             exchange = Some(begun);
                         }
                         [.., 11 | 12] => {
-                            let exchange = exchange.as_mut().ok_or_else(cut)?;
+                            let exchange = exchange.as_mut().ok_or_else(malformed)?;
                             if let Some(answer) = exchange.answer(rest)? {
                                 self.send(&message(Some(b'p'), &answer)).await?;
                             }
                         }
                         _ => {
                             return Err(
-                                "PostgreSQL wants a password in a form that is not safe: set \
-                                        password_encryption=scram-sha-256 there and give it anew"
+                                "PostgreSQL requested an unsupported authentication method: use scram-sha-256 in \
+                                 pg_hba.conf and password_encryption, and set the user's password again"
                                     .to_owned(),
                             );
                         }
@@ -211,9 +275,11 @@ impl PgConnection {
     }
 
     async fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.stream.write_all(bytes).await.map_err(|error| match error.kind() {
-            ErrorKind::WriteZero => lost(),
-            _ => error.to_string(),
+        within(&*self.clock, self.timeout, self.stream.write_all(bytes)).await?.map_err(|error| {
+            match error.kind() {
+                ErrorKind::WriteZero => lost(),
+                _ => error.to_string(),
+            }
         })
     }
 
@@ -240,18 +306,22 @@ impl PgConnection {
     async fn receive(&mut self) -> Result<(u8, Bytes), String> {
         while !self.has_more() {
             if self.length().is_some_and(|length| length > MESSAGE_BYTES_MAX) {
-                return Err(format!("PostgreSQL has a row of more than {MESSAGE_BYTES_MAX} bytes"));
+                return Err(format!(
+                    "PostgreSQL sent a row larger than the limit of {MESSAGE_BYTES_MAX} bytes"
+                ));
             }
-            let Self { stream, received } = self;
-            let read = poll_fn(|context| stream.poll_read_buf(context, received, READ_BYTES)).await;
+            let Self { stream, received, clock, timeout } = self;
+            let read = poll_fn(|context| stream.poll_read_buf(context, received, READ_BYTES));
+            let read = within(&**clock, *timeout, read).await?;
             if read.map_err(|error| error.to_string())? == 0 {
                 return Err(lost());
             }
         }
-        let length = self.length().ok_or_else(cut)?;
+        let length = self.length().ok_or_else(malformed)?;
         let mut whole = self.received.split_to(length).freeze();
         let kind = whole.get_u8();
-        let content = whole.get(4..).map(|content| whole.slice_ref(content)).ok_or_else(cut)?;
+        let content =
+            whole.get(4..).map(|content| whole.slice_ref(content)).ok_or_else(malformed)?;
         Ok((kind, content))
     }
 
@@ -264,8 +334,8 @@ impl PgConnection {
         loop {
             let (kind, mut content) = self.next().await?;
             match kind {
-                b'T' => return columns(&mut content).map(Row::Columns).ok_or_else(cut),
-                b'D' => return values(&mut content).map(Row::Values).ok_or_else(cut),
+                b'T' => return columns(&mut content).map(Row::Columns).ok_or_else(malformed),
+                b'D' => return values(&mut content).map(Row::Values).ok_or_else(malformed),
                 b'Z' => return Ok(Row::End),
                 _ => {}
             }
@@ -279,7 +349,7 @@ impl PgConnection {
         loop {
             // A fatal error is followed by the end of the connection instead of `ReadyForQuery`.
             match self.receive().await.map_err(|lost| error.take().unwrap_or(lost))? {
-                (b'D', mut content) => rows.push(values(&mut content).ok_or_else(cut)?),
+                (b'D', mut content) => rows.push(values(&mut content).ok_or_else(malformed)?),
                 (b'E', content) => error = Some(server_error(&content)),
                 (b'Z', _) => return error.map_or(Ok(rows), Err),
                 _ => {}
@@ -294,7 +364,7 @@ impl PgConnection {
     ) -> Result<Vec<[String; N]>, String> {
         let row = |row: Vec<Option<String>>| {
             let texts: Vec<String> = row.into_iter().map(Option::unwrap_or_default).collect();
-            texts.try_into().map_err(|_row| cut())
+            texts.try_into().map_err(|_row| malformed())
         };
         self.rows(sql).await?.into_iter().map(row).collect()
     }
@@ -319,18 +389,45 @@ impl PgConnection {
     }
 
     /// The primary key columns of the named table.
-    pub(crate) async fn keys(&mut self, table: &str) -> Result<Vec<String>, String> {
-        self.keys_of(&literal(&quoted(table))).await
+    pub(crate) async fn primary_key(&mut self, table: &str) -> Result<Vec<String>, String> {
+        self.index_columns(&format!("{}::regclass", literal(&quoted(table))), "i.indisprimary")
+            .await
     }
 
-    /// The primary key columns of a relation, given as SQL that casts to `regclass`, such as an
-    /// OID.
-    pub(crate) async fn keys_of(&mut self, relation: &str) -> Result<Vec<String>, String> {
-        let keys = format!(
-            "SELECT a.attname FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indrelid AND \
-             a.attnum = ANY (i.indkey) WHERE i.indisprimary AND i.indrelid = {relation}::regclass"
+    /// The columns of a table's record keys: its replica identity index, or else its primary key.
+    pub(crate) async fn record_key(&mut self, oid: u32) -> Result<Vec<String>, String> {
+        let is_key = "CASE c.relreplident WHEN 'i' THEN i.indisreplident ELSE i.indisprimary END";
+        self.index_columns(&oid.to_string(), is_key).await
+    }
+
+    /// The key columns of the index that satisfies `condition`, without its `INCLUDE` columns.
+    async fn index_columns(
+        &mut self,
+        relation: &str,
+        condition: &str,
+    ) -> Result<Vec<String>, String> {
+        let query = format!(
+            "SELECT a.attname FROM pg_class c JOIN pg_index i ON i.indrelid = c.oid \
+             JOIN pg_attribute a ON a.attrelid = c.oid \
+             AND a.attnum = ANY ((i.indkey::int2[])[0:i.indnkeyatts - 1]) \
+             WHERE c.oid = {relation} AND {condition}"
         );
-        Ok(self.rows(&keys).await?.into_iter().flatten().flatten().collect())
+        Ok(self.rows(&query).await?.into_iter().flatten().flatten().collect())
+    }
+
+    /// Replaces a domain by its base type, as the server does in query results.
+    pub(crate) async fn resolve_domain(&mut self, of: &mut Type) -> Result<(), String> {
+        while !of.is_built_in() {
+            let query = format!(
+                "SELECT typbasetype, typtypmod FROM pg_type WHERE typtype = 'd' AND oid = {}",
+                of.id
+            );
+            let Some([id, modifier]) = self.texts(&query).await?.pop() else { break };
+            let (id, modifier) =
+                id.parse().ok().zip(modifier.parse().ok()).ok_or_else(malformed)?;
+            *of = Type { id, modifier };
+        }
+        Ok(())
     }
 
     /// Runs a replication command that starts `CopyBoth` mode. Read the stream with
@@ -345,7 +442,7 @@ impl PgConnection {
         loop {
             match self.next().await? {
                 (b'd', content) => return Ok(content),
-                (b'c', _) => return Err("PostgreSQL has ended the stream of changes".to_owned()),
+                (b'c', _) => return Err("PostgreSQL ended the replication stream".to_owned()),
                 _ => {}
             }
         }

@@ -2,28 +2,28 @@
 
 use std::time::Duration;
 
-/// The initial backoff.
-const FIRST: Duration = Duration::from_secs(1);
+use keld_types::Backoff;
 
 /// The maximum backoff. Running this long without a failure resets the backoff.
-const LONGEST: Duration = Duration::from_secs(60);
+const DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Exponential backoff from 1 to 60 seconds.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RestartBackoff {
-    /// Failures since the last reset.
-    failures: u32,
+#[derive(Clone, Copy, Debug)]
+pub struct RestartBackoff(Backoff);
+
+impl Default for RestartBackoff {
+    fn default() -> Self {
+        Self(Backoff::new(Duration::from_secs(1), DELAY_MAX))
+    }
 }
 
 impl RestartBackoff {
     /// Records a failure after running for `ran`, and returns how long to wait.
     pub fn failed(&mut self, ran: Duration) -> Duration {
-        if ran >= LONGEST {
-            self.failures = 0;
+        if ran >= DELAY_MAX {
+            self.0.reset();
         }
-        let pause = FIRST.saturating_mul(1 << self.failures.min(10)).min(LONGEST);
-        self.failures = self.failures.saturating_add(1);
-        pause
+        self.0.next_delay()
     }
 }
 
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_and_begin_anew_after_a_good_run() {
+    fn the_backoff_doubles_and_resets_after_a_long_run() {
         let mut restarts = RestartBackoff::default();
         let pauses: Vec<u64> = (0..8).map(|_| restarts.failed(Duration::ZERO).as_secs()).collect();
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use crate::item::lossless_text;
 use crate::postgres::UNCHANGED;
 use crate::registered_schema::RegisteredSchema;
 
@@ -49,8 +50,8 @@ impl LookupTables {
         }
         if self.bytes > self.bytes_max {
             return Err(format!(
-                "`enrich` would keep more than {} bytes in memory, of topic {topic} among others: raise \
-                 enrich.bytes.max if there is room",
+                "the lookup tables of `enrich` exceed {} bytes while loading topic {topic}: raise \
+                 enrich.bytes.max",
                 self.bytes_max
             ));
         }
@@ -69,7 +70,15 @@ fn name(key: &Value) -> String {
     let only = key.as_object().filter(|members| members.len() == 1);
     match only.and_then(|members| members.values().next()).unwrap_or(key) {
         Value::String(text) => text.clone(),
-        Value::Number(number) => number.to_string().trim_end_matches(".0").to_owned(),
+        Value::Number(number) => {
+            // A number keeps its original spelling, such as `5.00` or `5e0`.
+            let text = number.to_string();
+            match number.as_f64() {
+                Some(real) if text.contains(['e', 'E']) => real.to_string(),
+                _ if text.contains('.') => text.trim_end_matches('0').trim_end_matches('.').into(),
+                _ => text,
+            }
+        }
         other => other.to_string(),
     }
 }
@@ -77,14 +86,14 @@ fn name(key: &Value) -> String {
 fn name_of(key: &[u8]) -> String {
     let is_json = key.first().is_some_and(|first| b"{\"".contains(first));
     let read = is_json.then(|| serde_json::from_slice(key).ok()).flatten();
-    read.map_or_else(|| String::from_utf8_lossy(key).into_owned(), |key: Value| name(&key))
+    read.map_or_else(|| lossless_text(key).into_owned(), |key: Value| name(&key))
 }
 
 /// Extracts the row from a Debezium envelope, or returns the plain value. Returns `None` for a
 /// delete.
 fn content(value: &[u8], old: Option<&str>) -> Option<Value> {
     let read = serde_json::from_slice(value);
-    match read.unwrap_or_else(|_| String::from_utf8_lossy(value).into_owned().into()) {
+    match read.unwrap_or_else(|_| lossless_text(value).into_owned().into()) {
         Value::Null => None,
         Value::Object(mut members)
             if members.contains_key("op") && members.contains_key("after") =>
@@ -109,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_found_however_they_are_written_and_the_last_record_counts() {
+    fn keys_are_normalized_and_the_last_record_wins() {
         let mut latest = LookupTables::new(["a"].into_iter(), 1000);
         let mut put = |key: &str, value: Value| {
             let value = (!value.is_null()).then(|| value.to_string());
@@ -129,7 +138,9 @@ mod tests {
         }
         let found = |key: Value| latest.get("a", &key);
         assert_eq!(found(json!("5")), Some(json!({ "n": 1 })));
-        assert_eq!(found(json!(5.0)), Some(json!({ "n": 1 })));
+        for five in ["5.0", "5.00", "0.5e1"] {
+            assert_eq!(found(five.parse().expect("JSON")), Some(json!({ "n": 1 })), "{five}");
+        }
         assert_eq!(found(json!({ "key": 5 })), found(json!(5)));
         assert_eq!(found(json!(6)), Some(json!({ "id": 6, "n": "long", "m": 2 })));
         assert_eq!(found(json!("12e4")), Some(json!("text")));
@@ -138,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_has_a_bound_that_old_records_do_not_count_for() {
+    fn replaced_records_do_not_count_towards_the_memory_limit() {
         let mut latest = LookupTables::new(["a"].into_iter(), 250);
         for _ in 0..10 {
             assert_eq!(latest.put("a", Some(b"1"), Some(b"1")), Ok(()));

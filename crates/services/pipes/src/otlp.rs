@@ -12,6 +12,7 @@ use keld_schemas::protobuf::wire::{Malformed, Raw, fields};
 use keld_types::base64;
 use serde_json::{Map, Value};
 
+use crate::error::InputError;
 use crate::event::Event;
 use crate::level::Level;
 
@@ -42,9 +43,13 @@ impl Origin {
         if !record.name.is_empty() {
             attrs.insert("event.name".to_owned(), record.name.into());
         }
-        let level = match Level::of_name(&record.level) {
-            None if record.level.is_empty() => {
-                Level::of_open_telemetry(record.number).map_or("", Level::name).to_owned()
+        // The number wins, because the text is free-form.
+        let level = match Level::of_open_telemetry(record.number) {
+            Some(level) if Level::of_name(&record.level) != Some(level) => {
+                if !record.level.is_empty() {
+                    attrs.insert("severity_text".to_owned(), record.level.into());
+                }
+                level.name().to_owned()
             }
             _ => record.level,
         };
@@ -81,7 +86,7 @@ struct Record {
 }
 
 /// Decodes a Protobuf request into events.
-pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, Malformed> {
+pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
     let mut events = Vec::new();
     for (_, resource_logs) in of(body, 1)? {
         let mut origin = Origin::default();
@@ -101,6 +106,32 @@ pub fn of_protobuf(body: &[u8], now_ns: i64) -> Result<Vec<Event>, Malformed> {
         }
     }
     Ok(events)
+}
+
+/// The Protobuf response to an export of which `rejected` records were not accepted.
+pub fn partial_success(rejected: u64, message: &str) -> Vec<u8> {
+    let content =
+        [&[1 << 3], &*varint(rejected), &length_delimited(2, message.as_bytes())].concat();
+    length_delimited(1, &content)
+}
+
+/// The Protobuf body of a failed export: a `google.rpc.Status`.
+pub fn failure_status(code: u16, message: &str) -> Vec<u8> {
+    [&[1 << 3], &*varint(code.into()), &length_delimited(2, message.as_bytes())].concat()
+}
+
+fn length_delimited(number: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[number << 3 | 2], &*varint(bytes.len() as u64), bytes].concat()
+}
+
+fn varint(mut number: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while number >= 0x80 {
+        bytes.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number.to_le_bytes()[0]);
+    bytes
 }
 
 /// All values of the length-delimited field `number` in `message`.
@@ -172,7 +203,11 @@ fn value(message: &[u8], depth: usize) -> Result<Value, Malformed> {
             (1, _) => text(raw.bytes()?).into(),
             (2, _) => raw.bool()?.into(),
             (3, Raw::Number(number)) => number.cast_signed().into(),
-            (4, _) => f64::from_bits(fixed(raw)?).into(),
+            (4, _) => match f64::from_bits(fixed(raw)?) {
+                number if number.is_finite() => number.into(),
+                // JSON has no number for these. The names are those of OTLP's JSON encoding.
+                number => number.to_string().replace("inf", "Infinity").into(),
+            },
             (5, _) => {
                 let items = of(raw.bytes()?, 1)?.into_iter();
                 items.map(|(_, item)| value(item, depth + 1)).collect::<Result<Value, _>>()?
@@ -186,11 +221,11 @@ fn value(message: &[u8], depth: usize) -> Result<Value, Malformed> {
 }
 
 /// Decodes a JSON request into events.
-pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, String> {
-    let request: Value =
-        serde_json::from_slice(body).map_err(|error| format!("the body is no JSON: {error}"))?;
+pub fn of_json(body: &[u8], now_ns: i64) -> Result<Vec<Event>, InputError> {
+    let request: Value = serde_json::from_slice(body)
+        .map_err(|error| InputError::Json { number: 1, reason: error.to_string() })?;
     if !request["resourceLogs"].is_array() {
-        return Err("the body has no `resourceLogs`, as an exporter's has".to_owned());
+        return Err(InputError::NotOtlp);
     }
     let mut events = Vec::new();
     for resource_logs in items(&request["resourceLogs"]) {
@@ -263,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn both_forms_say_the_same() {
+    fn protobuf_and_json_give_the_same_events() {
         let pair = |name: &str, value: Vec<u8>| {
             field(6, &[field(1, name.as_bytes()), field(2, &value)].concat())
         };
@@ -305,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused_and_depth_has_a_bound() {
+    fn malformed_and_deeply_nested_requests_are_rejected() {
         assert!(of_protobuf(b"\x0a\x05ab", 0).is_err());
         assert!(of_json(b"{}", 0).is_err() && of_json(b"{", 0).is_err());
         let mut deep = field(1, b"x");
@@ -314,5 +349,18 @@ mod tests {
         }
         assert!(value(&deep, 0).is_ok());
         assert!(value(&deep, DEPTH_MAX - 10).is_err());
+    }
+
+    #[test]
+    fn the_severity_number_wins_over_its_text() {
+        let record = Record { number: 17, level: "debug".to_owned(), ..Record::default() };
+        let event = Origin::default().event(record, 0);
+        assert_eq!((&*event.level, &event.attrs["severity_text"]), ("error", &json!("debug")));
+    }
+
+    #[test]
+    fn responses_are_protobuf_messages() {
+        assert_eq!(partial_success(300, "no"), b"\x0a\x07\x08\xac\x02\x12\x02no");
+        assert_eq!(failure_status(3, "no"), b"\x08\x03\x12\x02no");
     }
 }

@@ -1,36 +1,41 @@
 //! Parses and formats timestamps. Values are nanoseconds since the Unix epoch unless stated
 //! otherwise.
 
+use jiff::SignedDuration;
+use jiff::civil::DateTime;
+
 const SECOND_NS: i64 = 1_000_000_000;
-const DAY_S: i64 = 86_400;
+
+/// Civil times reach the end of the year 9999, which `jiff::Timestamp` does not.
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Formats a timestamp as `2026-12-24T12:00:00.123Z`, with three, six or nine fractional digits as
 /// needed.
 pub fn text(ns: i64) -> String {
-    text_of_parts(ns.div_euclid(SECOND_NS), ns.rem_euclid(SECOND_NS))
+    // An `i64` of nanoseconds covers only the years 1677 to 2262.
+    let time = EPOCH.saturating_add(SignedDuration::from_nanos(ns));
+    format!("{}T{}Z", time.date(), time_of_day(time))
 }
 
-/// Formats a timestamp given in microseconds, which can exceed the year 2262.
-pub(crate) fn text_of_us(us: i64) -> String {
-    text_of_parts(us.div_euclid(1_000_000), us.rem_euclid(1_000_000) * 1000)
+/// Formats the time of day with three, six or nine fractional digits as needed.
+pub(crate) fn time_of_day(time: DateTime) -> String {
+    let digits = match time.subsec_nanosecond() {
+        ns if ns % 1_000_000 == 0 => 3,
+        ns if ns % 1000 == 0 => 6,
+        _ => 9,
+    };
+    format!("{:.digits$}", time.time())
 }
 
-/// Parses a complete date and time into microseconds.
-pub(crate) fn us_of_text(text: &str) -> Option<i64> {
+/// The UTC date and time of a timestamp in microseconds, within the years −9999 to 9999.
+pub(crate) fn civil_of_us(us: i64) -> Option<DateTime> {
+    EPOCH.checked_add(SignedDuration::from_micros(us)).ok()
+}
+
+/// Parses a complete date and time of the years 0 to 9999 into microseconds.
+pub fn us_of_text(text: &str) -> Option<i64> {
     let (seconds, fraction, rest) = leading_parts(text)?;
     rest.is_empty().then_some(seconds * 1_000_000 + fraction / 1000)
-}
-
-fn text_of_parts(seconds: i64, rest: i64) -> String {
-    let (year, month, day) = date(seconds.div_euclid(DAY_S));
-    let second = seconds.rem_euclid(DAY_S);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    let fraction = match (rest % 1_000_000, rest % 1000) {
-        (0, _) => format!("{:03}", rest / 1_000_000),
-        (_, 0) => format!("{:06}", rest / 1000),
-        _ => format!("{rest:09}"),
-    };
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{fraction}Z")
 }
 
 /// Parses a numeric or RFC 3339 timestamp. Also accepts a space for `T`, a decimal comma and a
@@ -66,14 +71,12 @@ fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
             return None;
         }
     }
-    let number = |from: usize, to: usize| text.get(from..to)?.parse::<i64>().ok();
-    let (year, month, day) = (number(0, 4)?, number(5, 7)?, number(8, 10)?);
-    let (hour, minute, second) = (number(11, 13)?, number(14, 16)?, number(17, 19)?);
-    let days = days(year, month, day);
+    let pair = |at: usize| text.get(at..at + 2)?.parse::<i8>().ok();
+    let (year, second) = (text.get(..4)?.parse().ok()?, pair(17)?);
     // Second 60 is a leap second.
-    if date(days) != (year, month, day) || hour > 23 || minute > 59 || second > 60 {
-        return None;
-    }
+    let is_leap = second == 60;
+    let second = second - i8::from(is_leap);
+    let time = DateTime::new(year, pair(5)?, pair(8)?, pair(11)?, pair(14)?, second, 0).ok()?;
     let mut rest = text.get(19..)?;
     let mut fraction = 0;
     if let Some(after) = rest.strip_prefix(['.', ',']) {
@@ -83,32 +86,34 @@ fn leading_parts(text: &str) -> Option<(i64, i64, &str)> {
         rest = after.get(digits..)?;
     }
     let (offset, rest) = zone(rest);
-    let seconds = days * DAY_S + hour * 3600 + minute * 60 + second - offset;
+    let seconds = time.duration_since(EPOCH).as_secs() + i64::from(is_leap) - offset;
     Some((seconds, fraction, rest))
 }
 
-/// Parses a leading `Z`, `+02:00` or `+0200` into an offset in seconds. The default is UTC.
+/// Parses a leading `Z`, `+02:00`, `+0200` or `+02` into an offset in seconds. An offset with minutes
+/// may follow a space. The default is UTC.
 fn zone(text: &str) -> (i64, &str) {
     if let Some(rest) = text.strip_prefix(['Z', 'z']) {
         return (0, rest);
     }
-    let bytes = text.as_bytes();
-    let sign = match bytes.first() {
-        Some(b'+') => 1,
-        Some(b'-') => -1,
-        _ => return (0, text),
+    let offset = || {
+        let signed = text.strip_prefix(' ').unwrap_or(text);
+        let sign = if signed.starts_with('-') { -1 } else { 1 };
+        let (hours, rest) = two_digits(signed.strip_prefix(['+', '-'])?)?;
+        let (minutes, rest) = match two_digits(rest.strip_prefix(':').unwrap_or(rest)) {
+            Some(minutes) => minutes,
+            None if signed.len() == text.len() => (0, rest),
+            None => return None,
+        };
+        let is_offset = hours <= 14 && minutes <= 59 && !rest.starts_with(char::is_alphanumeric);
+        is_offset.then_some((sign * (hours * 3600 + minutes * 60), rest))
     };
-    let minutes = if bytes.get(3) == Some(&b':') { 4 } else { 3 };
-    let pair = |at: usize| {
-        let digits = text.get(at..at + 2)?;
-        digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse::<i64>().ok())?
-    };
-    match (pair(1), pair(minutes)) {
-        (Some(hours), Some(more)) => {
-            (sign * (hours * 3600 + more * 60), text.get(minutes + 2..).unwrap_or_default())
-        }
-        _ => (0, text),
-    }
+    offset().unwrap_or((0, text))
+}
+
+fn two_digits(text: &str) -> Option<(i64, &str)> {
+    let (digits, rest) = text.split_at_checked(2)?;
+    digits.bytes().all(|digit| digit.is_ascii_digit()).then_some((digits.parse().ok()?, rest))
 }
 
 /// Converts seconds, milliseconds, microseconds or nanoseconds since the epoch. The magnitude
@@ -136,26 +141,6 @@ pub fn of_real(number: f64) -> Option<i64> {
     Some(((seconds * 1e6).round() as i64).saturating_mul(1000))
 }
 
-/// Days from 1970-01-01 to a date. An invalid month or day rolls over to another date.
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    // Years start in March here, so the leap day is the last day of a year.
-    let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let year_days = 365 * of_era + of_era / 4 - of_era / 100;
-    era * 146_097 + year_days + (153 * month + 2) / 5 + day - 1 - 719_468
-}
-
-fn date(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    (era * 400 + year + i64::from(month <= 2), month, day)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,6 +154,8 @@ mod tests {
             ("2025-06-24T12:00:00Z", NOON),
             ("2025-06-24 14:00:00+02:00", NOON),
             ("2025-06-24T07:00:00.5-0500", NOON + SECOND_NS / 2),
+            ("2025-06-24 14:00:00 +0200", NOON),
+            ("2025-06-24 14:00:00+02", NOON),
             ("2025-06-24 12:00:00,007", NOON + 7_000_000),
             ("2025-06-24T12:00:00.123456789123Z", NOON + 123_456_789),
             ("1750766400", NOON),
@@ -185,12 +172,13 @@ mod tests {
             assert_eq!(of_text(wrong), None, "{wrong}");
         }
         assert_eq!(leading("2025-06-24 12:00:00+0é"), Some((NOON, "+0é")));
+        assert_eq!(leading("2025-06-24 12:00:00 -12 degrees"), Some((NOON, " -12 degrees")));
     }
 
     #[test]
     fn every_day_reads_as_it_is_written() {
         for day in (-100_000..100_000).step_by(17) {
-            let ns = day * DAY_S * SECOND_NS + 1000;
+            let ns = day * 86_400 * SECOND_NS + 1000;
             assert_eq!(of_text(&text(ns)), Some(ns), "{}", text(ns));
         }
         assert_eq!(text(NOON), "2025-06-24T12:00:00.000Z");

@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 
 use crate::did_you_mean::did_you_mean;
@@ -41,7 +41,7 @@ enum Action {
     Rename { from: JsonPath, to: JsonPath },
     Project(Vec<JsonPath>),
     Remove(Vec<JsonPath>),
-    Mask { path: JsonPath, keep: usize, pattern: Option<Regex> },
+    Mask { path: JsonPath, keep: usize, pattern: Option<Regex>, in_text: Option<Regex> },
     Key(JsonPath),
     Enrich { topic: String, key: JsonPath, place: JsonPath, is_needed: bool },
     Route { topic: String, when: Option<Condition> },
@@ -64,7 +64,8 @@ impl Transform {
         let text = text.trim();
         let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         let rest = rest.trim();
-        let wrong = |example: &str| format!("`{text}` is no step: write such as `{example}`");
+        let wrong =
+            |example: &str| format!("invalid transform `{text}`: for example, write `{example}`");
         let condition =
             |text: &str| Condition::parse(text, false).map_err(|error| error.to_string());
         let paths = |example: &str| match rest {
@@ -84,7 +85,9 @@ impl Transform {
             "project" => {
                 let paths: Vec<JsonPath> = paths("project .ts .msg .attrs.user")?;
                 if paths.iter().any(JsonPath::has_items) {
-                    return Err(format!("`{text}`: only members can stay, not items of lists"));
+                    return Err(format!(
+                        "`{text}`: `project` keeps only fields, not array elements"
+                    ));
                 }
                 Action::Project(paths)
             }
@@ -118,7 +121,7 @@ impl Transform {
             }
             _ => {
                 return Err(format!(
-                    "there is no step `{word}`: {}",
+                    "unknown transform `{word}`: {}",
                     did_you_mean("", word, &ACTIONS)
                 ));
             }
@@ -183,23 +186,29 @@ impl Transform {
                     path.take(value);
                 }
             }
-            Action::Mask { path, keep, pattern } => {
-                if let Some(value) = path.get_mut(item.json()?)
-                    && !value.is_null()
-                {
-                    let text = match &*value {
-                        Value::String(text) => text.clone(),
-                        other => other.to_string(),
-                    };
-                    *value = match pattern {
-                        None => masked(&text, *keep),
-                        Some(pattern) => pattern
-                            .replace_all(&text, |found: &regex::Captures<'_>| {
-                                found.get(0).map_or(String::new(), |it| masked(it.as_str(), *keep))
-                            })
-                            .into_owned(),
+            Action::Mask { path, keep, pattern, in_text } => {
+                let mask = |text: &str| match pattern {
+                    None => masked(text, *keep),
+                    Some(pattern) => {
+                        let mask_match = |found: &Captures<'_>| masked(&found[0], *keep);
+                        pattern.replace_all(text, mask_match).into_owned()
                     }
-                    .into();
+                };
+                let event = item.json()?;
+                match path.get_mut(event) {
+                    Some(Value::Null) => {}
+                    Some(Value::String(text)) => *text = mask(text),
+                    Some(other) => *other = mask(&other.to_string()).into(),
+                    // A line that is not valid JSON is kept whole as the event's message.
+                    None => {
+                        if let (Some(field), Some(Value::String(text))) =
+                            (in_text, event.get_mut("msg"))
+                        {
+                            let mask_value =
+                                |it: &Captures<'_>| format!("{}{}", &it[1], mask(&it[2]));
+                            *text = field.replace_all(text, mask_value).into_owned();
+                        }
+                    }
                 }
             }
             Action::Key(path) => {
@@ -217,7 +226,7 @@ impl Transform {
                     Some(found) => place.put(value, found)?,
                     None if *is_needed => {
                         let key = asked.unwrap_or(&Value::Null);
-                        return Err(format!("topic {topic} has no record of the key {key}"));
+                        return Err(format!("topic {topic} has no record with key {key}"));
                     }
                     None => {}
                 }
@@ -284,7 +293,10 @@ fn mask(text: &str, wrong: &str) -> Result<Action, String> {
             Some(Regex::new(text).map_err(wrong)?)
         }
     };
-    Ok(Action::Mask { path, keep, pattern })
+    // Finds the field in malformed JSON. The value extends to the next quote.
+    let name = regex::escape(place.rsplit('.').next().unwrap_or_default());
+    let in_text = format!(r#"("{name}"\s*:\s*"?)((?:[^"\\]|\\.)*)"#);
+    Ok(Action::Mask { path, keep, pattern, in_text: Regex::new(&in_text).ok() })
 }
 
 fn masked(text: &str, keep: usize) -> String {
@@ -302,15 +314,15 @@ pub(crate) fn steps(settings: &BTreeMap<String, String>) -> Result<Vec<Transform
             number.parse().map_err(|_| format!("{key}: write step.1, step.2 and so on"))?;
         let step = Transform::parse(text).map_err(|reason| format!("{key}: {reason}"))?;
         if numbered.insert(place, step).is_some() {
-            return Err(format!("{key}: there are two steps of this number"));
+            return Err(format!("{key}: two steps have this number"));
         }
     }
     if numbered.len() > STEPS_MAX {
-        return Err(format!("there are more than {STEPS_MAX} steps"));
+        return Err(format!("at most {STEPS_MAX} steps are allowed"));
     }
     if let Some((place, _)) = numbered.iter().rev().skip(1).find(|(_, it)| it.subject().is_some()) {
         return Err(format!(
-            "step.{place}: what `convert` leaves is no JSON: make it the last step"
+            "step.{place}: the output of `convert` is not JSON: make it the last step"
         ));
     }
     Ok(numbered.into_values().collect())

@@ -14,19 +14,19 @@ use keld_env::{Disk, File, OpenMode};
 use keld_pipes::{Form, Item, Kind, Payload, Setting};
 use keld_types::TopicPartition;
 
-use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::WorkerContext;
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
 const KIND: Kind = Kind {
     name: "file",
-    about: "Writes each value as a line of FOLDER/TOPIC-PARTITION.jsonl, each once.",
+    about: "Appends each value as a line to TOPIC-PARTITION.jsonl, exactly once.",
     settings: &[Setting {
         name: "folder",
         default: None,
         form: Form::Text,
-        about: "the folder of the files, which must be there",
+        about: "the output directory, which must exist",
     }],
 };
 
@@ -44,11 +44,11 @@ struct OutputFile {
     length: u64,
 }
 
-fn open(flow: SinkContext) -> SinkFuture {
+fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
-        let folder = PathBuf::from(flow.options.text("folder"));
-        flow.place.folders.check(&folder)?;
-        Ok(Box::new(FileSink { place: flow.place, folder, open: BTreeMap::new() }) as Box<dyn Sink>)
+        let folder = PathBuf::from(ctx.options.text("folder"));
+        ctx.place.folders.check(&folder)?;
+        Ok(Box::new(FileSink { place: ctx.place, folder, open: BTreeMap::new() }) as Box<dyn Sink>)
     })
 }
 
@@ -67,17 +67,21 @@ impl Sink for FileSink {
             let disk = Arc::clone(&self.place.env.disk);
             let opened =
                 self.place.env.block("open a sink's file", move || cut(&*disk, path, length));
-            let opened = opened.await.unwrap_or_else(|| Err(io::Error::other("it has failed")));
+            let opened = opened
+                .await
+                .unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
             let opened = opened.map_err(|error| error.to_string())?;
             self.open.insert(partition.clone(), opened);
             Ok(())
         })
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         Box::pin(async move {
             let held = self.open.get(&batch.partition).cloned();
-            let held = held.ok_or_else(|| format!("{} was not begun", batch.partition))?;
+            let held = held.ok_or_else(|| {
+                format!("partition {} is not assigned to this sink", batch.partition)
+            })?;
             let mut text = Vec::new();
             for item in &batch.items {
                 text.extend_from_slice(line(item).as_bytes());
@@ -86,7 +90,8 @@ impl Sink for FileSink {
             let disk = Arc::clone(&self.place.env.disk);
             let write = move || append(&*disk, held, &text);
             let written = self.place.env.block("write a sink's file", write).await;
-            let written = written.unwrap_or_else(|| Err(io::Error::other("it has failed")));
+            let written =
+                written.unwrap_or_else(|| Err(io::Error::other("internal error in the file sink")));
             let written = written.map_err(|error| error.to_string())?;
             let note = format!("{} {}", self.place.name, written.length);
             self.open.insert(batch.partition.clone(), written);
@@ -131,7 +136,7 @@ fn append(disk: &dyn Disk, mut held: OutputFile, text: &[u8]) -> io::Result<Outp
     if let Err(error) = written.and_then(|()| held.file.sync_data()) {
         // Remove the partial write, which a shorter retry would not overwrite.
         held.file.truncate(held.length).ok();
-        let text = format!("{} cannot be written: {error}", held.path.display());
+        let text = format!("cannot write {}: {error}", held.path.display());
         return Err(io::Error::new(error.kind(), text));
     }
     held.length += text.len() as u64;
@@ -153,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_not_committed_is_cut_and_rotated_files_are_begun_anew() {
+    fn uncommitted_lines_are_truncated_and_rotated_files_are_recreated() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("a-0.jsonl");
         let read = |path: &Path| std::fs::read_to_string(path).expect("there");

@@ -4,48 +4,51 @@
 //! |---|---|
 //! | 2xx | the records are delivered |
 //! | 400, 413, 422 | the batch is bisected, and each rejected record goes to the dead-letter topic |
-//! | any other, or none | the request is retried after a backoff |
+//! | any other, or none | the request is retried after a backoff, or after `Retry-After` if that is longer |
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use jiff::fmt::rfc2822::DateTimeParser;
+use keld_env::Clock;
 use keld_pipes::{Form, Item, Kind, Options, Payload, Setting, time};
 use keld_transport::https::{Answer, Endpoint, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
 
-use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
 const KIND: Kind = Kind {
     name: "http",
-    about: "Posts values to a URL, several in one request.",
+    about: "Posts values to a URL in batches, at least once.",
     settings: &[
         Setting {
             name: "url",
             default: None,
             form: Form::Text,
-            about: "where to send them, https:// or http://",
+            about: "the http:// or https:// URL to post to",
         },
         Setting {
             name: "format",
             default: Some("json"),
             form: Form::Word(&["json", "ndjson", "cloudevents"]),
-            about: "a list of values; a line each; or a batch of CloudEvents, whose ids tell repeated ones",
+            about: "the request body: a JSON array, one value per line, or a CloudEvents batch whose IDs identify duplicates",
         },
         Setting {
             name: "batch",
             default: Some("100"),
             form: Form::Number(1, 1000),
-            about: "how many values a request has at most",
+            about: "the maximum number of values per request",
         },
         Setting {
             name: "timeout.ms",
             default: Some("30000"),
             form: Form::Number(1, 240_000),
-            about: "how long an answer may take",
+            about: "the request timeout in milliseconds",
         },
         HEADER,
         CA_CERTIFICATES,
@@ -57,13 +60,17 @@ pub(super) const HEADER: Setting = Setting {
     name: "header.",
     default: None,
     form: Form::Secret,
-    about: "a header of each request, such as sink.header.Authorization=Bearer ...",
+    about: "a header to send with each request, such as sink.header.Authorization=Bearer TOKEN",
 };
 
 /// The maximum size of a response body.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
+
+/// The longest `Retry-After` that is honoured.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 struct HttpSink {
+    clock: Arc<dyn Clock>,
     endpoint: Endpoint,
     /// The URL for messages, without its query string, which may contain a secret.
     shown: String,
@@ -84,9 +91,9 @@ struct PartialDelivery {
     refused: Vec<(usize, String)>,
 }
 
-fn open(flow: SinkContext) -> SinkFuture {
+fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
-        let options = &flow.options;
+        let options = &ctx.options;
         let format = options.text("format").to_owned();
         let kind = match &*format {
             "ndjson" => "application/x-ndjson",
@@ -95,11 +102,12 @@ fn open(flow: SinkContext) -> SinkFuture {
         };
         let head = head(options, kind)?;
         let url = options.text("url").to_owned();
-        let endpoint = endpoint(&flow.place, options, "sink.url", url.clone()).await?;
+        let endpoint = endpoint(&ctx.place, options, "sink.url", url.clone()).await?;
         Ok(Box::new(HttpSink {
+            clock: Arc::clone(&ctx.place.env.clock),
             endpoint,
             shown: url.split('?').next().unwrap_or_default().to_owned(),
-            pipe: flow.pipe.name.clone(),
+            pipe: ctx.pipe.name.clone(),
             head,
             format,
             batch: usize::try_from(options.number("batch")).unwrap_or(1),
@@ -116,7 +124,7 @@ pub(super) fn head(options: &Options, kind: &str) -> Result<String, String> {
         let is_name =
             name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         if !is_name || value.contains(|letter: char| letter.is_control()) {
-            return Err(format!("sink.header.{name} is no header"));
+            return Err(format!("sink.header.{name} is not a valid HTTP header"));
         }
         head.push_str(&format!("{name}: {value}\r\n"));
     }
@@ -134,34 +142,48 @@ pub(super) async fn endpoint(
     // This blocks while it reads certificates.
     let open = move || Endpoint::new(&env, &url, &tls);
     let endpoint = place.env.block("open a URL", open).await;
-    let endpoint = endpoint.ok_or_else(|| format!("{setting} cannot be opened"))?;
+    let endpoint = endpoint.ok_or_else(|| format!("internal error while opening {setting}"))?;
     endpoint.map_err(|error| format!("{setting}: {error}"))
 }
 
 /// The outcome of one request of the `http` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum DeliveryOutcome {
-    Taken,
-    Refused(String),
-    Again(String),
+    Delivered,
+    Rejected(String),
+    Retry(SinkError),
 }
 
 /// Summarizes a response for an error message.
-pub(super) fn said(answer: &Answer) -> String {
+pub(super) fn summary(answer: &Answer) -> String {
     let text = String::from_utf8_lossy(&answer.body);
     let text: String = text.chars().filter(|letter| !letter.is_control()).take(200).collect();
-    format!("it answers {}: {text}", answer.status)
+    format!("HTTP {}: {text}", answer.status)
 }
 
-fn judge(answer: &Answer) -> DeliveryOutcome {
+/// The error for a response after which the request is retried.
+pub(super) fn retriable(answer: &Answer, now_ms: i64) -> SinkError {
+    let of_date = |text: &str| {
+        let at_ms = DateTimeParser::new().parse_timestamp(text).ok()?.as_millisecond();
+        u64::try_from(at_ms - now_ms).ok().map(Duration::from_millis)
+    };
+    let retry_after = answer
+        .field("retry-after")
+        .and_then(|text| text.parse().ok().map(Duration::from_secs).or_else(|| of_date(text)));
+    let reason = match answer.status {
+        status @ 300..400 => {
+            format!("HTTP {status}: redirects are not followed; set sink.url to the final URL")
+        }
+        _ => summary(answer),
+    };
+    SinkError { reason, retry_after: retry_after.unwrap_or_default().min(RETRY_AFTER_MAX) }
+}
+
+fn classify(answer: &Answer, now_ms: i64) -> DeliveryOutcome {
     match answer.status {
-        200..300 => DeliveryOutcome::Taken,
-        400 | 413 | 422 => DeliveryOutcome::Refused(said(answer)),
-        300..400 => DeliveryOutcome::Again(format!(
-            "it answers {} and points elsewhere, where nothing is sent: name that URL if it is right",
-            answer.status
-        )),
-        _ => DeliveryOutcome::Again(said(answer)),
+        200..300 => DeliveryOutcome::Delivered,
+        400 | 413 | 422 => DeliveryOutcome::Rejected(summary(answer)),
+        _ => DeliveryOutcome::Retry(retriable(answer, now_ms)),
     }
 }
 
@@ -183,12 +205,12 @@ impl HttpSink {
             method: "POST",
             head: &head,
             body: body.as_bytes(),
-            answer_bytes_max: ANSWER_BYTES_MAX,
+            answer_bytes_max: RESPONSE_BYTES_MAX,
             timeout: self.timeout,
         };
         match self.endpoint.ask(request).await {
-            Ok(answer) => judge(&answer),
-            Err(error) => DeliveryOutcome::Again(error.to_string()),
+            Ok(answer) => classify(&answer, self.clock.wall_ms()),
+            Err(error) => DeliveryOutcome::Retry(error.to_string().into()),
         }
     }
 
@@ -227,7 +249,7 @@ pub(super) fn value(item: &Item) -> Value {
 }
 
 impl Sink for HttpSink {
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         Box::pin(async move {
             let first_offset = batch.items.first().map_or(0, |item| item.offset);
             let begun = self.begun.take().filter(|begun| {
@@ -243,8 +265,8 @@ impl Sink for HttpSink {
             left.reverse();
             while let Some((place, items)) = left.pop() {
                 match (self.post(items).await, items) {
-                    (DeliveryOutcome::Taken, _) => {}
-                    (DeliveryOutcome::Again(reason), _) => {
+                    (DeliveryOutcome::Delivered, _) => {}
+                    (DeliveryOutcome::Retry(error), _) => {
                         let partition = batch.partition.clone();
                         self.begun = Some(PartialDelivery {
                             partition,
@@ -252,10 +274,13 @@ impl Sink for HttpSink {
                             settled: place,
                             refused,
                         });
-                        return Err(format!("{}: {reason}", self.shown));
+                        return Err(SinkError {
+                            reason: format!("{}: {}", self.shown, error.reason),
+                            ..error
+                        });
                     }
-                    (DeliveryOutcome::Refused(reason), [_] | []) => refused.push((place, reason)),
-                    (DeliveryOutcome::Refused(_), items) => {
+                    (DeliveryOutcome::Rejected(reason), [_] | []) => refused.push((place, reason)),
+                    (DeliveryOutcome::Rejected(_), items) => {
                         let (first, second) = items.split_at(items.len() / 2);
                         left.push((place + first.len(), second));
                         left.push((place, first));
@@ -272,14 +297,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_wrong_with_the_values_refuses_them() {
+    fn only_a_fault_of_the_values_rejects_them() {
         let judged = |status: u16| {
-            judge(&Answer { status, head: String::new(), body: b"no\r\nway".to_vec() })
+            classify(&Answer { status, body: b"no\r\nway".to_vec(), ..Answer::default() }, 0)
         };
-        assert_eq!(judged(204), DeliveryOutcome::Taken);
-        assert_eq!(judged(422), DeliveryOutcome::Refused("it answers 422: noway".to_owned()));
+        assert_eq!(judged(204), DeliveryOutcome::Delivered);
+        assert_eq!(judged(422), DeliveryOutcome::Rejected("HTTP 422: noway".to_owned()));
         for status in [301, 401, 404, 429, 500, 503] {
-            assert!(matches!(judged(status), DeliveryOutcome::Again(_)), "{status}");
+            assert!(matches!(judged(status), DeliveryOutcome::Retry(_)), "{status}");
         }
+    }
+
+    #[test]
+    fn retry_after_is_read_as_seconds_or_a_date() {
+        for (header, seconds) in
+            [("7", 7), ("Thu, 01 Jan 1970 00:01:00 GMT", 59), ("999999", 3600), ("soon", 0)]
+        {
+            let mut answer = Answer { status: 429, ..Answer::default() };
+            answer.headers.insert("retry-after", header.parse().expect("a header"));
+            assert_eq!(retriable(&answer, 1000).retry_after.as_secs(), seconds, "{header}");
+        }
+    }
+
+    #[test]
+    fn binary_values_stay_distinct() {
+        let item = Item { value: Payload::Bytes(b"\x80"[..].into()), ..Item::default() };
+        assert_eq!(value(&item), "base64:gA==");
     }
 }

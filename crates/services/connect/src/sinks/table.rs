@@ -4,7 +4,6 @@
 //! with its files. So neither a restart nor a zombie writer can duplicate or skip a record.
 
 mod catalog;
-mod s3;
 mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,75 +14,75 @@ use futures_util::future::BoxFuture;
 use keld_pipes::{Form, Kind, Setting};
 use keld_schemas::Schema;
 use keld_tables::{
-    Columns, CommitContext, CommitError, DataFile, OffsetRange, Row, TableChange, merge_data_files,
-    write_data_file,
+    Columns, CommitContext, CommitError, DataFile, OffsetRange, Row, TableChange, TimeUnits,
+    merge_data_files, write_data_file,
 };
 use keld_types::{Offset, TopicName, TopicPartition};
 
 use self::catalog::{Catalog, CommitOutcome};
-use self::storage::TableStorage;
-use crate::interface::{Batch, Sink, SinkContext, SinkFuture, SinkKind, WriteOutcome};
+use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
 use crate::worker_context::{CA_CERTIFICATES, WorkerContext};
 
 pub(crate) const SINK: SinkKind = SinkKind { kind: &KIND, open };
 
 const KIND: Kind = Kind {
     name: "table",
-    about: "Writes each topic as a table of Apache Iceberg: Parquet files, for analysis without a broker.",
+    about: "Writes each topic to an Apache Iceberg table of Parquet files, exactly once.",
     settings: &[
         Setting {
             name: "location",
             default: None,
             form: Form::Text,
-            about: "a folder, or s3://BUCKET/PREFIX; the tables are below it, by the names of their topics",
+            about: "a directory or s3://BUCKET/PREFIX, under which each table is stored by topic name",
         },
         Setting {
             name: "interval.ms",
             default: Some("60000"),
             form: Form::Number(100, 3_600_000),
-            about: "how often records go into the table",
+            about: "the commit interval in milliseconds",
         },
         Setting {
             name: "file.bytes",
             default: Some("67108864"),
             form: Form::Number(1 << 20, 1 << 30),
-            about: "small files are merged up to this size, in memory",
+            about: "the size in bytes up to which small files are compacted, in memory",
         },
         Setting {
             name: "history.ms",
             default: Some("3600000"),
             form: Form::Number(60_000, i64::MAX as u64),
-            about: "how long whoever reads the table finds what has been replaced since",
+            about: "how long replaced snapshots and files are kept for running queries, in milliseconds",
         },
         Setting {
             name: "column.",
             default: None,
             form: Form::Word(&keld_tables::ColumnType::NAMES),
-            about: "what a new column holds, such as sink.column.total=double; else its first values tell",
+            about: "the type of a new column, such as sink.column.total=double; by default inferred from its first values",
         },
         Setting {
             name: "s3.endpoint",
             default: Some(""),
             form: Form::Text,
-            about: "the URL of the object store; Amazon's of the region when empty",
+            about: "the URL of the object store; if empty, Amazon S3 in sink.s3.region",
         },
         Setting {
             name: "s3.region",
             default: Some("us-east-1"),
             form: Form::Text,
-            about: "its region",
+            about: "the region of the bucket",
         },
-        Setting {
-            name: "s3.key",
-            default: Some(""),
-            form: Form::Text,
-            about: "the id of the access key",
-        },
+        Setting { name: "s3.key", default: Some(""), form: Form::Text, about: "the access key ID" },
         Setting {
             name: "s3.secret",
             default: Some(""),
             form: Form::Secret,
-            about: "the access key",
+            about: "the secret access key",
+        },
+        Setting {
+            name: "s3.session.token",
+            default: Some(""),
+            form: Form::Secret,
+            about: "the session token, if the access key is temporary",
         },
         CA_CERTIFICATES,
     ],
@@ -110,7 +109,8 @@ struct TableSink {
     told: BTreeMap<String, keld_tables::ColumnType>,
     /// The configured column types, merged with those of the latest schema.
     kinds: Arc<BTreeMap<String, keld_tables::ColumnType>>,
-    schema: Option<Arc<Schema>>,
+    /// The schema of the last record that had one, with the units of its timestamps.
+    schema: Option<(Arc<Schema>, Arc<TimeUnits>)>,
     held: BTreeMap<TopicPartition, PartitionBuffer>,
 }
 
@@ -135,17 +135,17 @@ struct PendingFiles {
     offset_updates: Vec<(String, Option<String>, String)>,
 }
 
-fn open(flow: SinkContext) -> SinkFuture {
+fn open(ctx: SinkContext) -> SinkFuture {
     Box::pin(async move {
-        let options = &flow.options;
+        let options = &ctx.options;
         let kinds = options.all("column.").filter_map(|(name, kind)| {
             keld_tables::ColumnType::parse(kind).map(|kind| (name.to_owned(), kind))
         });
         let told: BTreeMap<String, keld_tables::ColumnType> = kinds.collect();
         let signed = |name: &str| i64::try_from(options.number(name)).unwrap_or(i64::MAX);
         let tables = TableSink {
-            prefix: format!("keld.{}.", flow.pipe.name),
-            catalog: Catalog::new(TableStorage::new(&flow.place, options).await?),
+            prefix: format!("keld.{}.", ctx.pipe.name),
+            catalog: Catalog::new(storage::open(&ctx.place, options).await?),
             interval: Duration::from_millis(options.number("interval.ms")),
             file_bytes_max: signed("file.bytes"),
             history_ms: signed("history.ms"),
@@ -153,7 +153,7 @@ fn open(flow: SinkContext) -> SinkFuture {
             told,
             schema: None,
             held: BTreeMap::new(),
-            place: flow.place.clone(),
+            place: ctx.place.clone(),
         };
         Ok(Box::new(tables) as Box<dyn Sink>)
     })
@@ -175,6 +175,22 @@ impl TableSink {
         format!("{:016x}", self.place.env.random.next_u64())
     }
 
+    /// Takes column types from a record's schema, and returns the units of its timestamps.
+    fn use_schema(&mut self, schema: &Arc<Schema>) -> Arc<TimeUnits> {
+        if let Some((known, units)) = &self.schema
+            && Arc::ptr_eq(known, schema)
+        {
+            return Arc::clone(units);
+        }
+        // Configured types override those of the schema.
+        let mut kinds = keld_tables::column_types(schema);
+        kinds.extend(self.told.clone());
+        let units = Arc::new(keld_tables::time_units(schema));
+        (self.kinds, self.schema) =
+            (Arc::new(kinds), Some((Arc::clone(schema), Arc::clone(&units))));
+        units
+    }
+
     /// Commits all buffered rows of a topic, and returns the offsets to commit to the group.
     async fn flush(&mut self, topic: &TopicName) -> Result<Vec<(TopicPartition, Offset)>, String> {
         let mut is_there = false;
@@ -190,7 +206,7 @@ impl TableSink {
             break;
         }
         if !is_there {
-            return Err(format!("too many others write to the table {topic} at the same time"));
+            return Err(format!("commits to table {topic} keep conflicting with other writers"));
         }
         let mut safe = Vec::new();
         for (partition, held) in &mut self.held {
@@ -202,7 +218,7 @@ impl TableSink {
         for (partition, _) in &safe {
             if let Err(reason) = self.merge(partition).await {
                 // Compaction is optional, and is retried after the next commit.
-                tracing::warn!(%partition, reason, "small files of a table were not merged");
+                tracing::warn!(%partition, reason, "cannot compact the data files of a table");
             }
         }
         Ok(safe)
@@ -231,7 +247,8 @@ impl TableSink {
                 file.map(|file| (file, columns))
             };
             let file = self.place.env.block("write a table's file", write).await;
-            let ((file, bytes), grown) = file.ok_or("a table's file was not written")??;
+            let ((file, bytes), grown) =
+                file.ok_or("internal error while encoding a data file")??;
             columns = grown;
             self.catalog.put(topic, &file.path, bytes).await?;
             made.push(file);
@@ -299,14 +316,15 @@ impl TableSink {
         let mut parts = Vec::with_capacity(due.len());
         for file in due {
             let bytes = self.catalog.get(topic, &file.path).await?;
-            parts.push((file, bytes.ok_or("one of them is missing")?));
+            parts.push((file, bytes.ok_or("a data file is missing")?));
         }
         let merged_paths = parts.iter().map(|(file, _)| file.path.clone()).collect();
         let path = OffsetRange { next: last.next, ..first }.path(&self.token());
         let columns = table.columns();
         let merge = move || merge_data_files(path, &columns, &parts).map(|file| (file, columns));
         let file = self.place.env.block("merge a table's files", merge).await.flatten();
-        let ((file, bytes), columns) = file.ok_or("one of them cannot be read")?;
+        let ((file, bytes), columns) =
+            file.ok_or("a data file does not match its manifest entry")?;
         self.catalog.put(topic, &file.path, bytes).await?;
         let made = PendingFiles {
             columns,
@@ -350,32 +368,35 @@ impl Sink for TableSink {
         }
     }
 
-    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, String>> {
+    fn write<'a>(&'a mut self, batch: &'a Batch) -> BoxFuture<'a, Result<WriteOutcome, SinkError>> {
         let now = self.place.env.clock.monotonic();
-        if let Some(schema) = &batch.schema
-            && self.schema.as_ref().is_none_or(|known| !Arc::ptr_eq(known, schema))
-        {
-            // Configured types override those of the schema.
-            let mut kinds = keld_tables::column_types(schema);
-            kinds.extend(self.told.clone());
-            (self.kinds, self.schema) = (Arc::new(kinds), Some(Arc::clone(schema)));
-        }
+        let units: Vec<_> =
+            batch.schemas.iter().map(|schema| Some(self.use_schema(schema.as_ref()?))).collect();
         let held = self.held.get_mut(&batch.partition);
-        let written =
-            held.ok_or_else(|| format!("{} was not begun", batch.partition)).map(|held| {
+        let written = held
+            .ok_or_else(|| format!("partition {} is not assigned to this sink", batch.partition))
+            .map(|held| {
                 let rows = Arc::make_mut(&mut held.rows);
-                for item in batch.items.iter().filter(|item| item.offset >= held.next) {
+                for (item, time_units) in
+                    batch.items.iter().zip(units).filter(|(item, _)| item.offset >= held.next)
+                {
                     let (key, value) = (item.key.clone(), item.bytes());
                     let length =
                         |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, |it| it.len());
                     held.bytes += length(&key) + length(&value) + ROW_BYTES;
-                    rows.push(Row { offset: item.offset, time_ms: item.timestamp_ms, key, value });
+                    rows.push(Row {
+                        offset: item.offset,
+                        time_ms: item.timestamp_ms,
+                        key,
+                        value,
+                        time_units,
+                    });
                 }
                 held.next = held.next.max(batch.next.get());
                 held.since.get_or_insert(now);
                 WriteOutcome { is_buffered: true, ..WriteOutcome::default() }
             });
-        Box::pin(std::future::ready(written))
+        Box::pin(std::future::ready(written.map_err(SinkError::from)))
     }
 
     fn settle(

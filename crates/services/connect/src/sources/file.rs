@@ -18,46 +18,46 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_pipes::lines::{MultilineStart, TextSegment};
-use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
+use keld_pipes::{Event, Form, Item, Kind, LevelScale, Options, Setting};
 use keld_transport::timer;
-use serde_json::Value;
 
 use self::discovery::{FileId, Glob, read, scan};
-use self::tailed_file::TailedFile;
-use crate::interface::{Source, SourceContext, SourceFuture};
+use self::tailed_file::{FilePosition, TailedFile};
+use crate::interface::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
 use crate::positions::{Position, PositionScope, Positions};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 
 const KIND: Kind = Kind {
     name: "file",
-    about: "Follows files on each node that runs it, an event a line.",
+    about: "Follows log files on each node that runs the pipe, with one event per line.",
     settings: &[
         Setting {
             name: "paths",
             default: None,
             form: Form::Text,
-            about: "files, comma separated; * stands for any letters of a name, as in /var/log/shop/*.log",
+            about: "absolute file paths, comma separated; * matches any characters in a name, as in /var/log/shop/*.log",
         },
         Setting {
             name: "events",
             default: Some("lines"),
             form: Form::Text,
-            about: "where an event begins: with each of the lines; with each that is not indented (traces); or \
-                    with each that matches a pattern, such as ^[0-9]{4}-",
+            about: "where an event starts: at every line (lines), at every unindented line (traces), or at \
+                    every line that matches a regular expression, such as ^[0-9]{4}-",
         },
         Setting {
             name: "from",
             default: Some("start"),
             form: Form::Word(&["start", "end"]),
-            about: "where files are read from that are there when the pipe first runs",
+            about: "where to start reading files that exist when the pipe first runs",
         },
         Setting {
             name: "event.bytes.max",
             default: Some("524288"),
             form: Form::Number(1024, 900_000),
-            about: "longer lines become several events, with attrs.part",
+            about: "the maximum event size in bytes; a longer line is split into events with attrs.part",
         },
+        LEVEL_SCALE,
     ],
 };
 
@@ -81,7 +81,7 @@ fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, Stri
         pieces.push(piece);
     }
     pieces.extend(followed.rest());
-    Ok(pieces.into_iter().map(|piece| item(piece, "sample", now_ns)).collect())
+    Ok(pieces.into_iter().map(|piece| item(options, piece, "sample", now_ns)).collect())
 }
 
 fn bytes_max(options: &Options) -> usize {
@@ -94,15 +94,16 @@ fn begins(options: &Options) -> Result<MultilineStart, String> {
         "traces" => Ok(MultilineStart::Unindented),
         pattern => match regex::Regex::new(pattern) {
             Ok(pattern) => Ok(MultilineStart::Matching(pattern)),
-            Err(_) => {
-                Err(format!("source.events={pattern} is none of lines, traces, and no pattern"))
-            }
+            Err(_) => Err(format!(
+                "source.events={pattern} must be lines, traces or a valid regular expression"
+            )),
         },
     }
 }
 
-fn item(piece: TextSegment, path: &str, now_ns: i64) -> Item {
-    let mut event = Event::of_line(&piece.text, now_ns);
+fn item(options: &Options, piece: TextSegment, path: &str, now_ns: i64) -> Item {
+    let scale = LevelScale::of_name(options.text(LEVEL_SCALE.name));
+    let mut event = Event::of_line_scaled(&piece.text, now_ns, scale);
     event.attrs.insert("file".to_owned(), path.into());
     if piece.part > 0 {
         event.attrs.insert("part".to_owned(), piece.part.into());
@@ -113,18 +114,22 @@ fn item(piece: TextSegment, path: &str, now_ns: i64) -> Item {
     event.into_item(now_ns.div_euclid(1_000_000))
 }
 
-fn run(flow: SourceContext) -> SourceFuture {
+fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
-        let options = &flow.options;
+        let options = &ctx.options;
         let globs = options.list("paths").map(Glob::parse).collect::<Result<Vec<_>, _>>()?;
         let globs: Arc<[Glob]> = globs.into();
         let (begins, bytes_max) = (begins(options)?, bytes_max(options));
-        let (mut positions, mut known) = Positions::begin(&flow, PositionScope::Worker).await?;
+        let (mut positions, mut known) = Positions::begin(&ctx, PositionScope::Worker).await?;
         let mut is_new = known.remove(BEGUN).is_none();
-        let mut known: BTreeMap<FileId, Value> =
-            known.into_iter().filter_map(|(name, at)| Some((FileId::parse(&name)?, at))).collect();
+        let mut known: BTreeMap<FileId, FilePosition> = known
+            .into_iter()
+            .filter_map(|(name, at)| {
+                Some((FileId::parse(&name)?, serde_json::from_value(at).ok()?))
+            })
+            .collect();
         let mut files: BTreeMap<FileId, TailedFile> = BTreeMap::new();
-        let env = &flow.place.env;
+        let env = &ctx.place.env;
         let mut look_at = env.clock.monotonic();
         let mut turn = 0;
         loop {
@@ -132,16 +137,14 @@ fn run(flow: SourceContext) -> SourceFuture {
             let mut changes: Vec<Position> = Vec::new();
             if now >= look_at {
                 look_at = now + SCAN_INTERVAL;
-                let path =
-                    |(id, at): (&FileId, &Value)| Some((*id, at["path"].as_str()?.to_owned()));
-                let lost = known.iter().filter_map(path).collect();
+                let lost = known.iter().map(|(id, at)| (*id, at.path.clone())).collect();
                 let there = files.iter().map(|(id, file)| (*id, file.path.clone())).collect();
-                let (disk, folders) = (Arc::clone(&env.disk), flow.place.folders.clone());
+                let (disk, folders) = (Arc::clone(&env.disk), ctx.place.folders.clone());
                 let globs = Arc::clone(&globs);
                 let work = move || scan(&*disk, &globs, &folders, there, lost);
                 let found = env.block("look for files", work).await;
-                let found = found.ok_or("files cannot be looked for")?;
-                flow.report.is("running", found.problems.first().map_or("", |problem| problem));
+                let found = found.ok_or("internal error while scanning for files")?;
+                ctx.report.is("running", found.problems.first().map_or("", |problem| problem));
                 for (id, file) in &mut files {
                     let path = found.paths.get(id);
                     file.is_named = path.is_some();
@@ -173,12 +176,12 @@ fn run(flow: SourceContext) -> SourceFuture {
             turn = (turn + 1) % wanted.len().max(1);
             wanted.rotate_left(turn);
             let reads = env.block("read files", move || read(wanted)).await;
-            for (id, bytes) in reads.ok_or("files cannot be read")? {
+            for (id, bytes) in reads.ok_or("internal error while reading files")? {
                 if let Some(file) = files.get_mut(&id) {
                     file.take(bytes, now);
                 }
             }
-            let now_ns = flow.now_ns();
+            let now_ns = ctx.now_ns();
             let mut items = Vec::new();
             let mut done = Vec::new();
             for (id, file) in &mut files {
@@ -186,11 +189,13 @@ fn run(flow: SourceContext) -> SourceFuture {
                 while items.len() < EVENTS_MAX
                     && let Some(piece) = file.next_piece()
                 {
-                    items.push(item(piece, &file.path, now_ns));
+                    items.push(item(options, piece, &file.path, now_ns));
                 }
                 file.is_behind = items.len() >= EVENTS_MAX;
                 if !file.is_behind {
-                    items.extend(file.overdue(now).map(|piece| item(piece, &file.path, now_ns)));
+                    items.extend(
+                        file.overdue(now).map(|piece| item(options, piece, &file.path, now_ns)),
+                    );
                 }
                 if file.is_done(now) {
                     done.push(*id);
@@ -206,7 +211,7 @@ fn run(flow: SourceContext) -> SourceFuture {
                 timer::sleep(&*env.clock, POLL_INTERVAL).await;
                 continue;
             }
-            positions.write(&flow, items, changes).await?;
+            positions.write(&ctx, items, changes).await?;
         }
     })
 }

@@ -13,19 +13,19 @@ pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sa
 
 const KIND: Kind = Kind {
     name: "generate",
-    about: "Makes numbered events of every level, on one node at a time.",
+    about: "Generates numbered test events of every log level, on one node at a time.",
     settings: &[
         Setting {
             name: "rate",
             default: Some("10"),
             form: Form::Number(1, 100_000),
-            about: "events a second",
+            about: "the number of events per second",
         },
         Setting {
             name: "count",
             default: Some("0"),
             form: Form::Number(0, u64::MAX),
-            about: "how many there are in all; 0 for no end",
+            about: "the total number of events; 0 means no limit",
         },
     ],
 };
@@ -50,11 +50,11 @@ fn sample(_options: &Options, _body: &[u8], now_ns: i64) -> Result<Vec<Item>, St
     Ok((0..LEVELS.len() as u64).map(|number| item(number, now_ns)).collect())
 }
 
-fn run(flow: SourceContext) -> SourceFuture {
+fn run(ctx: SourceContext) -> SourceFuture {
     Box::pin(async move {
-        let clock = &*flow.place.env.clock;
-        let (rate, count) = (flow.options.number("rate"), flow.options.number("count"));
-        let (mut positions, known) = Positions::begin(&flow, PositionScope::Cluster).await?;
+        let clock = &*ctx.place.env.clock;
+        let (rate, count) = (ctx.options.number("rate"), ctx.options.number("count"));
+        let (mut positions, known) = Positions::begin(&ctx, PositionScope::Cluster).await?;
         let mut made = known.get("made").and_then(Value::as_u64).unwrap_or_default();
         loop {
             let most = if count == 0 { u64::MAX } else { count - made.min(count) };
@@ -62,10 +62,10 @@ fn run(flow: SourceContext) -> SourceFuture {
                 std::future::pending::<()>().await;
             }
             let next = made + rate.div_ceil(ROUNDS).min(most);
-            let now_ns = flow.now_ns();
+            let now_ns = ctx.now_ns();
             let items = (made..next).map(|number| item(number, now_ns)).collect();
             let position = ("made".to_owned(), Some(json!(next)));
-            positions.write(&flow, items, vec![position]).await?;
+            positions.write(&ctx, items, vec![position]).await?;
             let pause = Duration::from_millis((next - made) * 1000 / rate.max(1));
             made = next;
             timer::sleep(clock, pause).await;

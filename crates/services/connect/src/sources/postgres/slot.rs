@@ -10,9 +10,10 @@ use keld_env::Env;
 use keld_pipes::postgres::{literal, quoted};
 use keld_transport::timer;
 use ring::digest;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{Checkpoint, SlotClaim};
+use crate::positions::to_value;
 use crate::postgres::{PgConfig, PgConnection};
 
 /// PostgreSQL truncates longer identifiers.
@@ -29,7 +30,8 @@ pub(super) fn parse_lsn(text: &str) -> Result<u64, String> {
     lsn.ok_or_else(|| format!("PostgreSQL returned an invalid LSN: {text}"))
 }
 
-fn default_name(pipe: &str) -> String {
+/// The name of the slot and publication of a pipe, unless another pipe has it.
+pub(super) fn default_name(pipe: &str) -> String {
     let letters = pipe.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     format!("keld_{letters}").chars().take(NAME_BYTES_MAX).collect()
 }
@@ -49,9 +51,11 @@ pub(super) fn companion_name(slot: &str, suffix: &str) -> String {
 }
 
 /// The comment on a publication that a pipe manages.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct OwnerLabel {
+    #[serde(rename = "keld.pipe")]
     pub(super) pipe: String,
+    #[serde(rename = "keld.cluster")]
     pub(super) cluster: String,
     /// The value of `source.tables` that the publication was created for.
     pub(super) tables: Vec<String>,
@@ -59,18 +63,12 @@ pub(super) struct OwnerLabel {
 
 impl OwnerLabel {
     pub(super) fn parse(comment: &str) -> Option<Self> {
-        let value: Value = serde_json::from_str(comment).ok()?;
-        Some(Self {
-            pipe: value["keld.pipe"].as_str()?.to_owned(),
-            cluster: value["keld.cluster"].as_str()?.to_owned(),
-            tables: serde_json::from_value(value["tables"].clone()).ok()?,
-        })
+        serde_json::from_str(comment).ok()
     }
 
     /// The statement that labels a publication.
     pub(super) fn statement(&self, publication: &str) -> String {
-        let Self { pipe, cluster, tables } = self;
-        let comment = json!({ "keld.pipe": pipe, "keld.cluster": cluster, "tables": tables });
+        let comment = to_value(self);
         format!(
             "COMMENT ON PUBLICATION {} IS {}",
             quoted(publication),
@@ -125,7 +123,7 @@ impl Slot {
             if is_own == Some(false) || slot.as_ref().is_some_and(|[is_here, _]| is_here != "t") {
                 tracing::warn!(
                     pipe = owner.pipe,
-                    owner = ?label,
+                    owner = label.as_ref().map(|label| &*label.pipe),
                     "slot name {name} belongs to another pipe or database: using {unique}"
                 );
                 checkpoint.reset("the slot belongs to another pipe").await?;
@@ -203,9 +201,9 @@ impl Slot {
     pub(super) async fn create(
         &mut self,
         env: &Env,
-        login: &PgConfig,
+        config: &PgConfig,
     ) -> Result<SlotSnapshot, String> {
-        let snapshot = SlotSnapshot::export(env, login, &quoted(&self.name)).await?;
+        let snapshot = SlotSnapshot::export(env, config, &quoted(&self.name)).await?;
         self.exists = true;
         Ok(snapshot)
     }
@@ -221,15 +219,16 @@ pub(super) struct SlotSnapshot {
 
 impl SlotSnapshot {
     /// Exports a snapshot from a temporary slot, which the server drops when the connection closes.
-    pub(super) async fn temporary(env: &Env, login: &PgConfig) -> Result<Self, String> {
+    pub(super) async fn temporary(env: &Env, config: &PgConfig) -> Result<Self, String> {
         let slot = format!("keld_snapshot_{:016x} TEMPORARY", env.random.next_u64());
-        Self::export(env, login, &slot).await
+        Self::export(env, config, &slot).await
     }
 
     /// Creating a slot waits for the transactions that are open, but blocks none.
-    async fn export(env: &Env, login: &PgConfig, slot: &str) -> Result<Self, String> {
-        let mut exporter = PgConnection::open(env, login, true).await?;
+    async fn export(env: &Env, config: &PgConfig, slot: &str) -> Result<Self, String> {
+        let mut exporter = PgConnection::open(env, config, true).await?;
         exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;
+        exporter.timeout = None;
         let create = format!("CREATE_REPLICATION_SLOT {slot} LOGICAL pgoutput EXPORT_SNAPSHOT");
         let created = exporter.texts(&create).await?.pop();
         let [_, lsn, name, _] = created.ok_or("PostgreSQL exported no snapshot")?;
