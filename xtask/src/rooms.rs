@@ -25,46 +25,36 @@ const KNOWN: [(&str, &[&str], &str); 1] = [(
     "a partition hands itself to its committer and to whoever asks for its ISR, and is called back",
 )];
 
-/// The parts of the broker, from those that know nobody to the node, which knows all.
-const BROKER: [&str; 34] = [
-    "traffic",
-    "node_context",
-    "failure",
-    "log_rate_limit",
-    "audit",
-    "authentication",
-    "listeners",
-    "broker_client",
-    "authorizer",
-    "quotas",
-    "context",
-    "request_metrics",
-    "reply",
-    "error_codes",
-    "cluster_view",
-    "schemas",
-    "controller",
-    "replicas",
-    "coordination",
-    "share_state",
-    "shares",
-    "transactions",
-    "links",
-    "diagnostics",
-    "membership",
-    "maintenance",
-    "publisher",
-    "metrics",
-    "authorization",
-    "apis",
-    "dispatch",
-    "node",
-    "observe",
-    "",
+/// The broker's modules, each with its parts, in dependency order. The file of a module comes after
+/// its parts. A module without listed parts counts as one part.
+const BROKER: [(&str, &[&str]); 12] = [
+    (
+        "common",
+        &[
+            "traffic",
+            "node_context",
+            "failure",
+            "log_rate_limit",
+            "broker_client",
+            "error_codes",
+            "cluster_view",
+        ],
+    ),
+    ("security", &["audit", "authentication", "authorizer"]),
+    ("network", &["listeners", "quotas", "context", "request_metrics", "reply"]),
+    ("controller_client", &[]),
+    ("data_plane", &["schemas", "replicas"]),
+    ("coordinators", &["coordination", "share_state", "shares", "transactions"]),
+    ("links", &[]),
+    ("membership", &[]),
+    ("observability", &["diagnostics", "metrics"]),
+    ("request_handling", &["authorization", "apis", "dispatch"]),
+    ("node", &["maintenance", "publisher", "wiring"]),
+    ("", &[]),
 ];
 
-/// Files of the broker that may have methods of the whole node.
-const OF_THE_NODE: [&str; 2] = ["node.rs", "observe.rs"];
+/// Files of the broker that may have methods of the whole node. They rank as `node` itself.
+const OF_THE_NODE: [&str; 2] = ["node.rs", "node/observe.rs"];
 
 /// A module path. The crate root is empty.
 type Module = Vec<String>;
@@ -281,29 +271,39 @@ fn check_circles(name: &str, files: &BTreeMap<Module, String>) -> Vec<String> {
     new.chain(gone).collect()
 }
 
+/// A broker module's position in [`BROKER`], or `None` if it is not listed.
+fn rank(module: &Module) -> Option<(usize, usize)> {
+    let top = module.first().map_or("", String::as_str);
+    let (group, (_, parts)) = BROKER.iter().enumerate().find(|(_, (name, _))| *name == top)?;
+    let is_whole = parts.is_empty() || OF_THE_NODE.contains(&file_name(module).as_str());
+    match module.get(1).filter(|_| !is_whole) {
+        Some(part) => Some((group, parts.iter().position(|known| known == part)?)),
+        None => Some((group, parts.len())),
+    }
+}
+
+fn file_name(module: &Module) -> String {
+    format!("{}.rs", module.join("/"))
+}
+
 fn check_broker(files: &BTreeMap<Module, String>) -> Vec<String> {
-    let place = |part: &str| BROKER.iter().position(|known| *known == part);
     let mut problems = Vec::new();
     for (from, code) in files {
-        let file = format!("{}.rs", from.join("/"));
+        let file = file_name(from);
+        let mut report = |problem: &str| {
+            problems.push(format!("crates/node/broker/src/{file}: {problem}"));
+        };
         if code.contains("impl Node ") && !OF_THE_NODE.contains(&file.as_str()) {
-            problems.push(format!(
-                "crates/node/broker/src/{file}: methods of `Node` belong to a part of their own"
-            ));
+            report("methods of `Node` belong in a component");
         }
-        let part = from.first().map_or("", String::as_str);
-        let Some(own) = place(part) else {
-            problems
-                .push(format!("crates/node/broker: `{part}` has no place in xtask/src/rooms.rs"));
+        let Some(own) = rank(from) else {
+            report("the module is not listed in `BROKER` in xtask/src/rooms.rs");
             continue;
         };
         for path in paths(code) {
-            let Some(to) = target(from, &path, files) else { continue };
-            let used = to.first().map_or("", String::as_str);
-            if place(used).is_some_and(|used| used > own) {
-                problems.push(format!(
-                    "crates/node/broker/src/{file}: `{part}` uses `{path}`, which comes after it"
-                ));
+            let used = target(from, &path, files).and_then(|to| rank(&to));
+            if used.is_some_and(|used| used > own) {
+                report(&format!("uses `{path}`, which comes later in `BROKER`"));
             }
         }
     }
@@ -356,11 +356,20 @@ mod tests {
 
     #[test]
     fn parts_of_the_broker_use_what_comes_before_them() {
-        let good =
-            files(&[("node_context", ""), ("apis", "use crate::node_context::NodeContext;")]);
-        assert!(check_broker(&good).is_empty());
-        let bad = files(&[("node_context", "use crate::apis::Apis;"), ("apis", "impl Node {}")]);
-        assert_eq!(check_broker(&bad).len(), 2);
-        assert_eq!(check_broker(&files(&[("attic", "")])).len(), 1);
+        let problems = |from: &str, text: &str| {
+            let others = ["common", "common::failure", "common::traffic", "links", "node"];
+            let mut texts = others.map(|module| (module, "")).to_vec();
+            texts.push((from, text));
+            check_broker(&files(&texts)).len()
+        };
+        assert_eq!(problems("links::source", "use crate::common::failure::Failure;"), 0);
+        assert_eq!(problems("common::failure", "use super::traffic::Traffic;"), 0);
+        assert_eq!(problems("node::observe", "use crate::node::Node; impl Node {}"), 0);
+        assert_eq!(problems("common::failure", "use crate::links::Links;"), 1);
+        assert_eq!(problems("common::traffic", "use crate::common::failure::Failure;"), 1);
+        assert_eq!(problems("common::traffic", "use crate::common::Reexported;"), 1);
+        assert_eq!(problems("node::publisher", "use crate::node::Node;"), 1);
+        assert_eq!(problems("links", "impl Node {}"), 1);
+        assert_eq!((problems("unlisted", ""), problems("common::unlisted", "")), (1, 1));
     }
 }

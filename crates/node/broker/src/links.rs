@@ -22,13 +22,13 @@ mod topics;
 
 pub(crate) use reporting::{FailoverStats, MirrorStats};
 
-use crate::broker_client::BrokerClient;
-use crate::controller::{ControllerClient, OFFSETS_TOPIC, TopicCreator};
-use crate::coordination::Groups;
-use crate::node_context::NodeContext;
-use crate::replicas::partitions::PartitionTable;
-use crate::share_state::Persister;
-use crate::transactions::abort_orphans;
+use crate::common::broker_client::BrokerClient;
+use crate::common::node_context::NodeContext;
+use crate::controller_client::{ControllerClient, OFFSETS_TOPIC, TopicCreator};
+use crate::coordinators::coordination::Groups;
+use crate::coordinators::share_state::Persister;
+use crate::coordinators::transactions::abort_orphans;
+use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_config::{LinkConfig, links_of};
 use keld_env::Monotonic;
 use keld_links::{DigestQuery, MIRROR_LINK, Marks, Report, has_epochs_of_mirrors, own_epochs};

@@ -1,56 +1,46 @@
-//! A running node: wiring of its components, startup and shutdown.
+//! A running node: its startup and shutdown.
 
-use crate::apis::admin::AdminApi;
-use crate::apis::cluster::{ClusterApi, EncodedTopics, Telemetry};
-use crate::apis::groups::GroupsApi;
-use crate::apis::quorum::QuorumApi;
-use crate::apis::records::RecordsApi;
-use crate::apis::shares::SharesApi;
-use crate::apis::transactions::TransactionsApi;
-use crate::apis::{APIS, Apis};
-use crate::audit::AuditLog;
-use crate::authorizer::Authorizer;
-use crate::broker_client::BrokerClient;
-use crate::controller::{ControllerClient, ProducerIds, TopicCreator};
-use crate::coordination::Groups;
-use crate::diagnostics::{Diagnostics, DiagnosticsParts};
-use crate::dispatch::Dispatch;
-use crate::failure::Failure;
+pub(crate) mod maintenance;
+mod observe;
+mod publisher;
+mod wiring;
+
+use crate::common::failure::Failure;
+use crate::common::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
+use crate::coordinators::coordination::Groups;
+use crate::coordinators::share_state::ShareStates;
+use crate::coordinators::shares::Shares;
+use crate::coordinators::transactions::Transactions;
+use crate::data_plane::replicas::cleaner::Cleaner;
+use crate::data_plane::replicas::directory_moves::DirectoryMoves;
+use crate::data_plane::replicas::fetchers::Fetchers;
+use crate::data_plane::replicas::logs::{LogDirectories, LogsError};
+use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::throttles::Throttles;
+use crate::data_plane::schemas::{SchemaProvider, SchemaRules};
 use crate::links::Links;
-use crate::listeners::Listeners;
-use crate::log_rate_limit::LogRateLimiter;
-use crate::maintenance::{Maintenance, MaintenanceParts};
 use crate::membership::lease::LeaseKeeper;
-use crate::membership::lifecycle::{Lifecycle, LifecycleParts};
+use crate::membership::lifecycle::Lifecycle;
 use crate::membership::liveness::Liveness;
-use crate::membership::recently_fenced::RecentlyFenced;
-use crate::metrics::Metrics;
-use crate::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
-use crate::publisher::{Publisher, PublisherParts};
-use crate::quotas::Quotas;
-use crate::replicas::assignments::Assignments;
-use crate::replicas::cleaner::Cleaner;
-use crate::replicas::directory_moves::{DirectoryMoves, MoveParts};
-use crate::replicas::fetchers::Fetchers;
-use crate::replicas::logs::{LogDirectories, LogsError};
-use crate::replicas::partitions::PartitionTable;
-use crate::replicas::throttles::Throttles;
-use crate::request_metrics::{ApiLatencies, RequestMetrics};
-use crate::schemas::{SchemaProvider, SchemaRules};
-use crate::share_state::{Persister, ShareStates};
-use crate::shares::{Shares, StatePersister};
-use crate::transactions::Transactions;
+use crate::network::listeners::Listeners;
+use crate::observability::diagnostics::Diagnostics;
+use crate::observability::metrics::Metrics;
+use crate::request_handling::apis::cluster::Telemetry;
+use crate::request_handling::dispatch::Dispatch;
+use crate::security::audit::AuditLog;
 use keld_config::{BrokerLayers, ConfigError, NodeConfig, Properties};
 use keld_env::Env;
 use keld_metadata::{ClusterImage, LoadedDelta};
 use keld_net::{BoundListener, ServerStats};
 use keld_quorum::{QuorumError, QuorumHandle};
-use keld_replication::{DirtyPartitions, GroupCommitters, TailCaches};
 use keld_transport::tls::InvalidSecurityConfig;
 use keld_types::ClusterId;
+use maintenance::Maintenance;
+use publisher::Publisher;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use wiring::{Base, Components, Coordinators, DataPlane, Membership};
 
 /// How long shutdown waits for in-flight requests.
 const STOP_GRACE: Duration = Duration::from_secs(5);
@@ -124,8 +114,8 @@ impl Node {
         let layers = BrokerLayers::new(properties);
         let config = Arc::new(layers.node_config()?);
         let others = PeerEnvironments::new(&env, &config)?;
-        let (options, seams) = (Arc::clone(&config), env.clone());
-        let open = move || LogDirectories::open(&options, &seams);
+        let (options, open_env) = (Arc::clone(&config), env.clone());
+        let open = move || LogDirectories::open(&options, &open_env);
         let opened = env.block("open log directories", open).await;
         let logs = opened.ok_or(StartError::Failed("opening the log directories"))??;
         let writer = NodeContextWriter::new(env, others, logs.cluster_id.clone(), config, layers);
@@ -148,234 +138,47 @@ impl Node {
         Ok(node)
     }
 
-    /// Creates and wires the components.
+    /// Creates the components, each after those that it uses.
     fn compose(writer: NodeContextWriter, logs: Arc<LogDirectories>) -> Self {
-        let node_context = writer.node_context();
-        let config = node_context.config();
-        let quorum = QuorumHandle::new(&config, node_context.cluster_id.clone());
-        let failure = Arc::new(Failure::default());
-        let audit = AuditLog::new(&node_context);
-        let listeners = Arc::new(Listeners::new(Arc::clone(&node_context), audit.clone()));
-        let times = ApiLatencies::new(APIS.iter().map(|api| api.key));
-        let request_metrics = RequestMetrics::new(Arc::clone(&node_context), Arc::clone(&times));
-        let metrics = Arc::new(Metrics::new(times));
-        let controller = Arc::new(ControllerClient::new(Arc::clone(&node_context), quorum.clone()));
-        let topics =
-            Arc::new(TopicCreator::new(Arc::clone(&node_context), Arc::clone(&controller)));
-        let lease = Arc::new(LeaseKeeper::new(Arc::clone(&node_context), quorum.clone()));
+        let base = Base::new(writer);
+        let data_plane = DataPlane::new(&base, logs);
+        let coordinators = Coordinators::new(&base, &data_plane);
+        let membership = Membership::new(&base, &data_plane);
+        let components = Components { base, data_plane, coordinators, membership };
 
-        let partitions = Arc::new(PartitionTable::default());
-        let touched = Arc::new(DirtyPartitions::default());
-        let throttles = Arc::new(Throttles::new(&config.replication));
-        let fetchers = Arc::new(Fetchers::new(
-            &node_context,
-            Arc::clone(&controller),
-            Arc::clone(&throttles),
-            lease.lease(),
-        ));
-        let assignments = Arc::new(Assignments {
-            node_context: Arc::clone(&node_context),
-            controller: Arc::clone(&controller),
-            logs: Arc::clone(&logs),
-            partitions: Arc::clone(&partitions),
-        });
-        let moves = Arc::new(DirectoryMoves::new(MoveParts {
-            node_context: Arc::clone(&node_context),
-            logs: Arc::clone(&logs),
-            partitions: Arc::clone(&partitions),
-            throttles: Arc::clone(&throttles),
-            assignments: Arc::clone(&assignments),
-        }));
-        let cleaner = Arc::new(Cleaner::new(
-            Arc::clone(&node_context),
-            Arc::clone(&partitions),
-            Arc::clone(&metrics.cleaner),
-        ));
-
-        let groups = Arc::new(Groups::new(Arc::clone(&node_context), Arc::clone(&partitions)));
-        let producer_ids = Arc::new(ProducerIds::new(Arc::clone(&controller)));
-        let transactions = Arc::new(Transactions::new(
-            Arc::clone(&node_context),
-            Arc::clone(&partitions),
-            Arc::clone(&groups),
-            Arc::clone(&producer_ids),
-        ));
-        let share_states =
-            Arc::new(ShareStates::new(Arc::clone(&node_context), Arc::clone(&partitions)));
-        let share_persister = Arc::new(Persister::new(
-            Arc::clone(&node_context),
-            Arc::clone(&share_states),
-            Arc::clone(&topics),
-        ));
-        let links = Arc::new(Links::new(
-            &node_context,
-            Arc::clone(&partitions),
-            Arc::clone(&controller),
-            Arc::clone(&groups),
-            Arc::clone(&share_persister),
-            Arc::clone(&topics),
-        ));
-        let state_persister: Arc<dyn StatePersister> = Arc::<Persister>::clone(&share_persister);
-        let shares = Arc::new(Shares::new(
-            Arc::clone(&node_context),
-            Arc::clone(&partitions),
-            state_persister,
-            Arc::clone(&topics),
-        ));
-        let lifecycle = Arc::new(Lifecycle::new(LifecycleParts {
-            writer: writer.clone(),
-            controller: Arc::clone(&controller),
-            quorum: quorum.clone(),
-            listeners: Arc::clone(&listeners),
-            logs: Arc::clone(&logs),
-            moves: Arc::clone(&moves),
-            lease: Arc::clone(&lease),
-            failure: Arc::clone(&failure),
-        }));
-        let liveness = Arc::new(Liveness::new(Arc::clone(&node_context), quorum.clone()));
-        let recently_fenced = Arc::new(RecentlyFenced::new(Arc::clone(&node_context)));
-        let maintenance = Arc::new(Maintenance::new(MaintenanceParts {
-            node_context: Arc::clone(&node_context),
-            logs: Arc::clone(&logs),
-            partitions: Arc::clone(&partitions),
-            lifecycle: Arc::clone(&lifecycle),
-            failure: Arc::clone(&failure),
-            touched: Arc::clone(&touched),
-        }));
-        let schemas = Arc::new(SchemaRules::default());
-        let authorizer = Authorizer::new(&node_context, audit.clone());
-        let quotas = Quotas::new(&node_context);
-        let committers = GroupCommitters::new(node_context.env.clone());
-        let diagnostics = Arc::new(Diagnostics::new(DiagnosticsParts {
-            node_context: Arc::clone(&node_context),
-            partitions: Arc::clone(&partitions),
-            groups: Arc::clone(&groups),
-            quotas: Arc::clone(&quotas),
-            listeners: Arc::clone(&listeners),
-            committers: Arc::clone(&committers),
-            request_metrics: Arc::clone(&request_metrics),
-        }));
-        let publisher = Arc::new(Publisher::new(PublisherParts {
-            writer: writer.clone(),
-            throttles: Arc::clone(&throttles),
-            listeners: Arc::clone(&listeners),
-            logs: Arc::clone(&logs),
-            partitions: Arc::clone(&partitions),
-            committers,
-            tails: TailCaches::new(usize::try_from(config.limits.tail_bytes_max).unwrap_or(0)),
-            touched,
-            fetchers: Arc::clone(&fetchers),
-            groups: Arc::clone(&groups),
-            transactions: Arc::clone(&transactions),
-            share_states: Arc::clone(&share_states),
-            shares: Arc::clone(&shares),
-            assignments,
-            liveness: Arc::clone(&liveness),
-            recently_fenced: Arc::clone(&recently_fenced),
-            lease: Arc::clone(&lease),
-            schemas: Arc::clone(&schemas),
-            authorizer: authorizer.clone(),
-            quotas: Arc::clone(&quotas),
-            links: Arc::clone(&links),
-            request_metrics: Arc::clone(&request_metrics),
-        }));
-
+        let maintenance = components.maintenance();
+        let diagnostics = components.diagnostics();
+        let publisher = components.publisher();
         let telemetry = Arc::new(Telemetry::default());
-        let apis = Apis {
-            records: Arc::new(RecordsApi::new(
-                Arc::clone(&node_context),
-                Arc::clone(&partitions),
-                Arc::clone(&throttles),
-                Arc::clone(&transactions),
-                Arc::clone(&schemas),
-            )),
-            groups: Arc::new(GroupsApi {
-                node_context: Arc::clone(&node_context),
-                groups: Arc::clone(&groups),
-                transactions: Arc::clone(&transactions),
-                share_states: Arc::clone(&share_states),
-                persister: Arc::clone(&share_persister),
-                partitions: Arc::clone(&partitions),
-                brokers: BrokerClient::new(Arc::clone(&node_context), "groups", 1),
-                topics: Arc::clone(&topics),
-            }),
-            transactions: Arc::new(TransactionsApi {
-                node_context: Arc::clone(&node_context),
-                transactions: Arc::clone(&transactions),
-                markers: transactions.markers(),
-                groups: Arc::clone(&groups),
-                producer_ids,
-            }),
-            share_states: Arc::clone(&share_states),
-            shares: Arc::new(SharesApi {
-                node_context: Arc::clone(&node_context),
-                partitions: Arc::clone(&partitions),
-                shares: Arc::clone(&shares),
-            }),
-            cluster: Arc::new(ClusterApi {
-                node_context: Arc::clone(&node_context),
-                quorum: quorum.clone(),
-                topics,
-                recently_fenced,
-                fetchers: Arc::clone(&fetchers),
-                telemetry: Arc::clone(&telemetry),
-                served: APIS.iter().map(|api| api.key).collect(),
-                encoded_topics: EncodedTopics::default(),
-            }),
-            admin: Arc::new(AdminApi {
-                node_context: Arc::clone(&node_context),
-                quorum: quorum.clone(),
-                logs: Arc::clone(&logs),
-                partitions: Arc::clone(&partitions),
-                moves: Arc::clone(&moves),
-                quotas: Arc::clone(&quotas),
-                links: Arc::clone(&links),
-                diagnostics: Arc::clone(&diagnostics),
-            }),
-            quorum: Arc::new(QuorumApi {
-                node_context: Arc::clone(&node_context),
-                quorum: quorum.clone(),
-                controller: Arc::clone(&controller),
-                liveness: Arc::clone(&liveness),
-            }),
-        };
-        let dispatch = Arc::new(Dispatch {
-            node_context: Arc::clone(&node_context),
-            apis: Arc::new(apis),
-            controller: Arc::clone(&controller),
-            liveness: Arc::clone(&liveness),
-            authorizer,
-            audit,
-            quotas,
-            request_metrics,
-            invalid_request_log: LogRateLimiter::default(),
-        });
+        let dispatch = components.dispatch(components.apis(&diagnostics, &telemetry));
+
+        let Components { base, data_plane, coordinators, membership } = components;
         Self {
-            node_context,
-            writer,
-            failure,
-            listeners,
-            quorum,
-            logs,
-            partitions,
-            throttles,
-            fetchers,
-            moves,
-            schemas,
-            cleaner,
-            groups,
-            transactions,
-            share_states,
-            shares,
-            links,
-            diagnostics,
-            lifecycle,
-            lease,
-            liveness,
+            node_context: base.node_context,
+            writer: base.writer,
+            failure: base.failure,
+            listeners: base.listeners,
+            quorum: base.quorum,
+            lease: base.lease,
+            metrics: base.metrics,
+            logs: data_plane.logs,
+            partitions: data_plane.partitions,
+            throttles: data_plane.throttles,
+            fetchers: data_plane.fetchers,
+            moves: data_plane.moves,
+            schemas: data_plane.schemas,
+            cleaner: data_plane.cleaner,
+            groups: coordinators.groups,
+            transactions: coordinators.transactions,
+            share_states: coordinators.share_states,
+            shares: coordinators.shares,
+            links: coordinators.links,
+            lifecycle: membership.lifecycle,
+            liveness: membership.liveness,
             maintenance,
+            diagnostics,
             publisher,
             telemetry,
-            metrics,
             dispatch,
         }
     }
@@ -403,11 +206,11 @@ impl Node {
     fn serve(&self) {
         self.listeners.accept_nodes();
         let (spawn, roles) = (&self.node_context.env.spawn, self.config().roles);
-        let (listeners, mut standing) = (Arc::clone(&self.listeners), self.lifecycle.watch());
+        let (listeners, mut state) = (Arc::clone(&self.listeners), self.lifecycle.watch());
         let authorizer = self.dispatch.authorizer.clone();
         let open = async move {
             // An error means that the lifecycle is gone, and the node with it.
-            if standing.wait_for(|standing| standing.has_caught_up()).await.is_ok() {
+            if state.wait_for(|state| state.has_caught_up()).await.is_ok() {
                 authorizer.iter().for_each(|authorizer| authorizer.mark_caught_up());
                 listeners.accept_clients();
             }

@@ -5,7 +5,7 @@
 //! state writes. It returns acquired records and the state to persist ([`Write`]). An
 //! acknowledgement takes effect, and gets its response, only once that state is written.
 //!
-//! The crate does no I/O. `crates/node/broker/src/shares` connects it to the log, the share
+//! The crate does no I/O. `crates/node/broker/src/coordinators/shares` connects it to the log, the share
 //! coordinator and the clock.
 
 mod acknowledge;

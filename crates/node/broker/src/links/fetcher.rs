@@ -6,7 +6,7 @@ use super::history;
 use super::link::{Link, NextFetch};
 use super::shared::Shared;
 use super::source::{self, FetchPosition};
-use crate::replicas::fetchers::session::{self, Session};
+use crate::data_plane::replicas::fetchers::session::{self, Session};
 use futures_util::stream::{self, StreamExt};
 use keld_client::{Client, OffsetSpec};
 use keld_links::History;

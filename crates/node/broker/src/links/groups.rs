@@ -15,7 +15,7 @@ mod shares;
 use super::link::Link;
 use super::shared::Shared;
 use super::source::Source;
-use crate::controller::OFFSETS_TOPIC;
+use crate::controller_client::OFFSETS_TOPIC;
 use futures_util::future::join_all;
 use keld_coordinator::{GroupShard, OffsetOrigin};
 use keld_links::{GroupProblem, NameFilter};

@@ -5,7 +5,7 @@
 
 use super::link::Link;
 use super::shared::Shared;
-use crate::controller::OFFSETS_TOPIC;
+use crate::controller_client::OFFSETS_TOPIC;
 use keld_links::{Lag, Marks, PartitionReport, Report};
 use keld_types::{BrokerId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,11 +1,11 @@
 //! The broker components that the tasks of all links use.
 
-use crate::broker_client::BrokerClient;
-use crate::controller::{ControllerClient, TopicCreator};
-use crate::coordination::Groups;
-use crate::node_context::NodeContext;
-use crate::replicas::partitions::PartitionTable;
-use crate::share_state::Persister;
+use crate::common::broker_client::BrokerClient;
+use crate::common::node_context::NodeContext;
+use crate::controller_client::{ControllerClient, TopicCreator};
+use crate::coordinators::coordination::Groups;
+use crate::coordinators::share_state::Persister;
+use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_client::ClusterMetadata;
 use keld_config::LinkConfig;
 use keld_links::{MIRROR_LINK, Marks};

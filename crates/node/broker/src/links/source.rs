@@ -1,6 +1,6 @@
 //! The requests that a link sends to its source, as an ordinary client.
 
-use crate::replicas::fetchers::session::{SessionUpdate, by_topic};
+use crate::data_plane::replicas::fetchers::session::{SessionUpdate, by_topic};
 use keld_client::{Admin, Client, ClientConfig, ClientError, PartitionMetadata, TopicMetadata};
 use keld_config::LinkConfig;
 use keld_env::{Address, Env};

@@ -6,7 +6,7 @@
 //! this node leads the quorum, it commits a no-op record instead, which proves that no other node
 //! led meanwhile.
 
-use crate::node_context::NodeContext;
+use crate::common::node_context::NodeContext;
 use keld_controller::{Command, Reply};
 use keld_env::Monotonic;
 use keld_quorum::{ActiveController, QuorumHandle};

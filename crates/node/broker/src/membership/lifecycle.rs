@@ -15,16 +15,16 @@
 //! when another broker's controlled shutdown waits for this broker's metadata offset.
 //!
 //! The broker epoch belongs to this process, not to an earlier or later incarnation in the metadata
-//! ([`NodeContext::broker_epoch`](crate::node_context::NodeContext::broker_epoch)).
+//! ([`NodeContext::broker_epoch`](crate::common::node_context::NodeContext::broker_epoch)).
 
-use crate::controller::ControllerClient;
-use crate::failure::Failure;
-use crate::listeners::Listeners;
+use crate::common::failure::Failure;
+use crate::common::node_context::{NodeContext, NodeContextWriter};
+use crate::controller_client::ControllerClient;
+use crate::data_plane::replicas::directory_moves::DirectoryMoves;
+use crate::data_plane::replicas::logs::LogDirectories;
 use crate::membership::lease::LeaseKeeper;
 use crate::membership::registration::Registration;
-use crate::node_context::{NodeContext, NodeContextWriter};
-use crate::replicas::directory_moves::DirectoryMoves;
-use crate::replicas::logs::LogDirectories;
+use crate::network::listeners::Listeners;
 use keld_controller::{ApiError, BrokerRef, Command, Reply};
 use keld_metadata::ClusterImage;
 use keld_quorum::{ActiveController, QuorumError, QuorumHandle};

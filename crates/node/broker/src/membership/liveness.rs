@@ -14,7 +14,7 @@
 //! earlier in the same registration. An advertised address may mean something else here, such as
 //! `localhost` in another container.
 
-use crate::node_context::NodeContext;
+use crate::common::node_context::NodeContext;
 use keld_controller::{BrokerRef, Command};
 use keld_env::{Address, Env};
 use keld_metadata::LoadedDelta;

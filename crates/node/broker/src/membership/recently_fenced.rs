@@ -3,7 +3,7 @@
 //! librdkafka tears down its state for a broker that a response omits. Partitions that are moving
 //! off that broker then lose their new leader until the next refresh, one second later.
 
-use crate::node_context::NodeContext;
+use crate::common::node_context::NodeContext;
 use keld_env::Monotonic;
 use keld_metadata::{ClusterImage, LoadedDelta};
 use keld_types::BrokerId;
@@ -77,7 +77,7 @@ impl Fenced {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster_view::fixture;
+    use crate::common::cluster_view::fixture;
     use keld_metadata::ClusterDelta;
 
     const EARLY: Monotonic = Duration::from_secs(5);

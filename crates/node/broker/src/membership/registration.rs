@@ -1,8 +1,8 @@
 //! Builds this node's controller and broker registrations.
 
-use crate::listeners::Listeners;
-use crate::node_context::NodeContext;
-use crate::replicas::logs::LogDirectories;
+use crate::common::node_context::NodeContext;
+use crate::data_plane::replicas::logs::LogDirectories;
+use crate::network::listeners::Listeners;
 use keld_config::Listener;
 use keld_controller::supported_features;
 use keld_types::BrokerEpoch;

@@ -1,8 +1,8 @@
 //! Tests of the audit events for client requests.
 
 use super::support::{Client, World};
-use crate::audit::AuditDestination;
 use crate::node::Node;
+use crate::security::audit::AuditDestination;
 use futures_util::FutureExt as _;
 use keld_security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use keld_types::ErrorCode;

@@ -7,7 +7,7 @@ mod links;
 mod requests;
 
 use super::support::{Client, World};
-use crate::apis::{APIS, find};
+use crate::request_handling::apis::{APIS, find};
 use bytes::Bytes;
 use keld_controller::{Command, Reply};
 use keld_env::Env;

@@ -4,11 +4,11 @@ mod dead_letters;
 
 use super::data_path::named;
 use super::support::{Client, World, batch};
-use crate::apis::shares::{SharesApi, share_acknowledge, share_fetch};
-use crate::context::RequestContext;
-use crate::controller::{ControllerClient, TopicCreator};
-use crate::reply::Reply;
-use crate::shares::{Shares, StatePersister};
+use crate::controller_client::{ControllerClient, TopicCreator};
+use crate::coordinators::shares::{Shares, StatePersister};
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use crate::request_handling::apis::shares::{SharesApi, share_acknowledge, share_fetch};
 use keld_env::BoxFuture;
 use keld_types::{AuthMethod, ErrorCode, Principal, TopicId};
 use keld_wire::messages as wire;

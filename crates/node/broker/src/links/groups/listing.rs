@@ -5,7 +5,7 @@
 //! `__consumer_offsets` was led by a broker while that broker listed its groups.
 
 use super::mirrors::Mirrors;
-use crate::controller::OFFSETS_TOPIC;
+use crate::controller_client::OFFSETS_TOPIC;
 use crate::links::source::Source;
 use futures_util::future::join_all;
 use keld_client::{ApiError, Client, ClusterMetadata};

@@ -1,6 +1,6 @@
 //! The mirrors whose offsets a pass may write, and what their epochs tell about their history.
 
-use crate::controller::OFFSETS_TOPIC;
+use crate::controller_client::OFFSETS_TOPIC;
 use crate::links::link::Link;
 use crate::links::shared::{Shared, marks_of};
 use crate::links::source::Source;

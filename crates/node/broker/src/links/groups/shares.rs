@@ -10,7 +10,7 @@ use super::mirrors::{History, Mirror};
 use super::offsets::{mirror_ends, takeover_offset};
 use super::pass::{PENDING, Pass, Visit, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
-use crate::share_state::StateApi;
+use crate::coordinators::share_state::StateApi;
 use keld_client::ApiError;
 use keld_coordinator::{Reply, ShareStateResult, Step};
 use keld_links::GroupProblem;

@@ -1,9 +1,9 @@
 //! Dead-letter records are written once, however members leave and state writes fail.
 
 use super::{MemoryPersister, Served};
-use crate::apis::shares::SharesApi;
-use crate::controller::{ControllerClient, TopicCreator};
-use crate::shares::{Shares, StatePersister};
+use crate::controller_client::{ControllerClient, TopicCreator};
+use crate::coordinators::shares::{Shares, StatePersister};
+use crate::request_handling::apis::shares::SharesApi;
 use crate::tests::support::Client;
 use keld_env::BoxFuture;
 use keld_types::{ErrorCode, PartitionIndex};

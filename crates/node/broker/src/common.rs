@@ -1,0 +1,9 @@
+//! State and helpers that every other module of the broker may use.
+
+pub(crate) mod broker_client;
+pub(crate) mod cluster_view;
+pub(crate) mod error_codes;
+pub(crate) mod failure;
+pub(crate) mod log_rate_limit;
+pub(crate) mod node_context;
+pub(crate) mod traffic;

@@ -1,0 +1,89 @@
+//! A client for requests to other brokers. Each component has its own, with its own connections.
+
+use crate::common::node_context::NodeContext;
+use keld_env::Address;
+use keld_transport::Peer;
+use keld_types::{BrokerId, ErrorCode};
+use keld_wire::Rpc;
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// Added to the request timeout, so that the peer can report the timeout itself.
+const RESPONSE_GRACE: Duration = Duration::from_secs(1);
+
+/// Connections to the other brokers.
+#[derive(Debug)]
+pub(crate) struct BrokerClient {
+    node_context: Arc<NodeContext>,
+    /// Identifies the calling component in the client id.
+    purpose: &'static str,
+    /// Connections per broker. A request that waits for a commit delays later responses on its
+    /// connection.
+    connections: usize,
+    next: AtomicUsize,
+    peers: Mutex<BTreeMap<(BrokerId, usize), Peer>>,
+}
+
+impl BrokerClient {
+    pub(crate) fn new(
+        node_context: Arc<NodeContext>,
+        purpose: &'static str,
+        connections: usize,
+    ) -> Self {
+        Self {
+            node_context,
+            purpose,
+            connections,
+            next: AtomicUsize::new(0),
+            peers: Mutex::default(),
+        }
+    }
+
+    /// `request.timeout.ms`.
+    pub(crate) fn timeout(&self) -> Duration {
+        let timeout = self.node_context.config().limits.request_timeout_ms;
+        Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
+    }
+
+    /// Sends a request and gives up if the broker is fenced. Returns `NETWORK_EXCEPTION` if there
+    /// is no response, in which case the request may still have been applied.
+    pub(crate) async fn call<R: Rpc>(
+        &self,
+        id: BrokerId,
+        request: R,
+    ) -> Result<R::Response, ErrorCode> {
+        let Some(peer) = self.peer(id) else { return Err(ErrorCode::NETWORK_EXCEPTION) };
+        let mut published = self.node_context.watch_published();
+        let is_active =
+            || self.node_context.image().broker(id).is_some_and(|broker| !broker.fenced);
+        let fenced = async { while published.changed().await.is_ok() && is_active() {} };
+        tokio::select! {
+            biased;
+            answer = peer.call(request, self.timeout() + RESPONSE_GRACE) => answer.map_err(|error| {
+                tracing::debug!(broker = %id, %error, "not answered");
+                ErrorCode::NETWORK_EXCEPTION
+            }),
+            () = self.node_context.stopped() => Err(ErrorCode::NETWORK_EXCEPTION),
+            () = fenced => Err(ErrorCode::NETWORK_EXCEPTION),
+        }
+    }
+
+    /// A connection to the broker's current address.
+    fn peer(&self, id: BrokerId) -> Option<Peer> {
+        let config = self.node_context.config();
+        let image = self.node_context.image();
+        let endpoint = image.broker(id)?.endpoint(config.inter_broker_listener_name.as_str())?;
+        let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+        let place = (id, self.next.fetch_add(1, Ordering::Relaxed) % self.connections.max(1));
+        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = peers.get(&place).filter(|known| *known.address() == address) {
+            return Some(known.clone());
+        }
+        let client = format!("broker-{}-{}", config.node_id, self.purpose);
+        let peer = Peer::new(&self.node_context.to_brokers, &client, address);
+        peers.insert(place, peer.clone());
+        Some(peer)
+    }
+}

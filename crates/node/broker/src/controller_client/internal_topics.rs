@@ -1,0 +1,182 @@
+//! Automatic creation of internal topics and of topics that clients request.
+//!
+//! As in Kafka, the client gets an unknown-topic error immediately and retries.
+
+use super::client::ControllerClient;
+use crate::common::log_rate_limit::LogRateLimiter;
+use crate::common::node_context::NodeContext;
+use keld_controller::{Command, Reply};
+use keld_types::{ErrorCode, TopicName};
+use keld_wire::Str;
+use keld_wire::messages::CreateTopicsRequest;
+use keld_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Stores groups and committed offsets.
+pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// Stores transaction state.
+pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+/// Stores share group state.
+pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
+
+/// The topic config that allows share groups to use a topic as a dead-letter queue.
+pub(crate) const DLQ_ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
+
+/// Selects the controller's default.
+const DEFAULT: i16 = -1;
+
+/// Maximum topic creations in flight. Beyond it, clients have to retry.
+const IN_FLIGHT_MAX: usize = 1000;
+
+/// Creates topics through the controller and tracks the creations in flight.
+#[derive(Debug)]
+pub(crate) struct TopicCreator {
+    node_context: Arc<NodeContext>,
+    controller: Arc<ControllerClient>,
+    in_flight: Mutex<BTreeSet<TopicName>>,
+    /// Rate limit for logging failures, because clients retry immediately.
+    refused: LogRateLimiter,
+}
+
+/// Options of a topic, by name.
+type Options = Vec<(&'static str, String)>;
+
+impl TopicCreator {
+    pub(crate) fn new(node_context: Arc<NodeContext>, controller: Arc<ControllerClient>) -> Self {
+        Self {
+            node_context,
+            controller,
+            in_flight: Mutex::default(),
+            refused: LogRateLimiter::default(),
+        }
+    }
+
+    /// Whether a failure should be logged.
+    fn should_log(&self, refusal: String) -> bool {
+        self.refused.should_log(refusal, self.node_context.env.clock.monotonic()).is_some()
+    }
+
+    fn begin(&self, topic: &TopicName) -> bool {
+        let mut in_flight = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+        // Groups need the offsets topic, so it is exempt from the limit.
+        let has_room = in_flight.len() < IN_FLIGHT_MAX || topic.as_str() == OFFSETS_TOPIC;
+        has_room && in_flight.insert(topic.clone())
+    }
+
+    fn end(&self, topic: &TopicName) {
+        self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).remove(topic);
+    }
+
+    /// Creates a topic unless its creation is in flight. The name must be valid.
+    pub(crate) fn create(self: &Arc<Self>, topic: TopicName) {
+        let (partitions, replication_factor, options) = self.kind(topic.as_str());
+        self.ask(topic, partitions, replication_factor, options);
+    }
+
+    /// Creates a dead-letter topic unless its creation is in flight.
+    pub(crate) fn create_dead_letter_topic(self: &Arc<Self>, topic: TopicName) {
+        let options = vec![(DLQ_ENABLE_CONFIG, "true".to_owned())];
+        self.ask(topic, DEFAULT.into(), DEFAULT, options);
+    }
+
+    fn ask(
+        self: &Arc<Self>,
+        topic: TopicName,
+        num_partitions: i32,
+        replication_factor: i16,
+        options: Options,
+    ) {
+        let configs = options.into_iter().map(|(name, value)| CreatableTopicConfig {
+            name: name.into(),
+            value: Some(Str::from(value)),
+            ..CreatableTopicConfig::default()
+        });
+        let wanted = CreatableTopic {
+            name: Str::from(topic.as_str()),
+            num_partitions,
+            replication_factor,
+            configs: configs.collect(),
+            ..CreatableTopic::default()
+        };
+        self.create_topics_from(vec![wanted]);
+    }
+
+    /// Creates fully specified topics in one request, skipping those in flight.
+    pub(crate) fn create_topics_from(self: &Arc<Self>, mut topics: Vec<CreatableTopic>) {
+        topics.retain(|topic| self.begin(&TopicName::new(&*topic.name)));
+        if topics.is_empty() {
+            return;
+        }
+        let names: Vec<TopicName> =
+            topics.iter().map(|topic| TopicName::new(&*topic.name)).collect();
+        let timeout_ms = self.node_context.config().limits.request_timeout_ms;
+        let request = CreateTopicsRequest { topics, timeout_ms, ..CreateTopicsRequest::default() };
+        let this = Arc::clone(self);
+        let task = async move {
+            let refused = refusal(this.controller.decide(Command::CreateTopics(request)).await);
+            names.iter().for_each(|topic| this.end(topic));
+            let topics = names.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
+            match refused {
+                None => tracing::info!(topics, "created because it was asked for"),
+                Some((error, message)) => {
+                    if this.should_log(format!("{topics} {message}")) {
+                        tracing::warn!(topics, %error, message, "auto topic creation failed");
+                    }
+                }
+            }
+        };
+        self.node_context.env.spawn.spawn("create topic", Box::pin(task));
+    }
+
+    /// The partition count, replication factor and configs of an auto-created topic.
+    fn kind(&self, topic: &str) -> (i32, i16, Options) {
+        let config = self.node_context.config();
+        let (state, options) = match topic {
+            OFFSETS_TOPIC => {
+                let options = vec![
+                    ("cleanup.policy", "compact".to_owned()),
+                    ("compression.type", "producer".to_owned()),
+                ];
+                (&config.offsets.topic, options)
+            }
+            TRANSACTIONS_TOPIC => {
+                let options = vec![
+                    ("unclean.leader.election.enable", "false".to_owned()),
+                    ("compression.type", "uncompressed".to_owned()),
+                    ("cleanup.policy", "compact".to_owned()),
+                    ("min.insync.replicas", config.transactions.topic_min_isr.to_string()),
+                ];
+                (&config.transactions.topic, options)
+            }
+            SHARE_STATE_TOPIC => {
+                let options = vec![
+                    ("cleanup.policy", "delete".to_owned()),
+                    ("compression.type", "producer".to_owned()),
+                    ("min.insync.replicas", config.share.topic_min_isr.to_string()),
+                    ("retention.ms", "-1".to_owned()),
+                ];
+                (&config.share.topic, options)
+            }
+            _client_topic => return (DEFAULT.into(), DEFAULT, Vec::new()),
+        };
+        let mut options: Options = options;
+        options.push(("segment.bytes", state.segment_bytes.to_string()));
+        (state.num_partitions, state.replication_factor, options)
+    }
+}
+
+/// The creation error, or `None` if the topics exist.
+fn refusal(reply: Reply) -> Option<(ErrorCode, String)> {
+    match reply {
+        Reply::CreateTopics(response) => response
+            .topics
+            .into_iter()
+            .find(|topic| {
+                !topic.error_code.is_none() && topic.error_code != ErrorCode::TOPIC_ALREADY_EXISTS
+            })
+            .map(|topic| (topic.error_code, topic.error_message.unwrap_or_default().to_string())),
+        Reply::Refused(error) => Some((error.code, error.message.unwrap_or_default())),
+        other => Some((ErrorCode::UNKNOWN_SERVER_ERROR, format!("unexpected reply {other:?}"))),
+    }
+}

@@ -1,0 +1,193 @@
+//! The group coordinator of this node and the runtime shared by all coordinators.
+//!
+//! The runtime drives any [`CoordinatorMachine`](keld_coordinator::Machine), with one shard per locally led
+//! partition of the coordinator's topic. A request runs on the calling thread under the shard's
+//! mutex, including the append of its records. Replies are released once those records are
+//! committed. One timer task serves all shards.
+//!
+//! Lock order: shard, then partition. The append is the only I/O under a shard's mutex.
+
+mod append;
+mod cluster;
+mod common;
+mod load;
+mod shard;
+mod shards;
+mod timer;
+mod transactional_offsets;
+
+pub(crate) use append::compression_of;
+pub(crate) use common::DriverOptions;
+pub(crate) use shard::{Shard, ShardReply};
+pub(crate) use shards::Shards;
+pub(crate) use timer::run as run_timer;
+
+use crate::common::node_context::NodeContext;
+use crate::controller_client::OFFSETS_TOPIC;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use cluster::{Metadata, TopicsVersion};
+use keld_config::NodeConfig;
+use keld_coordinator::{
+    Assignor, CoordinatorConfig, GroupShard, Now, ReplyToken, RequestContext as CoordinatorContext,
+    Step,
+};
+use keld_metadata::{Feature, LoadedDelta};
+use keld_types::{ErrorCode, PartitionIndex, TopicName};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The group coordinator of this node.
+#[derive(Debug)]
+pub(crate) struct Groups {
+    node_context: Arc<NodeContext>,
+    partitions: Arc<PartitionTable>,
+    shards: Arc<Shards<GroupShard>>,
+    topics_version: Arc<TopicsVersion>,
+}
+
+impl Groups {
+    pub(crate) fn new(node_context: Arc<NodeContext>, partitions: Arc<PartitionTable>) -> Self {
+        let config = node_context.config();
+        let (coordinator, offsets) = (coordinator_config(&config), &config.offsets);
+        let topics_version = Arc::new(TopicsVersion::new());
+        let known = (Arc::clone(&node_context), Arc::clone(&topics_version));
+        let options = DriverOptions {
+            topic: TopicName::new(OFFSETS_TOPIC),
+            local: config.node_id,
+            compression: compression_of(offsets.topic_compression_codec),
+            load_bytes: usize::try_from(offsets.load_buffer_size).unwrap_or(1).max(1),
+            make: Box::new(move || {
+                let mut shard = GroupShard::new(coordinator.clone());
+                shard.know(Metadata::new(&known.0, &known.1));
+                shard
+            }),
+        };
+        let shards = Shards::new(node_context.env.clone(), options);
+        Self { node_context, partitions, shards, topics_version }
+    }
+
+    /// Applies leadership changes and topic deletions from a metadata update.
+    pub(crate) fn follow(&self, loaded: &LoadedDelta) {
+        self.topics_version.follow(loaded);
+        self.shards.follow(loaded, &self.partitions);
+    }
+
+    /// Runs the group timers until the node stops, then fails all waiting requests.
+    pub(crate) async fn run_timer(self: Arc<Self>) {
+        timer::run(Arc::clone(&self.shards), self.node_context.stop_token()).await;
+    }
+
+    /// The offsets partition that stores a group.
+    pub(crate) fn partition_of(&self, group: &str) -> PartitionIndex {
+        let configured_partitions = self.node_context.config().offsets.topic.num_partitions;
+        self.shards.partition_of(group, &self.node_context.image(), configured_partitions)
+    }
+
+    /// Hands a request for a group to its shard.
+    pub(crate) fn ask(
+        &self,
+        group: &str,
+        request: impl FnOnce(&mut GroupShard, ReplyToken, Now) -> Step,
+    ) -> ShardReply {
+        self.ask_shard(self.partition_of(group), request)
+    }
+
+    /// Hands a request to a shard.
+    pub(crate) fn ask_shard(
+        &self,
+        index: PartitionIndex,
+        request: impl FnOnce(&mut GroupShard, ReplyToken, Now) -> Step,
+    ) -> ShardReply {
+        let metadata = Metadata::new(&self.node_context, &self.topics_version);
+        self.shards.ask(index, |shard, token, now| {
+            shard.know(metadata);
+            request(shard, token, now)
+        })
+    }
+
+    /// Whether the consumer group protocol (KIP-848) is enabled in the cluster and on this broker.
+    pub(crate) fn serve_consumer_groups(&self) -> bool {
+        self.node_context.image_now().features.level(Feature::GROUP_VERSION) >= 1
+            && self.node_context.config().groups.consumer.is_offered
+    }
+
+    /// Whether share groups are enabled in the cluster.
+    pub(crate) fn serve_share_groups(&self) -> bool {
+        self.node_context.image_now().features.level(Feature::SHARE_VERSION) >= 1
+    }
+
+    /// Whether streams groups are enabled in the cluster and on this broker.
+    pub(crate) fn serve_streams_groups(&self) -> bool {
+        self.node_context.image_now().features.level(Feature::STREAMS_VERSION) >= 1
+            && self.node_context.config().groups.streams.is_offered
+    }
+
+    /// Handles a classic heartbeat, which only extends a deadline and never waits.
+    pub(crate) fn heartbeat(
+        &self,
+        group: &str,
+        beat: impl FnOnce(&mut GroupShard, Now) -> ErrorCode,
+    ) -> ErrorCode {
+        let Some(shard) = self.shards.get(self.partition_of(group)) else {
+            return ErrorCode::NOT_COORDINATOR;
+        };
+        match shard.touch(&self.shards.common, beat) {
+            // Members must not lose their membership because the group is still loading.
+            Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => ErrorCode::NONE,
+            Ok(code) | Err(code) => code,
+        }
+    }
+
+    /// Reads the shard of a group.
+    pub(crate) fn read_shard<T>(
+        &self,
+        group: &str,
+        look: impl FnOnce(&GroupShard) -> T,
+    ) -> Result<T, ErrorCode> {
+        self.shards.read_shard(self.partition_of(group), look)
+    }
+
+    /// Reads all shards. Fails if any is still loading.
+    pub(crate) fn read_all_shards<T>(
+        &self,
+        look: impl FnMut(&GroupShard) -> T,
+    ) -> Result<Vec<T>, ErrorCode> {
+        self.shards.read_all_shards(look)
+    }
+}
+
+/// The request properties that the coordinator needs.
+pub(crate) fn context_of(
+    node_context: &NodeContext,
+    context: &crate::network::context::RequestContext,
+) -> CoordinatorContext {
+    CoordinatorContext {
+        api_version: context.version,
+        client_id: context.client_id().into(),
+        client_host: context.client_host().into(),
+        random: node_context.env.random.bytes16(),
+    }
+}
+
+fn coordinator_config(config: &NodeConfig) -> CoordinatorConfig {
+    let groups = &config.groups;
+    let milliseconds = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
+    let assignors = groups.consumer.assignors.iter();
+    CoordinatorConfig {
+        session_timeout_min_ms: groups.min_session_timeout_ms,
+        session_timeout_max_ms: groups.max_session_timeout_ms,
+        initial_rebalance_delay_ms: groups.initial_rebalance_delay_ms,
+        group_size_max: usize::try_from(groups.max_size).unwrap_or(0),
+        offset_metadata_length_max: usize::try_from(config.offsets.metadata_max_bytes).unwrap_or(0),
+        write_timeout: milliseconds(config.offsets.commit_timeout_ms.into()),
+        offsets_retention_ms: i64::from(config.offsets.retention_minutes) * 60_000,
+        retention_check_interval: milliseconds(config.offsets.retention_check_interval_ms),
+        consumer_group_size_max: usize::try_from(groups.consumer.max_size).unwrap_or(0),
+        consumer_assignors: assignors.filter_map(|name| Assignor::named(name)).collect(),
+        allows_upgrade: groups.consumer.allows_upgrade,
+        allows_downgrade: groups.consumer.allows_downgrade,
+        pattern_refresh_interval_ms: groups.consumer.regex_refresh_interval_ms.into(),
+        share_group_size_max: usize::try_from(config.share.max_group_size).unwrap_or(0),
+        share_initialize_retry_ms: config.share.initialize_retry_interval_ms.into(),
+    }
+}

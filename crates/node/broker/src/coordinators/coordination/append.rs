@@ -1,0 +1,73 @@
+//! Appends a shard's records to its partition as one batch.
+
+use crate::common::error_codes::error_code;
+use keld_coordinator::CoordinatorRecord;
+use keld_record::{BatchBuilder, BuildError, Compression, RecordBatch};
+use keld_replication::{Append, Appended, Partition, PartitionError};
+use keld_types::{ErrorCode, LeaderEpoch, RequiredAcks};
+use std::sync::Arc;
+
+/// A failed append.
+#[derive(Debug)]
+pub(super) struct AppendFailure {
+    pub(super) code: ErrorCode,
+    pub(super) reason: String,
+}
+
+/// Appends the records atomically.
+pub(super) fn append(
+    partition: &Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    records: &[CoordinatorRecord],
+    wall_ms: i64,
+    compression: Compression,
+) -> Result<Appended, AppendFailure> {
+    let batch = batch(BatchBuilder::new(compression), records, wall_ms)?;
+    let append = Append {
+        batch: &batch,
+        origin: keld_record::AppendOrigin::Coordinator,
+        acks: RequiredAcks::AllInSync,
+        leader_epoch: Some(leader_epoch),
+    };
+    partition.append(&append).map_err(AppendFailure::from)
+}
+
+impl From<PartitionError> for AppendFailure {
+    fn from(error: PartitionError) -> Self {
+        let code = match &error {
+            // This shard's leader epoch is stale.
+            PartitionError::FencedLeaderEpoch { .. }
+            | PartitionError::UnknownLeaderEpoch { .. } => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            error => error_code(error),
+        };
+        Self { code, reason: error.to_string() }
+    }
+}
+
+/// Adds the records to `builder` and finishes the batch.
+pub(super) fn batch(
+    mut builder: BatchBuilder,
+    records: &[CoordinatorRecord],
+    wall_ms: i64,
+) -> Result<RecordBatch, AppendFailure> {
+    let refused = |error: BuildError| AppendFailure {
+        code: ErrorCode::RECORD_LIST_TOO_LARGE,
+        reason: format!("the records make no batch: {error}"),
+    };
+    for record in records {
+        let value = record.value.as_deref();
+        builder.append(wall_ms, Some(&record.key), value, &[]).map_err(refused)?;
+    }
+    builder.finish_batch().map_err(refused)
+}
+
+/// Converts a codec id from the configuration.
+pub(crate) fn compression_of(codec: i32) -> Compression {
+    match codec {
+        1 => Compression::Gzip,
+        2 => Compression::Snappy,
+        3 => Compression::Lz4,
+        4 => Compression::Zstd,
+        _none => Compression::None,
+    }
+}

@@ -1,0 +1,369 @@
+//! This node's share partitions by group, and the member operations on them.
+
+use super::lock_timer::LockTimer;
+use super::persister_client::{Key, StatePersister};
+use super::sessions::{SessionRequest, Sessions};
+use super::settings::ShareSettings;
+use super::share_partition::{AckResult, Common, LoadedSharePartition, TakeRequest, TakeResult};
+use crate::common::broker_client::BrokerClient;
+use crate::common::error_codes::missing_partition_code;
+use crate::common::node_context::NodeContext;
+use crate::controller_client::TopicCreator;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use keld_env::{ColdReads, Monotonic};
+use keld_metadata::LoadedDelta;
+use keld_replication::{ReadFrom, Waiter};
+use keld_shares::{Acknowledged, AcquireRequest, Acquired, SessionEnd};
+use keld_types::{ErrorCode, GroupId, MemberId, PartitionIndex, TopicId, TopicIdPartition};
+use keld_wire::Records;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+type Held = BTreeMap<(GroupId, TopicIdPartition), Arc<LoadedSharePartition>>;
+
+/// Manages the share partitions and share sessions of a node.
+#[derive(Debug)]
+pub(crate) struct Shares {
+    common: Arc<Common>,
+    partitions: Arc<PartitionTable>,
+    sessions: Sessions,
+    held: Mutex<Held>,
+}
+
+/// The parameters of a share fetch.
+#[derive(Debug)]
+pub(crate) struct Fetch {
+    pub(crate) group: GroupId,
+    pub(crate) member: MemberId,
+    pub(crate) settings: ShareSettings,
+    pub(crate) partitions: Vec<TopicIdPartition>,
+    pub(crate) records_max: i64,
+    /// Whether `records_max` must never be exceeded.
+    pub(crate) is_strict: bool,
+    /// Records per acquired batch.
+    pub(crate) lot_size: i64,
+    pub(crate) bytes_min: usize,
+    pub(crate) bytes_max: usize,
+    /// The end of the wait for records.
+    pub(crate) deadline: Monotonic,
+}
+
+/// The result for one partition: the acquired offset ranges and the batches that contain them.
+#[derive(Debug)]
+pub(crate) struct Fetched {
+    pub(crate) partition: TopicIdPartition,
+    pub(crate) result: Result<(Vec<Acquired>, Records), ErrorCode>,
+}
+
+impl Shares {
+    pub(crate) fn new(
+        node_context: Arc<NodeContext>,
+        partitions: Arc<PartitionTable>,
+        persister: Arc<dyn StatePersister>,
+        topics: Arc<TopicCreator>,
+    ) -> Self {
+        let cold_reads = ColdReads::new(Arc::clone(&node_context.env.spawn));
+        let brokers = BrokerClient::new(Arc::clone(&node_context), "dead-letters", 1);
+        let common = Common {
+            node_context,
+            persister,
+            brokers,
+            topics,
+            cold_reads,
+            alarm: LockTimer::default(),
+        };
+        Self {
+            common: Arc::new(common),
+            partitions,
+            sessions: Sessions::default(),
+            held: Mutex::default(),
+        }
+    }
+
+    fn held(&self) -> MutexGuard<'_, Held> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens a share session for these partitions.
+    pub(crate) fn begin_session(
+        &self,
+        request: &SessionRequest,
+        partitions: Vec<TopicIdPartition>,
+    ) -> Result<(), ErrorCode> {
+        let sessions_max = self.common.node_context.config().share.max_share_sessions;
+        self.sessions.begin(request, partitions, usize::try_from(sessions_max).unwrap_or(0))
+    }
+
+    /// Updates a share session and returns its partitions.
+    pub(crate) fn update_session(
+        &self,
+        request: &SessionRequest,
+        added: Vec<TopicIdPartition>,
+        forgotten: &[TopicIdPartition],
+    ) -> Result<Vec<TopicIdPartition>, ErrorCode> {
+        self.sessions.update_session(request, added, forgotten)
+    }
+
+    /// Closes a member's session and releases its acquired records.
+    pub(crate) fn end_session(&self, group: &GroupId, member: &MemberId) {
+        if self.sessions.end(group, member) {
+            self.release(group, member, SessionEnd::Clean);
+        }
+    }
+
+    /// Closes the sessions of a closed connection.
+    pub(crate) fn closed(&self, connection_id: u64) {
+        for (group, member) in self.sessions.end_of_connection(connection_id) {
+            self.release(&group, &member, SessionEnd::Lost);
+        }
+    }
+
+    fn release(&self, group: &GroupId, member: &MemberId, how: SessionEnd) {
+        let settings = ShareSettings::of(&self.common.node_context, group);
+        let is_last = !self.sessions.has_group(group);
+        for shared in self.of_group(group) {
+            shared.release(member, how, &settings);
+            if is_last {
+                // Unload it, because the start offset can be reset while the group has no members.
+                shared.retire();
+            }
+        }
+    }
+
+    fn of_group(&self, group: &GroupId) -> Vec<Arc<LoadedSharePartition>> {
+        let first = TopicIdPartition { topic_id: TopicId::ZERO, partition: PartitionIndex::new(0) };
+        let held = self.held();
+        let own = held.range((group.clone(), first)..).take_while(|((of, _), _)| of == group);
+        own.map(|(_, shared)| Arc::clone(shared)).collect()
+    }
+
+    /// Returns the share partition, and starts loading it if necessary.
+    fn get(
+        &self,
+        group: &GroupId,
+        id: TopicIdPartition,
+    ) -> Result<Arc<LoadedSharePartition>, ErrorCode> {
+        let Some(partition) = self.partitions.partition_by_id(id) else {
+            let image = self.common.node_context.image_now();
+            let topic = image.topic_by_id(id.topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+            return Err(missing_partition_code(&image, topic.name.as_str(), id.partition));
+        };
+        let (leader, leader_epoch) = partition.leader_and_epoch();
+        if leader != self.common.node_context.config().node_id {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        let mut held = self.held();
+        let slot = (group.clone(), id);
+        if let Some(known) = held.get(&slot)
+            && known.key.leader_epoch == leader_epoch
+            && !known.is_gone()
+        {
+            known.cancel_retire();
+            return Ok(Arc::clone(known));
+        }
+        let key = Key { group: group.clone(), partition: id, leader_epoch };
+        let shared = LoadedSharePartition::new(key, partition, Arc::clone(&self.common));
+        if let Some(before) = held.insert(slot, Arc::clone(&shared)) {
+            before.unload(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        Ok(shared)
+    }
+
+    /// Applies a member's acknowledgements.
+    pub(crate) fn acknowledge(
+        &self,
+        (group, member): (&GroupId, &MemberId),
+        partition: TopicIdPartition,
+        said: &[Acknowledged<'_>],
+        settings: &ShareSettings,
+    ) -> AckResult {
+        let known = self.held().get(&(group.clone(), partition)).cloned();
+        match known {
+            Some(shared) => shared.acknowledge(member, said, settings),
+            None => match self.get(group, partition) {
+                // The partition is led here, but no records are acquired.
+                Ok(_) => AckResult::Now(ErrorCode::INVALID_RECORD_STATE),
+                Err(code) => AckResult::Now(code),
+            },
+        }
+    }
+
+    /// Acquires records for a member, waiting if there are none. Returns only partitions with
+    /// records or an error.
+    pub(crate) async fn fetch(&self, fetch: Fetch) -> Vec<Fetched> {
+        let (node_context, clock) =
+            (&self.common.node_context, &self.common.node_context.env.clock);
+        let mut timer = clock.sleep_until(fetch.deadline);
+        loop {
+            let is_late = clock.monotonic() >= fetch.deadline || node_context.is_stopping();
+            let mut waiter = Waiter::new(1);
+            let missing = if is_late { 0 } else { self.missing(&fetch) };
+            let mut must_look_again = false;
+            if missing == 0 {
+                let round = self.round(&fetch, &waiter);
+                if is_late || !round.fetched.is_empty() {
+                    return round.fetched;
+                }
+                if let Some(spot) = round.cold {
+                    // The retry reports any I/O error.
+                    let cold_reads = &self.common.cold_reads;
+                    cold_reads.warm(spot.file, spot.position, spot.length).await.ok();
+                    continue;
+                }
+                must_look_again = round.must_look_again;
+            } else {
+                waiter = Waiter::new(missing);
+                must_look_again |= !self.watch_all(&fetch, &waiter);
+            }
+            if must_look_again {
+                tokio::task::yield_now().await;
+                continue;
+            }
+            tokio::select! {
+                biased;
+                () = &*waiter => {}
+                () = &mut timer => {}
+                () = node_context.stopped() => {}
+            }
+        }
+    }
+
+    /// Tries each partition once.
+    fn round(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> Round {
+        let mut round = Round::default();
+        let (mut records_left, mut bytes_left) = (fetch.records_max, fetch.bytes_max);
+        for (place, partition) in (0..).zip(&fetch.partitions) {
+            if records_left <= 0 || bytes_left == 0 {
+                break;
+            }
+            let taken = match self.get(&fetch.group, *partition) {
+                Ok(shared) => {
+                    let ask = fetch.ask(records_left, bytes_left, round.fetched.is_empty());
+                    let taken = shared.take(&ask, waiter);
+                    if let TakeResult::Nothing(Some(seen)) = &taken {
+                        let from = ReadFrom::Consumer(fetch.settings.isolation);
+                        let watches = shared.partition().watch(waiter, place, from, *seen);
+                        round.must_look_again |= !watches;
+                    }
+                    taken
+                }
+                Err(code) => TakeResult::Refused(code),
+            };
+            let result = match taken {
+                TakeResult::Records(acquired, records) => {
+                    let count = acquired.iter().map(|lot| lot.last - lot.first + 1).sum::<i64>();
+                    records_left -= count;
+                    bytes_left = bytes_left.saturating_sub(records.length());
+                    Ok((acquired, records))
+                }
+                TakeResult::Refused(code) => Err(code),
+                TakeResult::Nothing(_) => continue,
+                TakeResult::Again => {
+                    round.must_look_again = true;
+                    continue;
+                }
+                TakeResult::Cold(spot) => {
+                    round.cold = Some(spot);
+                    continue;
+                }
+            };
+            round.fetched.push(Fetched { partition: *partition, result });
+        }
+        round
+    }
+
+    /// The bytes still missing to reach `bytes_min`.
+    fn missing(&self, fetch: &Fetch) -> usize {
+        if fetch.bytes_min <= 1 {
+            return 0;
+        }
+        let waiter = Waiter::new(1);
+        self.available_bytes(fetch, &waiter)
+            .map_or(0, |bytes| fetch.bytes_min.saturating_sub(bytes))
+    }
+
+    /// Registers the waiter with every partition. Returns `false` if there is already enough data.
+    fn watch_all(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> bool {
+        self.available_bytes(fetch, waiter).is_some_and(|bytes| bytes < fetch.bytes_min)
+    }
+
+    /// The bytes available to the member. `None` if waiting would add nothing.
+    fn available_bytes(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> Option<usize> {
+        let mut bytes = 0;
+        for (place, partition) in (0..).zip(&fetch.partitions) {
+            let shared = self.get(&fetch.group, *partition).ok()?;
+            let ask = fetch.ask(fetch.records_max, fetch.bytes_max, true);
+            let (length, is_full) = shared.available_bytes(&ask, place, waiter);
+            if is_full {
+                return None;
+            }
+            bytes += length;
+        }
+        Some(bytes)
+    }
+
+    /// Unloads the share partitions whose leadership changed.
+    pub(crate) fn follow(&self, loaded: &LoadedDelta) {
+        let delta = &loaded.delta;
+        if delta.changed_partitions.is_empty() && delta.deleted_topics.is_empty() {
+            return;
+        }
+        let local = self.common.node_context.config().node_id;
+        self.held().retain(|(_, id), shared| {
+            let registration = loaded.after.partition(*id);
+            let is_led = registration.is_some_and(|known| {
+                known.leader == local && known.leader_epoch == shared.key.leader_epoch
+            });
+            if !is_led {
+                shared.unload(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            }
+            is_led
+        });
+    }
+
+    /// Releases records whose locks expire, until the node stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let Common { node_context, alarm, .. } = &*self.common;
+        loop {
+            tokio::select! {
+                biased;
+                () = node_context.stopped() => return,
+                () = alarm.ring(node_context.env.clock.as_ref()) => {}
+            }
+            alarm.clear();
+            let held: Vec<Arc<LoadedSharePartition>> = {
+                let mut held = self.held();
+                held.retain(|_, shared| !shared.is_gone());
+                held.values().cloned().collect()
+            };
+            for shared in held {
+                alarm.set(shared.fire_due());
+            }
+        }
+    }
+}
+
+/// The result of one pass over the partitions.
+#[derive(Debug, Default)]
+struct Round {
+    fetched: Vec<Fetched>,
+    cold: Option<keld_log::CacheMiss>,
+    /// A partition changed during the pass.
+    must_look_again: bool,
+}
+
+impl Fetch {
+    fn ask(&self, records_left: i64, bytes_left: usize, is_first: bool) -> TakeRequest<'_> {
+        TakeRequest {
+            wanted: AcquireRequest {
+                member: &self.member,
+                records_max: records_left,
+                is_strict: self.is_strict,
+                lot_size: self.lot_size,
+            },
+            settings: &self.settings,
+            bytes_max: bytes_left,
+            min_one_batch: is_first,
+        }
+    }
+}

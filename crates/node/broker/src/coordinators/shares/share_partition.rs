@@ -1,0 +1,643 @@
+//! A loaded share partition: its mutex, its state persistence and its waiting fetches.
+//!
+//! ```text
+//! Loading → Serving → Gone
+//!    └─────────────────↑
+//! ```
+//!
+//! Only memory and page-cache work happens under the mutex. One state write is in flight at a time,
+//! in its own task, and changes made meanwhile form the next write. Lock order: this mutex, then
+//! the log's partition.
+
+use super::client_errors::{acknowledged_code, final_code};
+use super::dead_letter_backlog::Backlog;
+use super::dead_letter_queue::{Session, Writer};
+use super::initialization::Initializer;
+use super::lock_timer::LockTimer;
+use super::persister_client::{self, Key, StatePersister, StoredState};
+use super::read::{ReadError, StoredBatch, read};
+use super::record_constraints::{DeliveryFeatures, record_constraints};
+use super::settings::ShareSettings;
+use crate::common::broker_client::BrokerClient;
+use crate::common::node_context::NodeContext;
+use crate::controller_client::TopicCreator;
+use keld_env::{ColdReads, Monotonic};
+use keld_log::CacheMiss;
+use keld_replication::{Partition, ReadFrom, ReadRequest, Seen, Waiter, Waiting};
+use keld_shares::{
+    Acknowledged, AcquireRequest, Acquired, Batch, DeadLetter, RecordConstraints, Refused,
+    SessionEnd, SharePartition, Write, WriteTicket,
+};
+use keld_types::{ErrorCode, MemberId};
+use keld_wire::{Records, RecordsPart};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// The initial backoff for loading the state. It doubles after each attempt.
+const RELOAD_MIN: Duration = Duration::from_millis(100);
+/// The maximum backoff.
+const RELOAD_MAX: Duration = Duration::from_secs(5);
+/// The backoff after a failed write of archived records. The persister has already retried transient errors.
+const ARCHIVE_BACKOFF: Duration = Duration::from_secs(1);
+/// Minimum bytes per read. Smaller reads are hardly cheaper.
+const READ_BYTES_MIN: usize = 16 << 10;
+/// The initial estimate of the record size.
+const RECORD_BYTES: usize = 1 << 10;
+/// Maximum consecutive reads that acquire nothing before yielding to other work.
+const READS_MAX: usize = 16;
+/// List size from which dropped waiters are removed.
+const SWEEP_MIN: usize = 16;
+
+/// The dependencies shared by all share partitions of a node.
+#[derive(Debug)]
+pub(super) struct Common {
+    pub(super) node_context: Arc<NodeContext>,
+    pub(super) persister: Arc<dyn StatePersister>,
+    /// Used to write dead-letter records.
+    pub(super) brokers: BrokerClient,
+    pub(super) topics: Arc<TopicCreator>,
+    pub(super) cold_reads: Arc<ColdReads>,
+    pub(super) alarm: LockTimer,
+}
+
+/// One partition of one share group on its leader.
+#[derive(Debug)]
+pub(super) struct LoadedSharePartition {
+    pub(super) key: Key,
+    partition: Arc<Partition>,
+    common: Arc<Common>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    phase: Phase,
+    /// Fetches waiting for records that other members have acquired.
+    readers: Vec<Weak<Waiter>>,
+    /// The list size at which dropped waiters are next removed.
+    sweep_at: usize,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Loading,
+    Serving(Box<Serving>),
+    /// The leader or epoch changed, or the group is gone. Requests get this error.
+    Gone(ErrorCode),
+}
+
+#[derive(Debug)]
+struct Serving {
+    shares: SharePartition,
+    state_epoch: i32,
+    is_writing: bool,
+    dead_letters: Backlog,
+    /// No member is left, so it is unloaded once all writes have finished.
+    is_retired: bool,
+    waiting: Vec<(WriteTicket, oneshot::Sender<ErrorCode>)>,
+    /// A moving average of the record size.
+    record_bytes: usize,
+}
+
+/// The result of an acknowledgement.
+#[derive(Debug)]
+pub(crate) enum AckResult {
+    Now(ErrorCode),
+    /// Pending until the state is written.
+    Later(oneshot::Receiver<ErrorCode>),
+}
+
+impl AckResult {
+    /// Waits for the error code.
+    pub(crate) async fn code(self) -> ErrorCode {
+        match self {
+            Self::Now(code) => code,
+            Self::Later(receiver) => receiver.await.unwrap_or(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+        }
+    }
+}
+
+/// A member's request to one share partition.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TakeRequest<'a> {
+    pub(super) wanted: AcquireRequest<'a>,
+    pub(super) settings: &'a ShareSettings,
+    pub(super) bytes_max: usize,
+    /// Whether to return the first batch even if it exceeds `bytes_max`.
+    pub(super) min_one_batch: bool,
+}
+
+/// The result of trying to acquire records.
+#[derive(Debug)]
+pub(super) enum TakeResult {
+    Records(Vec<Acquired>, Records),
+    /// No records now. Holds the log position if new appends would help.
+    Nothing(Option<Seen>),
+    /// Records may be available, so retry.
+    Again,
+    Cold(CacheMiss),
+    Refused(ErrorCode),
+}
+
+impl LoadedSharePartition {
+    /// Creates a share partition and starts loading its state.
+    pub(super) fn new(key: Key, partition: Arc<Partition>, common: Arc<Common>) -> Arc<Self> {
+        let state = State { phase: Phase::Loading, readers: Vec::new(), sweep_at: 0 };
+        let shared = Arc::new(Self { key, partition, common, state: Mutex::new(state) });
+        let load = Arc::clone(&shared).load();
+        shared.common.node_context.env.spawn.spawn("load share partition", Box::pin(load));
+        shared
+    }
+
+    pub(super) fn partition(&self) -> &Arc<Partition> {
+        &self.partition
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn now(&self) -> Monotonic {
+        self.common.node_context.env.clock.monotonic()
+    }
+
+    fn settings(&self) -> ShareSettings {
+        ShareSettings::of(&self.common.node_context, &self.key.group)
+    }
+
+    pub(super) fn is_gone(&self) -> bool {
+        matches!(self.state().phase, Phase::Gone(_))
+    }
+
+    /// Unloads the share partition and fails all waiting and future requests.
+    pub(super) fn unload(&self, code: ErrorCode) {
+        let mut state = self.state();
+        state.phase = Phase::Gone(code);
+        state.wake();
+    }
+
+    /// Unloads the share partition once it is idle, because its last member left.
+    pub(super) fn retire(&self) {
+        let mut state = self.state();
+        match &mut state.phase {
+            Phase::Serving(serving) if serving.is_busy() => serving.is_retired = true,
+            Phase::Serving(_) => state.phase = Phase::Gone(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            Phase::Loading | Phase::Gone(_) => {}
+        }
+    }
+
+    /// Cancels [`Self::retire`] because a member has returned.
+    pub(super) fn cancel_retire(&self) {
+        if let Phase::Serving(serving) = &mut self.state().phase {
+            serving.is_retired = false;
+        }
+    }
+
+    /// Loads the state, retrying until it succeeds or fails permanently.
+    async fn load(self: Arc<Self>) {
+        let (mut pause, clock) = (RELOAD_MIN, Arc::clone(&self.common.node_context.env.clock));
+        loop {
+            let loaded = match persister_client::read(&self.common.persister, &self.key).await {
+                Ok(kept) => self.begin(kept).await,
+                Err(code) => Err(code),
+            };
+            if self.is_gone() {
+                return;
+            }
+            match loaded {
+                Ok(serving) => {
+                    let mut state = self.state();
+                    if let Phase::Loading = state.phase {
+                        state.phase = Phase::Serving(Box::new(serving));
+                        self.write(&mut state);
+                        self.send_dead_letters(&mut state);
+                        state.wake();
+                    }
+                    return;
+                }
+                Err(code) => {
+                    let (group, partition) = (&self.key.group, self.partition.topic_partition());
+                    tracing::info!(%group, %partition, %code, "share partition is not loaded yet");
+                    if let Some(code) = final_code(code) {
+                        self.unload(code);
+                        return;
+                    }
+                }
+            }
+            tokio::select! {
+                biased;
+                () = self.common.node_context.stopped() => return,
+                () = clock.sleep_until(clock.monotonic() + pause) => {}
+            }
+            pause = (pause * 2).min(RELOAD_MAX);
+        }
+    }
+
+    /// Restores the stored state, clamped to the log's offset range.
+    async fn begin(&self, kept: StoredState) -> Result<Serving, ErrorCode> {
+        let settings = self.settings();
+        let Common { node_context, cold_reads, .. } = &*self.common;
+        let initializer =
+            Initializer { node_context, cold_reads, key: &self.key, partition: &self.partition };
+        let mut shares = initializer.shares(&kept, &settings).await?;
+        let offsets = self.partition.offsets().ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
+        shares.log_starts_at(offsets.log_start);
+        shares.log_ends_at(offsets.log_end);
+        Ok(Serving {
+            shares,
+            state_epoch: kept.state_epoch,
+            is_writing: false,
+            dead_letters: Backlog::default(),
+            is_retired: false,
+            waiting: Vec::new(),
+            record_bytes: RECORD_BYTES,
+        })
+    }
+
+    /// Acquires records for a member. If there are none, `waiter` is woken when some are released.
+    pub(super) fn take(
+        self: &Arc<Self>,
+        ask: &TakeRequest<'_>,
+        waiter: &Arc<Waiter>,
+    ) -> TakeResult {
+        let mut state = self.state();
+        let taken = match &mut state.phase {
+            Phase::Loading => TakeResult::Nothing(None),
+            Phase::Gone(code) => TakeResult::Refused(*code),
+            Phase::Serving(serving) => self.take_of(serving, ask),
+        };
+        if let TakeResult::Nothing(_) = &taken {
+            state.watch(waiter);
+        }
+        if let Phase::Serving(serving) = &state.phase {
+            self.common.alarm.set(serving.shares.alarm());
+        }
+        self.write(&mut state);
+        taken
+    }
+
+    /// Returns the bytes available to a member and whether it should stop waiting. Registers
+    /// `waiter` for more.
+    pub(super) fn available_bytes(
+        &self,
+        ask: &TakeRequest<'_>,
+        place: u32,
+        waiter: &Arc<Waiter>,
+    ) -> (usize, bool) {
+        let mut state = self.state();
+        state.watch(waiter);
+        let Phase::Serving(serving) = &mut state.phase else { return (0, false) };
+        let from = ReadFrom::Consumer(ask.settings.isolation);
+        let Some(offset) = serving.shares.next(&ask.settings.rules, self.now()) else {
+            return (0, false);
+        };
+        let request = ReadRequest {
+            offset,
+            bytes_max: ask.bytes_max,
+            min_one_batch: true,
+            from,
+            current_leader_epoch: Some(self.key.leader_epoch),
+            last_fetched_epoch: None,
+        };
+        // The actual read will handle the error or cache miss.
+        let Ok(read) = self.partition.read(&request, Waiting::Refused) else { return (0, true) };
+        let (length, has_more) = read.data.map_or((0, false), |data| (data.length, data.has_more));
+        (length, has_more || !self.partition.watch(waiter, place, from, read.seen))
+    }
+
+    fn take_of(&self, serving: &mut Serving, ask: &TakeRequest<'_>) -> TakeResult {
+        let (rules, now) = (&ask.settings.rules, self.now());
+        for _ in 0..READS_MAX {
+            let Some(from) = serving.shares.next(rules, now) else {
+                return TakeResult::Nothing(None);
+            };
+            let records = usize::try_from(ask.wanted.records_max).unwrap_or(usize::MAX);
+            let estimate = serving.record_bytes.saturating_mul(records).max(READ_BYTES_MIN);
+            let request = ReadRequest {
+                offset: from,
+                bytes_max: ask.bytes_max.min(estimate),
+                min_one_batch: ask.min_one_batch,
+                from: ReadFrom::Consumer(ask.settings.isolation),
+                current_leader_epoch: Some(self.key.leader_epoch),
+                last_fetched_epoch: None,
+            };
+            let found = match read(&self.partition, &request) {
+                Ok(found) => found,
+                Err(ReadError::OutOfRange { start, end }) => {
+                    serving.shares.log_starts_at(start);
+                    serving.shares.log_ends_at(end);
+                    continue;
+                }
+                Err(ReadError::Cold(spot)) => return TakeResult::Cold(spot),
+                Err(ReadError::Refused(code)) => return TakeResult::Refused(code),
+            };
+            serving.shares.log_starts_at(found.log_start);
+            if found.batches.is_empty() {
+                return TakeResult::Nothing(Some(found.seen));
+            }
+            let batches: Vec<Batch> = found.batches.iter().map(|stored| stored.batch).collect();
+            let got = if ask.settings.features.any() {
+                let record_constraints =
+                    match self.record_constraints(&found.batches, ask.settings.features, now) {
+                        Ok(record_constraints) => record_constraints,
+                        Err(code) => return TakeResult::Refused(code),
+                    };
+                let end = batches.last().map_or(from, |batch| batch.last.next());
+                serving.shares.acquire_each(
+                    &ask.wanted,
+                    from,
+                    (&record_constraints, end),
+                    rules,
+                    now,
+                )
+            } else {
+                serving.shares.acquire(&ask.wanted, from, &batches, rules, now)
+            };
+            serving.learn(&found.batches);
+            if !got.is_empty() {
+                let records = records_of(found.batches, &got);
+                return TakeResult::Records(got, records);
+            }
+        }
+        TakeResult::Again
+    }
+
+    /// Extracts the delivery constraints of each record.
+    fn record_constraints(
+        &self,
+        batches: &[StoredBatch],
+        features: DeliveryFeatures,
+        now: Monotonic,
+    ) -> Result<Vec<RecordConstraints>, ErrorCode> {
+        let wall_ms = self.common.node_context.env.clock.wall_ms();
+        record_constraints(batches, features, now, wall_ms).map_err(|error| {
+            let partition = self.partition.topic_partition();
+            tracing::error!(%partition, %error, "records cannot be looked at for a share group");
+            ErrorCode::CORRUPT_MESSAGE
+        })
+    }
+
+    /// Applies a member's acknowledgements.
+    pub(super) fn acknowledge(
+        self: &Arc<Self>,
+        member: &MemberId,
+        said: &[Acknowledged<'_>],
+        settings: &ShareSettings,
+    ) -> AckResult {
+        let mut state = self.state();
+        let serving = match &mut state.phase {
+            Phase::Serving(serving) => serving,
+            Phase::Loading => return AckResult::Now(ErrorCode::INVALID_RECORD_STATE),
+            Phase::Gone(code) => return AckResult::Now(*code),
+        };
+        let answer = match serving.shares.acknowledge(member, said, &settings.rules, self.now()) {
+            Ok(None) => AckResult::Now(ErrorCode::NONE),
+            Ok(Some(ticket)) => {
+                let (sender, receiver) = oneshot::channel();
+                serving.waiting.push((ticket, sender));
+                AckResult::Later(receiver)
+            }
+            Err(Refused::NotAcquired(_)) => AckResult::Now(ErrorCode::INVALID_RECORD_STATE),
+            Err(Refused::NotDelivered(_)) => AckResult::Now(ErrorCode::INVALID_REQUEST),
+        };
+        self.common.alarm.set(serving.shares.alarm());
+        self.write(&mut state);
+        answer
+    }
+
+    /// Releases the records of a member that left.
+    pub(super) fn release(
+        self: &Arc<Self>,
+        member: &MemberId,
+        how: SessionEnd,
+        settings: &ShareSettings,
+    ) {
+        let mut state = self.state();
+        if let Phase::Serving(serving) = &mut state.phase {
+            serving.shares.release(member, how, &settings.rules, self.now());
+            self.common.alarm.set(serving.shares.alarm());
+            self.write(&mut state);
+            state.wake();
+        }
+    }
+
+    /// Expires the locks that are due and returns the next deadline.
+    pub(super) fn fire_due(self: &Arc<Self>) -> Option<Monotonic> {
+        let mut state = self.state();
+        let Phase::Serving(serving) = &mut state.phase else { return None };
+        let now = self.now();
+        if serving.shares.alarm().is_none_or(|alarm| alarm > now) {
+            return serving.shares.alarm();
+        }
+        let is_news = serving.shares.expire(&self.settings().rules, now);
+        let alarm = serving.shares.alarm();
+        self.write(&mut state);
+        if is_news {
+            state.wake();
+        }
+        alarm
+    }
+
+    /// Starts writing the state changes, unless a write is in flight.
+    fn write(self: &Arc<Self>, state: &mut State) {
+        let Phase::Serving(serving) = &mut state.phase else { return };
+        if serving.is_writing {
+            return;
+        }
+        let Some(write) = serving.shares.begin_write() else { return };
+        serving.is_writing = true;
+        let task = Arc::clone(self).run_writes(serving.state_epoch, write);
+        self.common.node_context.env.spawn.spawn("write share state", Box::pin(task));
+    }
+
+    /// Writes until nothing is left to write.
+    async fn run_writes(self: Arc<Self>, state_epoch: i32, first: Write) {
+        let mut next = Some(first);
+        while let Some(write) = next {
+            let code =
+                persister_client::write(&self.common.persister, &self.key, state_epoch, &write)
+                    .await;
+            let answered;
+            (answered, next) = self.written(code);
+            for waiting in answered {
+                // The client may have disconnected.
+                waiting.send(acknowledged_code(code)).ok();
+            }
+        }
+    }
+
+    /// Applies the result of a write. Returns the acknowledgements to complete and the next write.
+    fn written(
+        self: &Arc<Self>,
+        code: ErrorCode,
+    ) -> (Vec<oneshot::Sender<ErrorCode>>, Option<Write>) {
+        let rules = self.settings().rules;
+        let mut state = self.state();
+        let Phase::Serving(serving) = &mut state.phase else { return (Vec::new(), None) };
+        if !code.is_none() {
+            let (group, partition) = (&self.key.group, self.partition.topic_partition());
+            tracing::info!(%group, %partition, %code, "the state of a share partition is not written");
+        }
+        let up_to = serving.shares.end_write(code.is_none(), &rules, self.now());
+        let waiting = std::mem::take(&mut serving.waiting).into_iter();
+        let (answered, waiting): (Vec<_>, _) = waiting.partition(|(ticket, _)| *ticket <= up_to);
+        serving.waiting = waiting;
+        let next = serving.shares.begin_write().filter(|_| final_code(code).is_none());
+        serving.is_writing = next.is_some();
+        self.common.alarm.set(serving.shares.alarm());
+        if let Some(code) = final_code(code) {
+            // The next leader loads the pending dead-letter records and writes them.
+            state.phase = Phase::Gone(code);
+        }
+        self.send_dead_letters(&mut state);
+        state.end_if_retired();
+        state.wake();
+        (answered.into_iter().map(|(_, sender)| sender).collect(), next)
+    }
+}
+
+/// Writing dead-letter records, and then archiving the records that they describe.
+impl LoadedSharePartition {
+    /// Queues the dead-letter records that are due, and starts the task unless it runs.
+    fn send_dead_letters(self: &Arc<Self>, state: &mut State) {
+        let Phase::Serving(serving) = &mut state.phase else { return };
+        let backlog = &mut serving.dead_letters;
+        if backlog.push(serving.shares.take_dead_letters()) {
+            let task = Arc::clone(self).drain(backlog.take_session());
+            self.common.node_context.env.spawn.spawn("write dead letters", Box::pin(task));
+        }
+    }
+
+    async fn drain(self: Arc<Self>, mut session: Option<Session>) {
+        let node_context = &self.common.node_context;
+        while let Some(letters) = self.next_letters(session) {
+            let mut archiving = Vec::new();
+            for letter in letters {
+                // The next leader writes the rest.
+                if self.is_gone() || !self.send(&letter, &mut session).await {
+                    return;
+                }
+                archiving.push((letter, self.archive(&letter)));
+            }
+            while !archiving.is_empty() {
+                let mut failed = Vec::new();
+                for (letter, answer) in archiving {
+                    if !answer.code().await.is_none() {
+                        failed.push(letter);
+                    }
+                }
+                if self.is_gone() {
+                    return;
+                }
+                if !failed.is_empty() {
+                    tokio::select! {
+                        biased;
+                        () = node_context.stopped() => return,
+                        () = node_context.env.clock.sleep_until(self.now() + ARCHIVE_BACKOFF) => {}
+                    }
+                }
+                archiving = failed.into_iter().map(|it| (it, self.archive(&it))).collect();
+            }
+        }
+    }
+
+    /// Takes the waiting records. `None` ends the task.
+    fn next_letters(&self, session: Option<Session>) -> Option<Vec<DeadLetter>> {
+        let mut state = self.state();
+        let Phase::Serving(serving) = &mut state.phase else { return None };
+        let letters = serving.dead_letters.next(session);
+        if letters.is_none() {
+            state.end_if_retired();
+            state.wake();
+        }
+        letters
+    }
+
+    /// False if a shutdown interrupted the write. The records must then stay pending.
+    async fn send(&self, letter: &DeadLetter, session: &mut Option<Session>) -> bool {
+        let Some(to) = self.settings().letters else { return true };
+        let Common { node_context, brokers, topics, cold_reads, .. } = &*self.common;
+        let (key, partition) = (&self.key, &*self.partition);
+        let writer = Writer { node_context, brokers, topics, cold_reads, key, partition };
+        let Err(reason) = writer.send(letter, &to, session).await else { return true };
+        if node_context.is_stopping() {
+            return false;
+        }
+        tracing::error!(
+            group = %key.group, partition = %partition.topic_partition(), topic = %to.topic,
+            first = %letter.first, last = %letter.last, reason,
+            "records are given up without a dead letter"
+        );
+        true
+    }
+
+    /// Archives the records. The answer is the result of the state write.
+    fn archive(self: &Arc<Self>, letter: &DeadLetter) -> AckResult {
+        let (sender, receiver) = oneshot::channel();
+        let mut state = self.state();
+        if let Phase::Serving(serving) = &mut state.phase {
+            serving.shares.archive_dead_letter(letter);
+            serving.waiting.push((serving.shares.next_ticket(), sender));
+            self.write(&mut state);
+            state.wake();
+        }
+        AckResult::Later(receiver)
+    }
+}
+
+impl State {
+    /// Unloads a share partition without members once nothing is left to write.
+    fn end_if_retired(&mut self) {
+        if matches!(&self.phase, Phase::Serving(it) if it.is_retired && !it.is_busy()) {
+            self.phase = Phase::Gone(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+    }
+
+    /// Registers a waiter for released records.
+    fn watch(&mut self, waiter: &Arc<Waiter>) {
+        if self.readers.len() >= self.sweep_at.max(SWEEP_MIN) {
+            self.readers.retain(|reader| reader.strong_count() > 0);
+            self.sweep_at = self.readers.len() * 2;
+        }
+        self.readers.push(Arc::downgrade(waiter));
+    }
+
+    /// Wakes all waiting fetches.
+    fn wake(&mut self) {
+        for reader in self.readers.drain(..) {
+            if let Some(reader) = reader.upgrade() {
+                reader.complete();
+            }
+        }
+    }
+}
+
+impl Serving {
+    /// Whether unloading would lose a state change, or have a dead-letter record written again.
+    fn is_busy(&self) -> bool {
+        self.is_writing || self.dead_letters.is_draining()
+    }
+
+    /// Updates the record size estimate.
+    fn learn(&mut self, batches: &[StoredBatch]) {
+        let bytes: usize = batches.iter().map(|stored| stored.bytes.len()).sum();
+        let records: usize = batches.iter().map(|stored| stored.records).sum();
+        if let Some(mean) = bytes.checked_div(records) {
+            self.record_bytes = (self.record_bytes * 3 + mean) / 4;
+        }
+    }
+}
+
+/// The batches that contain any of the acquired records.
+fn records_of(batches: Vec<StoredBatch>, got: &[Acquired]) -> Records {
+    let mut lots = got.iter().peekable();
+    let mut records = Records::new();
+    for StoredBatch { batch, bytes, .. } in batches {
+        while lots.next_if(|lot| lot.last < batch.first).is_some() {}
+        if lots.peek().is_some_and(|lot| lot.first <= batch.last) {
+            records.push(RecordsPart::Bytes(bytes));
+        }
+    }
+    records
+}

@@ -1,0 +1,224 @@
+//! This node's transaction coordinator.
+//!
+//! A request that finds a transaction completing waits briefly for its markers to be written. Kafka
+//! makes the client retry instead.
+
+use super::completion::CompletionTask;
+use super::markers::Markers;
+use crate::common::broker_client::BrokerClient;
+use crate::common::node_context::NodeContext;
+use crate::controller_client::{ProducerIds, TRANSACTIONS_TOPIC};
+use crate::coordinators::coordination::{DriverOptions, Groups, Shards, run_timer};
+use crate::data_plane::replicas::partitions::PartitionTable;
+use keld_coordinator::{
+    AddPartitions, EndTransaction, Initialize, Now, Producer, ReplyToken, TransactionConfig,
+    TransactionInfo, TransactionReply, TransactionShard, TransactionStep,
+};
+use keld_metadata::{Feature, LoadedDelta};
+use keld_record::Compression;
+use keld_types::{
+    ErrorCode, PartitionIndex, ProducerId, TopicName, TopicPartition, TransactionalId,
+};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Serves the transactional ids that this node coordinates.
+#[derive(Debug)]
+pub(crate) struct Transactions {
+    pub(super) node_context: Arc<NodeContext>,
+    pub(super) brokers: Arc<BrokerClient>,
+    partitions: Arc<PartitionTable>,
+    shards: Arc<Shards<TransactionShard>>,
+    producer_ids: Arc<ProducerIds>,
+    markers: Arc<Markers>,
+    /// Notified when a transaction completes.
+    ended: Arc<Notify>,
+}
+
+impl Transactions {
+    pub(crate) fn new(
+        node_context: Arc<NodeContext>,
+        partitions: Arc<PartitionTable>,
+        groups: Arc<Groups>,
+        producer_ids: Arc<ProducerIds>,
+    ) -> Self {
+        let config = node_context.config();
+        let load_bytes = config.transactions.load_buffer_size;
+        let of_shards = Arc::clone(&node_context);
+        let options = DriverOptions {
+            topic: TopicName::new(TRANSACTIONS_TOPIC),
+            local: config.node_id,
+            compression: Compression::None,
+            load_bytes: usize::try_from(load_bytes).unwrap_or(1).max(1),
+            make: Box::new(move || TransactionShard::new(shard_config(&of_shards))),
+        };
+        let shards = Shards::new(node_context.env.clone(), options);
+        let brokers = Arc::new(BrokerClient::new(Arc::clone(&node_context), "transactions", 1));
+        let markers = Arc::new(Markers::new(
+            Arc::clone(&node_context),
+            Arc::clone(&partitions),
+            groups,
+            Arc::clone(&brokers),
+        ));
+        let ended = Arc::default();
+        Self { node_context, brokers, partitions, shards, producer_ids, markers, ended }
+    }
+
+    /// The marker writer.
+    pub(crate) fn markers(&self) -> Arc<Markers> {
+        Arc::clone(&self.markers)
+    }
+
+    /// Applies changes of leadership and of `transaction.version` from a metadata update.
+    pub(crate) fn follow(&self, loaded: &LoadedDelta) {
+        self.shards.follow(loaded, &self.partitions);
+        let level = loaded.after.features.level(Feature::TRANSACTION_VERSION);
+        if level != loaded.before.features.level(Feature::TRANSACTION_VERSION) {
+            for shard in self.shards.all() {
+                // A shard that is still loading gets the level when it starts serving.
+                shard.touch(&self.shards.common, |machine, _| machine.set_level(level)).ok();
+            }
+        }
+    }
+
+    /// Runs timers and completes transactions until the node stops, then fails all waiting
+    /// requests.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let completion = Arc::new(CompletionTask {
+            node_context: Arc::clone(&self.node_context),
+            shards: Arc::clone(&self.shards),
+            producer_ids: Arc::clone(&self.producer_ids),
+            markers: Arc::clone(&self.markers),
+            ended: Arc::clone(&self.ended),
+        });
+        let timer = run_timer(Arc::clone(&self.shards), self.node_context.stop_token());
+        tokio::join!(timer, completion.run());
+    }
+
+    /// The partition of `__transaction_state` that keeps a transactional id.
+    pub(crate) fn partition_of(&self, id: &str) -> PartitionIndex {
+        let configured_partitions = self.node_context.config().transactions.topic.num_partitions;
+        self.shards.partition_of(id, &self.node_context.image(), configured_partitions)
+    }
+
+    /// InitProducerId of a transactional producer.
+    pub(crate) async fn initialize(&self, request: Initialize) -> TransactionReply {
+        let id = request.transactional_id.clone();
+        let decide = |machine: &mut TransactionShard, fresh, token, now| {
+            machine.initialize(request.clone(), fresh, token, now)
+        };
+        self.retry_while_concurrent(|| self.with_producer_id(&id, &decide)).await
+    }
+
+    /// EndTxn.
+    pub(crate) async fn end(&self, request: EndTransaction) -> TransactionReply {
+        let id = request.transactional_id.clone();
+        let decide = |machine: &mut TransactionShard, fresh, token, now| {
+            machine.end(request.clone(), fresh, token, now)
+        };
+        self.retry_while_concurrent(|| self.with_producer_id(&id, &decide)).await
+    }
+
+    /// Adds partitions to a producer's transaction.
+    pub(crate) async fn add_partitions(&self, request: AddPartitions) -> TransactionReply {
+        let index = self.partition_of(request.transactional_id.as_str());
+        let ask = || {
+            let request = request.clone();
+            let asked = self
+                .shards
+                .ask(index, |machine, token, now| machine.add_partitions(request, token, now));
+            asked.reply()
+        };
+        self.retry_while_concurrent(ask).await
+    }
+
+    /// Checks which partitions are part of a producer's transaction.
+    pub(crate) async fn verify_partitions(
+        &self,
+        id: &TransactionalId,
+        producer: Producer,
+        partitions: Vec<TopicPartition>,
+    ) -> TransactionReply {
+        let asked = self.shards.ask(self.partition_of(id.as_str()), |machine, token, _| {
+            machine.verify_partitions(id, producer, partitions, token)
+        });
+        asked.reply().await
+    }
+
+    /// The state of a transactional id, if it exists.
+    pub(crate) fn describe(&self, id: &str) -> Result<Option<TransactionInfo>, ErrorCode> {
+        self.shards.read_shard(self.partition_of(id), |machine| machine.describe(id))
+    }
+
+    /// Maps and filters the local transactional ids with `choose`. Fails if any shard is still
+    /// loading.
+    pub(crate) fn list<T>(
+        &self,
+        mut choose: impl FnMut(&TransactionalId, TransactionInfo) -> Option<T>,
+    ) -> Result<Vec<T>, ErrorCode> {
+        let mut chosen = Vec::new();
+        self.shards.read_all_shards(|machine| {
+            chosen.extend(machine.list().filter_map(|(id, info)| choose(id, info)));
+        })?;
+        Ok(chosen)
+    }
+
+    /// Runs `decide`, and runs it again with a newly allocated producer id if it needs one.
+    async fn with_producer_id<D>(&self, id: &TransactionalId, decide: &D) -> TransactionReply
+    where
+        D: Fn(&mut TransactionShard, Option<ProducerId>, ReplyToken, Now) -> TransactionStep + Sync,
+    {
+        let index = self.partition_of(id.as_str());
+        let asked = self.shards.ask(index, |machine, token, now| decide(machine, None, token, now));
+        let reply = asked.reply().await;
+        if reply != TransactionReply::NeedsProducerId {
+            return reply;
+        }
+        let fresh = match self.producer_ids.next().await {
+            Ok(fresh) => Some(fresh),
+            Err(error) => return error.into(),
+        };
+        let asked =
+            self.shards.ask(index, |machine, token, now| decide(machine, fresh, token, now));
+        asked.reply().await
+    }
+
+    /// Retries on `CONCURRENT_TRANSACTIONS` each time a transaction completes, until the deadline.
+    async fn retry_while_concurrent<F: Future<Output = TransactionReply>>(
+        &self,
+        ask: impl Fn() -> F,
+    ) -> TransactionReply {
+        let clock = &self.node_context.env.clock;
+        let timeout_ms = self.node_context.config().transactions.retry_backoff_max_ms;
+        let deadline = clock.monotonic() + milliseconds(timeout_ms);
+        loop {
+            // Subscribe before asking, so that no completion is missed.
+            let ended = self.ended.notified();
+            let reply = ask().await;
+            if reply != TransactionReply::Error(ErrorCode::CONCURRENT_TRANSACTIONS) {
+                return reply;
+            }
+            tokio::select! {
+                biased;
+                () = ended => {}
+                () = clock.sleep_until(deadline) => return reply,
+            }
+        }
+    }
+}
+
+fn milliseconds(ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+fn shard_config(node_context: &NodeContext) -> TransactionConfig {
+    let config = node_context.config();
+    let options = &config.transactions;
+    TransactionConfig {
+        id_expiration_ms: options.transactional_id_expiration_ms.into(),
+        timeout_check_interval: milliseconds(options.timeout_check_interval_ms),
+        expiration_check_interval: milliseconds(options.expiration_check_interval_ms),
+        level: node_context.image().features.level(Feature::TRANSACTION_VERSION),
+    }
+}

@@ -1,0 +1,86 @@
+//! Batches transaction markers for one remote broker.
+//!
+//! That broker handles one request per connection at a time and responds once the markers are
+//! committed. So one request is in flight, and the next carries all markers queued meanwhile.
+
+use super::topics::{MarkerResults, partition_of};
+use crate::common::broker_client::BrokerClient;
+use keld_types::BrokerId;
+use keld_wire::messages::WriteTxnMarkersRequest;
+use keld_wire::messages::write_txn_markers_request::WritableTxnMarker;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use tokio::sync::oneshot;
+
+/// Maximum markers per request, which bounds the cost of a failed request.
+const MARKERS_MAX: usize = 1_000;
+
+/// The queue of markers for one broker.
+#[derive(Debug)]
+pub(super) struct MarkerChannel {
+    broker: BrokerId,
+    waiting: Mutex<Vec<QueuedMarker>>,
+    /// The holder of this lock sends the queued markers.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug)]
+struct QueuedMarker {
+    marker: WritableTxnMarker,
+    written: oneshot::Sender<MarkerResults>,
+}
+
+impl MarkerChannel {
+    pub(super) fn new(broker: BrokerId) -> Self {
+        Self { broker, waiting: Mutex::default(), turn: tokio::sync::Mutex::default() }
+    }
+
+    /// Sends a marker. The result omits the partitions for which there was no response.
+    pub(super) async fn send(
+        &self,
+        brokers: &BrokerClient,
+        marker: WritableTxnMarker,
+    ) -> MarkerResults {
+        let (written, mut answer) = oneshot::channel();
+        self.waiting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(QueuedMarker { marker, written });
+        loop {
+            let _turn = tokio::select! {
+                biased;
+                // Another task's request carried this marker.
+                written = &mut answer => return written.unwrap_or_default(),
+                turn = self.turn.lock() => turn,
+            };
+            self.send_waiting(brokers).await;
+        }
+    }
+
+    async fn send_waiting(&self, brokers: &BrokerClient) {
+        let queued: Vec<QueuedMarker> = {
+            let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let count = waiting.len().min(MARKERS_MAX);
+            waiting.drain(..count).collect()
+        };
+        if queued.is_empty() {
+            return;
+        }
+        let markers = queued.iter().map(|item| item.marker.clone()).collect();
+        let request = WriteTxnMarkersRequest { markers, ..WriteTxnMarkersRequest::default() };
+        let answered = brokers.call(self.broker, request).await;
+        let mut by_producer: BTreeMap<i64, MarkerResults> = BTreeMap::new();
+        for marker in answered.map(|response| response.markers).unwrap_or_default() {
+            let written = by_producer.entry(marker.producer_id).or_default();
+            written.extend(marker.topics.iter().flat_map(|topic| {
+                let partitions = topic.partitions.iter();
+                partitions.map(|it| (partition_of(&topic.name, it.partition_index), it.error_code))
+            }));
+        }
+        for QueuedMarker { marker, written } in queued {
+            // A producer has one transaction at a time. The receiver may have been dropped.
+            let own = by_producer.remove(&marker.producer_id).unwrap_or_default();
+            written.send(own).ok();
+        }
+    }
+}

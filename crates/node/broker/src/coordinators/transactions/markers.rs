@@ -1,0 +1,226 @@
+//! Writes the commit and abort markers that end a transaction in its partitions.
+
+use super::marker_channel::MarkerChannel;
+use super::topics::{MarkerResults, by_topic};
+use crate::common::broker_client::BrokerClient;
+use crate::common::error_codes::{error_code, missing_partition_code};
+use crate::common::node_context::NodeContext;
+use crate::controller_client::OFFSETS_TOPIC;
+use crate::coordinators::coordination::{Groups, ShardReply};
+use crate::data_plane::replicas::partitions::PartitionTable;
+use futures_util::FutureExt;
+use futures_util::future::{join_all, ready};
+use keld_coordinator::Reply as GroupReply;
+use keld_env::BoxFuture;
+use keld_metadata::ClusterImage;
+use keld_replication::TransactionMarker;
+use keld_types::{BrokerId, ErrorCode, InjectedBug, TopicPartition};
+use keld_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// The initial backoff for unwritten markers. It doubles after each attempt.
+const RETRY_MIN: Duration = Duration::from_millis(20);
+/// The maximum backoff. A metadata update ends it early.
+const RETRY_MAX: Duration = Duration::from_secs(1);
+/// Attempts before a warning is logged, which takes at most half a minute.
+const ATTEMPTS_BEFORE_WARNING: u32 = 30;
+
+/// Writes markers to local and remote partitions.
+#[derive(Debug)]
+pub(crate) struct Markers {
+    node_context: Arc<NodeContext>,
+    partitions: Arc<PartitionTable>,
+    groups: Arc<Groups>,
+    brokers: Arc<BrokerClient>,
+    channels: Mutex<BTreeMap<BrokerId, Arc<MarkerChannel>>>,
+}
+
+impl Markers {
+    pub(super) fn new(
+        node_context: Arc<NodeContext>,
+        partitions: Arc<PartitionTable>,
+        groups: Arc<Groups>,
+        brokers: Arc<BrokerClient>,
+    ) -> Self {
+        Self { node_context, partitions, groups, brokers, channels: Mutex::default() }
+    }
+
+    /// Writes a marker to partitions that are led here, and waits until it is committed, no longer
+    /// than `request.timeout.ms`.
+    pub(crate) async fn write_here(
+        &self,
+        marker: TransactionMarker,
+        partitions: Vec<TopicPartition>,
+    ) -> MarkerResults {
+        let begin = |partition| (self.begin(marker, &partition), partition);
+        let begun: Vec<_> = partitions.into_iter().map(begin).collect();
+        let clock = &self.node_context.env.clock;
+        let mut timer = clock.sleep_until(clock.monotonic() + self.brokers.timeout());
+        let mut written = Vec::with_capacity(begun.len());
+        for (mut outcome, partition) in begun {
+            let code = tokio::select! {
+                biased;
+                code = &mut outcome => code,
+                // After the timeout, poll each remaining result once more.
+                () = &mut timer => {
+                    outcome.now_or_never().unwrap_or(ErrorCode::REQUEST_TIMED_OUT)
+                }
+            };
+            written.push((partition, code));
+        }
+        written
+    }
+
+    /// Appends a marker. The future completes once it is committed.
+    fn begin(&self, marker: TransactionMarker, partition: &TopicPartition) -> BoxFuture<ErrorCode> {
+        let (topic, index) = (partition.topic.as_str(), partition.partition);
+        if topic == OFFSETS_TOPIC {
+            let asked = self.groups.end_transaction(index, marker);
+            return Box::pin(group_code(asked));
+        }
+        let Some(held) = self.partitions.partition(topic, index) else {
+            return Box::pin(ready(missing_partition_code(
+                &self.node_context.image(),
+                topic,
+                index,
+            )));
+        };
+        match held.append_marker(&marker) {
+            Ok(appended) => Box::pin(async move {
+                let committed = held.committed(appended.required, appended.leader_epoch).await;
+                committed.map_or_else(|error| error_code(&error), |()| ErrorCode::NONE)
+            }),
+            Err(error) => {
+                tracing::debug!(%partition, %error, "marker refused");
+                Box::pin(ready(error_code(&error)))
+            }
+        }
+    }
+
+    /// Writes a marker to local and remote partitions, retrying until each has it or is deleted.
+    /// Returns `false` if this node is no longer the coordinator.
+    pub(super) async fn write(
+        &self,
+        marker: TransactionMarker,
+        partitions: Vec<TopicPartition>,
+        is_wanted: impl Fn() -> bool + Send + Sync,
+    ) -> bool {
+        let clock = &self.node_context.env.clock;
+        let mut published = self.node_context.watch_published();
+        let mut left: BTreeSet<TopicPartition> = partitions.into_iter().collect();
+        let (mut tries, mut pause) = (0, RETRY_MIN);
+        loop {
+            published.borrow_and_update();
+            let by_leader = by_leader(&self.node_context.image(), &mut left);
+            let tried =
+                by_leader.into_iter().map(|(leader, theirs)| self.try_at(leader, marker, theirs));
+            for (partition, code) in join_all(tried).await.into_iter().flatten() {
+                match code {
+                    // A newer producer epoch implies that the marker was written, or the next
+                    // transaction could not have begun.
+                    ErrorCode::NONE | ErrorCode::INVALID_PRODUCER_EPOCH => {
+                        left.remove(&partition);
+                    }
+                    ErrorCode::TRANSACTION_COORDINATOR_FENCED => {
+                        let producer_id = marker.producer_id;
+                        tracing::warn!(%partition, %producer_id, "another coordinator ends this transaction");
+                        return false;
+                    }
+                    _again if InjectedBug::MarkerGivenUp.is_injected() => {
+                        left.remove(&partition);
+                    }
+                    again => tracing::debug!(%partition, error = ?again, "marker not written yet"),
+                }
+            }
+            let Some(first) = left.first() else { return true };
+            if !is_wanted() {
+                return false;
+            }
+            tries += 1;
+            if tries == ATTEMPTS_BEFORE_WARNING {
+                let (producer_id, partitions) = (marker.producer_id, left.len());
+                tracing::warn!(
+                    %producer_id, partitions, %first,
+                    "a transaction does not end: partitions do not take its marker"
+                );
+            }
+            tokio::select! {
+                biased;
+                () = self.node_context.stopped() => return false,
+                _ = published.changed() => {}
+                () = clock.sleep_until(clock.monotonic() + pause) => {}
+            }
+            pause = (pause * 2).min(RETRY_MAX);
+        }
+    }
+
+    async fn try_at(
+        &self,
+        leader: BrokerId,
+        marker: TransactionMarker,
+        partitions: Vec<TopicPartition>,
+    ) -> MarkerResults {
+        if leader == self.node_context.config().node_id {
+            return self.write_here(marker, partitions).await;
+        }
+        let channel = {
+            let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(
+                channels.entry(leader).or_insert_with(|| Arc::new(MarkerChannel::new(leader))),
+            )
+        };
+        channel.send(&self.brokers, writable(marker, &partitions)).await
+    }
+}
+
+/// Maps the group coordinator's reply to the error codes of an ordinary partition.
+async fn group_code(asked: ShardReply) -> ErrorCode {
+    match asked.reply().await {
+        GroupReply::Error(
+            ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+            | ErrorCode::COORDINATOR_NOT_AVAILABLE
+            | ErrorCode::NOT_COORDINATOR,
+        ) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        GroupReply::Error(code) => code,
+        _done => ErrorCode::NONE,
+    }
+}
+
+/// The partition's leader: `None` if it was deleted, `BrokerId::NONE` if it is leaderless.
+fn leader_of(image: &ClusterImage, partition: &TopicPartition) -> Option<BrokerId> {
+    image.partition_of(&partition.topic, partition.partition).map(|known| known.leader)
+}
+
+/// Groups the partitions by leader and removes deleted ones from `left`.
+fn by_leader(
+    image: &ClusterImage,
+    left: &mut BTreeSet<TopicPartition>,
+) -> BTreeMap<BrokerId, Vec<TopicPartition>> {
+    let mut by_leader: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
+    left.retain(|partition| {
+        let leader = leader_of(image, partition);
+        if let Some(leader) = leader.filter(|leader| *leader != BrokerId::NONE) {
+            by_leader.entry(leader).or_default().push(partition.clone());
+        }
+        leader.is_some()
+    });
+    by_leader
+}
+
+fn writable(marker: TransactionMarker, partitions: &[TopicPartition]) -> WritableTxnMarker {
+    let topics = by_topic(partitions).into_iter().map(|(topic, partition_indexes)| {
+        let name = topic.as_str().into();
+        WritableTxnMarkerTopic { name, partition_indexes, ..WritableTxnMarkerTopic::default() }
+    });
+    WritableTxnMarker {
+        producer_id: marker.producer_id.get(),
+        producer_epoch: marker.producer_epoch.get(),
+        transaction_result: marker.committed,
+        topics: topics.collect(),
+        coordinator_epoch: marker.coordinator_epoch,
+        transaction_version: if marker.has_own_epoch { 2 } else { 0 },
+        ..WritableTxnMarker::default()
+    }
+}

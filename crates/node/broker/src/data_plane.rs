@@ -1,0 +1,4 @@
+//! The partition replicas that this node stores, and the schema rules for their records.
+
+pub(crate) mod replicas;
+pub(crate) mod schemas;

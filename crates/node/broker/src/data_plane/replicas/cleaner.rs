@@ -1,0 +1,412 @@
+//! The log cleaner: compacts the partitions of topics with `cleanup.policy=compact`.
+//!
+//! One task picks the dirtiest eligible log, with up to `log.cleaner.threads` compactions at a
+//! time, and otherwise waits for `log.cleaner.backoff.ms`. A compaction runs in steps off the
+//! worker threads. Between steps it is throttled to `log.cleaner.io.max.bytes.per.second` and
+//! checks for shutdown. The cleaner applies retention to compacted topics first, so that it never
+//! compacts segments that are about to be deleted.
+//!
+//! Failure modes: an uncleanable log (corruption, or keys that do not fit in memory) is skipped
+//! until restart, logged once and counted. A full disk aborts the compaction, which is retried
+//! after the backoff.
+
+mod metrics;
+
+pub(crate) use metrics::CleanerMetrics;
+
+use crate::common::node_context::NodeContext;
+use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
+use keld_config::CleanerConfig;
+use keld_env::Monotonic;
+use keld_log::{
+    CompactError, CompactOptions, CompactStats, Compactable, Compaction, LogError, Step,
+};
+use keld_replication::Partition;
+use keld_types::{Offset, TopicIdPartition, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+
+/// Maximum bytes read and written per step when unthrottled.
+const STEP_BYTES: u64 = 8 << 20;
+/// Minimum bytes per step, which bounds the overhead at low rate limits.
+const STEP_BYTES_MIN: u64 = 64 << 10;
+
+/// A node's log cleaner.
+#[derive(Debug)]
+pub(crate) struct Cleaner {
+    node_context: Arc<NodeContext>,
+    partitions: Arc<PartitionTable>,
+    metrics: Arc<CleanerMetrics>,
+    state: Mutex<State>,
+    /// A compaction ended.
+    ended: Notify,
+    /// The number of tasks that may still access log directories.
+    tasks: watch::Sender<usize>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    in_progress: BTreeSet<TopicPartition>,
+    /// Logs that are skipped until restart.
+    uncleanable: BTreeSet<TopicIdPartition>,
+    /// Logs that failed temporarily, with their retry time.
+    paused: BTreeMap<TopicPartition, Monotonic>,
+    /// The time at which the I/O so far fits within the rate limit.
+    paid_until: Monotonic,
+}
+
+/// Counts a task for as long as it lives.
+struct Task(Arc<Cleaner>);
+
+impl Task {
+    fn begin(cleaner: &Arc<Cleaner>) -> Self {
+        cleaner.tasks.send_modify(|tasks| *tasks += 1);
+        Self(Arc::clone(cleaner))
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.tasks.send_modify(|tasks| *tasks = tasks.saturating_sub(1));
+    }
+}
+
+impl Cleaner {
+    pub(crate) fn new(
+        node_context: Arc<NodeContext>,
+        partitions: Arc<PartitionTable>,
+        metrics: Arc<CleanerMetrics>,
+    ) -> Self {
+        Self {
+            node_context,
+            partitions,
+            metrics,
+            state: Mutex::default(),
+            ended: Notify::new(),
+            tasks: watch::Sender::default(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Completes when all compactions have ended. Shutdown must have begun.
+    pub(crate) async fn ended(&self) {
+        // An error means that the node is gone.
+        self.tasks.subscribe().wait_for(|tasks| *tasks == 0).await.map(|_| ()).ok();
+    }
+
+    /// Runs until the node stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let _task = Task::begin(&self);
+        loop {
+            let config = self.node_context.config().cleaner;
+            let threads = usize::try_from(config.threads).unwrap_or(0);
+            while config.runs() && self.state().in_progress.len() < threads {
+                let this = Arc::clone(&self);
+                let picked =
+                    self.node_context.env.block("pick a log", move || this.dirtiest_log()).await;
+                let Some(Some(partition)) = picked else { break };
+                self.start_compaction(partition, config);
+            }
+            let backoff =
+                Duration::from_millis(u64::try_from(config.backoff_ms).unwrap_or(0).max(1));
+            let next = self.node_context.env.clock.monotonic() + backoff;
+            tokio::select! {
+                biased;
+                () = self.node_context.stopped() => return,
+                () = self.ended.notified() => {}
+                () = self.node_context.env.clock.sleep_until(next) => {}
+            }
+        }
+    }
+
+    /// The dirtiest log that is due, marked as being compacted. Blocks.
+    fn dirtiest_log(&self) -> Option<Arc<Partition>> {
+        let (now_ms, now) =
+            (self.node_context.env.clock.wall_ms(), self.node_context.env.clock.monotonic());
+        {
+            let mut state = self.state();
+            state.paused.retain(|_, until| *until > now);
+            if !state.uncleanable.is_empty() {
+                state.uncleanable.retain(|id| self.partitions.partition_by_id(*id).is_some());
+                self.metrics.set_uncleanable(state.uncleanable.len());
+            }
+        }
+        let mut dirtiest: Option<(f64, Arc<Partition>)> = None;
+        let (mut max_ratio, mut max_delay_ms) = (0.0_f64, 0);
+        for partition in self.partitions.topics().iter().flat_map(|topic| compacted(topic)) {
+            if !self.may_clean(partition) {
+                continue;
+            }
+            let Some((found, min_ratio)) = self.inspect_log(partition, now_ms) else { continue };
+            if found.waits_for_flush {
+                partition.start_flush();
+            }
+            let ratio = found.dirty_ratio();
+            max_ratio = max_ratio.max(ratio);
+            max_delay_ms = max_delay_ms.max(found.delay_ms);
+            let is_dirtier = dirtiest.as_ref().is_none_or(|(most, _)| ratio > *most);
+            if found.is_due(min_ratio) && is_dirtier {
+                dirtiest = Some((ratio, Arc::clone(partition)));
+            }
+        }
+        self.metrics.looked(max_ratio, max_delay_ms);
+        let (_, partition) = dirtiest?;
+        self.state().in_progress.insert(partition.topic_partition().clone());
+        Some(partition)
+    }
+
+    fn may_clean(&self, partition: &Partition) -> bool {
+        let name = partition.topic_partition();
+        let state = self.state();
+        !state.in_progress.contains(name)
+            && !state.paused.contains_key(name)
+            && !state.uncleanable.contains(&partition.id())
+    }
+
+    /// Applies retention, then returns the dirty portion and the minimum cleanable ratio. Returns
+    /// `None` for a log that is not compacted or fails.
+    fn inspect_log(&self, partition: &Partition, now_ms: i64) -> Option<(Compactable, f64)> {
+        let looked = partition.with_log(|log| {
+            if !log.config().compact {
+                return Ok(None);
+            }
+            let deleted = log.take_old_segments(now_ms)?;
+            let removal = log.is_removal_due(now_ms).then(|| log.removal());
+            let found = log.compactable(now_ms)?;
+            Ok::<_, LogError>(Some((
+                deleted,
+                removal,
+                found,
+                log.config().min_cleanable_dirty_ratio,
+            )))
+        })?;
+        let name = partition.topic_partition();
+        let (deleted, removal, found, min_ratio) = match looked {
+            Ok(looked) => looked?,
+            Err(error) => {
+                tracing::error!(partition = %name, %error, "log cannot be looked at for compaction");
+                if !error.is_fatal() {
+                    self.mark_uncleanable(partition);
+                }
+                return None;
+            }
+        };
+        if deleted > 0 {
+            tracing::info!(partition = %name, segments = deleted, "old segments deleted");
+            partition.wake();
+        }
+        if let Some(removal) = removal
+            && let Err(error) = removal.run().and_then(|()| removal.remove_due(now_ms))
+        {
+            tracing::error!(partition = %name, %error, "old segments cannot be removed");
+        }
+        found.map(|found| (found, min_ratio))
+    }
+
+    fn mark_uncleanable(&self, partition: &Partition) {
+        let mut state = self.state();
+        state.uncleanable.insert(partition.id());
+        self.metrics.set_uncleanable(state.uncleanable.len());
+    }
+
+    /// Compacts a log that was picked, in a task of its own.
+    fn start_compaction(self: &Arc<Self>, partition: Arc<Partition>, config: CleanerConfig) {
+        let this = Arc::clone(self);
+        let task = Task::begin(self);
+        let work = async move {
+            let name = partition.topic_partition().clone();
+            let began = this.node_context.env.clock.monotonic();
+            let result = this.compact(&partition, &config).await;
+            let took = this.node_context.env.clock.monotonic().saturating_sub(began);
+            let failed = match result {
+                Ok(Some((stats, range))) => {
+                    this.report(&name, &stats, range, took);
+                    false
+                }
+                Ok(None) => false,
+                Err(error) => {
+                    this.note_compact_error(&partition, &error);
+                    true
+                }
+            };
+            let mut state = this.state();
+            if failed {
+                let pause = Duration::from_millis(u64::try_from(config.backoff_ms).unwrap_or(0));
+                state.paused.insert(name.clone(), this.node_context.env.clock.monotonic() + pause);
+            }
+            state.in_progress.remove(&name);
+            drop(state);
+            this.ended.notify_one();
+            drop(task);
+        };
+        self.node_context.env.spawn.spawn("compact", Box::pin(work));
+    }
+
+    fn note_compact_error(&self, partition: &Partition, error: &CompactError) {
+        let name = partition.topic_partition();
+        match error {
+            CompactError::Aborted { .. } => {
+                tracing::debug!(partition = %name, "compaction given up: the log changed");
+            }
+            CompactError::Uncleanable { .. } => {
+                tracing::error!(partition = %name, %error, "left alone by the cleaner from now on");
+                self.mark_uncleanable(partition);
+            }
+            CompactError::Log(LogError::NoSpace { .. }) => {
+                tracing::warn!(partition = %name, %error, "compaction given up for now");
+            }
+            CompactError::Log(error) => {
+                tracing::error!(partition = %name, %error, "compaction failed");
+            }
+        }
+    }
+
+    /// Runs a compaction to its end; `None` when there is nothing to do, or the node stops.
+    async fn compact(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        config: &CleanerConfig,
+    ) -> Result<Option<(CompactStats, (Offset, Offset))>, CompactError> {
+        let options = self.compact_options(config);
+        let begun = Arc::clone(partition);
+        let begin = move || begun.with_log(|log| log.start_compaction(&options));
+        let begun = self.node_context.env.block("begin compaction", begin).await.flatten();
+        let Some(mut compaction) = begun.transpose()?.flatten() else { return Ok(None) };
+        loop {
+            let (this, held) = (Arc::clone(self), Arc::clone(partition));
+            let step = move || {
+                let stepped = this.compact_step(&held, &mut compaction);
+                (compaction, stepped)
+            };
+            let Some((back, stepped)) = self.node_context.env.block("compact", step).await else {
+                return Err(CompactError::Uncleanable {
+                    partition: partition.topic_partition().clone(),
+                    reason: "the compaction panicked".to_owned(),
+                });
+            };
+            compaction = back;
+            match stepped {
+                Ok(Some(bytes)) if !self.node_context.is_stopping() => {
+                    self.throttle_io(bytes).await
+                }
+                Ok(None) => return Ok(Some((compaction.stats(), compaction.dirty_range()))),
+                Ok(Some(_)) => {
+                    self.node_context
+                        .env
+                        .block("abandon compaction", || compaction.abandon())
+                        .await;
+                    return Ok(None);
+                }
+                Err(error) => {
+                    self.node_context
+                        .env
+                        .block("abandon compaction", || compaction.abandon())
+                        .await;
+                    return Err(error);
+                }
+            }
+        }
+    }
+
+    /// Runs one step and any segment swaps before it. Returns the bytes processed, or `None` when
+    /// the compaction is done. Blocks.
+    fn compact_step(
+        &self,
+        partition: &Partition,
+        compaction: &mut Compaction,
+    ) -> Result<Option<u64>, CompactError> {
+        loop {
+            match compaction.step()? {
+                Step::Worked { bytes } => return Ok(Some(bytes)),
+                Step::Done => return Ok(None),
+                Step::Commit => {
+                    let now_ms = self.node_context.env.clock.wall_ms();
+                    let commit = |log: &mut keld_log::PartitionLog| {
+                        log.commit_compaction(compaction, now_ms)
+                    };
+                    let gone =
+                        || CompactError::Aborted { partition: partition.topic_partition().clone() };
+                    partition.with_log(commit).ok_or_else(gone)??;
+                }
+            }
+        }
+    }
+
+    fn compact_options(&self, config: &CleanerConfig) -> CompactOptions {
+        let threads = u64::try_from(config.threads).unwrap_or(1).max(1);
+        let bytes = |value: i64| u64::try_from(value).unwrap_or(0) / threads;
+        let rate = config.io_max_bytes_per_second;
+        // Aim for ten steps per second if the limit is low.
+        let is_slow = |step: &u64| rate > 0.0 && *step as f64 * 10.0 > rate;
+        let mut step_bytes = STEP_BYTES;
+        while is_slow(&step_bytes) && step_bytes > STEP_BYTES_MIN {
+            step_bytes /= 2;
+        }
+        CompactOptions {
+            map_bytes_max: bytes(config.dedupe_buffer_size),
+            load_factor: config.io_buffer_load_factor,
+            // One half to read, one to write, as in Kafka.
+            buffer_bytes: usize::try_from(bytes(config.io_buffer_size.into()) / 2).unwrap_or(0),
+            step_bytes,
+            secret: self.node_context.env.random.bytes16(),
+            now_ms: self.node_context.env.clock.wall_ms(),
+        }
+    }
+
+    /// Throttles I/O to the rate that all compactions share.
+    async fn throttle_io(&self, bytes: u64) {
+        let rate = self.node_context.config().cleaner.io_max_bytes_per_second;
+        let now = self.node_context.env.clock.monotonic();
+        let seconds = bytes as f64 / rate;
+        if !(rate > 0.0 && seconds > 1e-6) {
+            return;
+        }
+        let until = {
+            let mut state = self.state();
+            let pause = Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX);
+            let from = state.paid_until.max(now);
+            state.paid_until = from.checked_add(pause).unwrap_or(from);
+            state.paid_until
+        };
+        tokio::select! {
+            biased;
+            () = self.node_context.stopped() => {}
+            () = self.node_context.env.clock.sleep_until(until) => {}
+        }
+    }
+
+    fn report(
+        &self,
+        name: &TopicPartition,
+        stats: &CompactStats,
+        (from, to): (Offset, Offset),
+        took: Duration,
+    ) {
+        self.metrics.compacted(stats, took);
+        tracing::info!(
+            partition = %name, %from, %to,
+            bytes_before = stats.bytes_before, bytes_after = stats.bytes_after,
+            bytes_read = stats.bytes_read, keys = stats.keys,
+            took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+            "log compacted"
+        );
+        if stats.keyless_records > 0 {
+            tracing::warn!(
+                partition = %name, records = stats.keyless_records,
+                "records without a key were dropped by compaction"
+            );
+        }
+    }
+}
+
+/// The partitions of a topic, if it is a compacted one: all of them have its settings.
+fn compacted(topic: &TopicEntry) -> impl Iterator<Item = &Arc<Partition>> {
+    let mut partitions = topic.partitions.values().peekable();
+    let is_compacted = partitions.peek().is_some_and(|first| first.settings().log.compact);
+    partitions.filter(move |_| is_compacted)
+}

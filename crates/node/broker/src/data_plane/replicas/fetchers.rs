@@ -1,0 +1,132 @@
+//! Replica fetchers, which replicate partitions from their leaders, and the ISR changes that this
+//! node proposes as a leader.
+//!
+//! A partition belongs to one fetcher at a time, chosen by its leader and shard. The publisher
+//! reassigns it whenever the leader epoch increases.
+
+mod brokers;
+mod fetcher;
+mod isr_changes;
+mod request;
+pub(crate) mod session;
+mod shared;
+mod unreachable;
+
+use crate::common::node_context::NodeContext;
+use crate::controller_client::ControllerClient;
+use crate::data_plane::replicas::throttles::Throttles;
+use brokers::NodeReplicationContext;
+use fetcher::Fetcher;
+use keld_metadata::ClusterImage;
+use keld_replication::{Applied, Lease, Partition, ReplicationContext};
+use keld_types::BrokerId;
+use shared::{Key, Shared, key_of};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The fetchers of a node.
+#[derive(Debug)]
+pub(crate) struct Fetchers {
+    shared: Arc<Shared>,
+    state: Mutex<State>,
+    brokers: Arc<NodeReplicationContext>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    fetchers: BTreeMap<(BrokerId, usize), Arc<Fetcher>>,
+    places: BTreeMap<Key, (BrokerId, usize)>,
+}
+
+impl Fetchers {
+    pub(crate) fn new(
+        node_context: &Arc<NodeContext>,
+        controller: Arc<ControllerClient>,
+        throttles: Arc<Throttles>,
+        lease: Arc<Lease>,
+    ) -> Self {
+        Self {
+            shared: Arc::new(Shared::new(Arc::clone(node_context), throttles)),
+            state: Mutex::default(),
+            brokers: Arc::new(NodeReplicationContext::new(
+                Arc::clone(node_context),
+                controller,
+                lease,
+            )),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The replication context that partitions use.
+    pub(crate) fn brokers(&self) -> Arc<dyn ReplicationContext> {
+        Arc::clone(&self.brokers) as Arc<dyn ReplicationContext>
+    }
+
+    /// Starts or stops fetching a partition after its role changed.
+    pub(crate) fn follow(&self, partition: &Arc<Partition>, applied: Applied) {
+        let leader = match applied {
+            Applied::Follower { leader, is_new_epoch: true } => leader,
+            Applied::Follower { is_new_epoch: false, .. } | Applied::Stale => return,
+            Applied::Leader { is_new_epoch } => {
+                if is_new_epoch {
+                    self.stop(partition);
+                }
+                return;
+            }
+        };
+        let key = key_of(partition);
+        let config = self.shared.node_context.config();
+        let mut state = self.state();
+        if leader == BrokerId::NONE || leader == config.node_id {
+            state.remove(&key);
+            return;
+        }
+        let shards = usize::try_from(config.replication.num_replica_fetchers).unwrap_or(1).max(1);
+        let shard = usize::try_from(key.1.get()).unwrap_or(0) % shards;
+        let place = (leader, shard);
+        if state.places.get(&key).is_some_and(|held| *held != place) {
+            state.remove(&key);
+        }
+        state.places.insert(key, place);
+        let fetcher = state.fetchers.entry(place).or_insert_with(|| {
+            let fetcher = Arc::new(Fetcher::new(leader));
+            let task = fetcher::run(Arc::clone(&self.shared), Arc::clone(&fetcher));
+            self.shared.node_context.env.spawn.spawn_on(shard, "fetcher", Box::pin(task));
+            fetcher
+        });
+        fetcher.add(Arc::clone(partition));
+    }
+
+    /// Stops fetching a partition that is now led here or was removed.
+    pub(crate) fn stop(&self, partition: &Partition) {
+        self.state().remove(&key_of(partition));
+    }
+
+    /// The number of truncations below the high watermark, caused by unclean elections.
+    pub(crate) fn unclean_truncations(&self) -> u64 {
+        self.shared.unclean_truncations.load(Ordering::Relaxed)
+    }
+
+    /// The largest lag of a local follower at its last fetch, in committed records.
+    pub(crate) fn lag_max(&self) -> i64 {
+        self.state().fetchers.values().map(|fetcher| fetcher.lag_max()).max().unwrap_or(0)
+    }
+
+    /// Leaders of local partitions that currently refuse connections.
+    pub(crate) fn unreachable_leaders(&self, image: &ClusterImage) -> BTreeSet<BrokerId> {
+        self.shared.unreachable.among(image, self.shared.node_context.env.clock.monotonic())
+    }
+}
+
+impl State {
+    fn remove(&mut self, key: &Key) {
+        let place = self.places.remove(key);
+        if let Some(fetcher) = place.and_then(|place| self.fetchers.get(&place)) {
+            fetcher.remove(*key);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Gives partitions access to broker state, the lease and ISR changes.
+
+use super::isr_changes::IsrChanges;
+use crate::common::node_context::NodeContext;
+use crate::controller_client::ControllerClient;
+use keld_replication::{BrokerStatus, IsrChange, Lease, Partition, ReplicationContext};
+use keld_types::{BrokerEpoch, BrokerId};
+use std::sync::Arc;
+
+/// The node's implementation of [`ReplicationContext`].
+#[derive(Debug)]
+pub(super) struct NodeReplicationContext {
+    node_context: Arc<NodeContext>,
+    changes: Arc<IsrChanges>,
+    lease: Arc<Lease>,
+}
+
+impl NodeReplicationContext {
+    pub(super) fn new(
+        node_context: Arc<NodeContext>,
+        controller: Arc<ControllerClient>,
+        lease: Arc<Lease>,
+    ) -> Self {
+        let changes = Arc::new(IsrChanges::new(Arc::clone(&node_context), controller));
+        Self { node_context, changes, lease }
+    }
+}
+
+impl ReplicationContext for NodeReplicationContext {
+    fn broker(&self, id: BrokerId) -> Option<BrokerStatus> {
+        let image = self.node_context.image_now();
+        let broker = image.broker(id)?;
+        Some(BrokerStatus {
+            epoch: broker.epoch,
+            is_fenced: broker.fenced,
+            is_shutting_down: broker.in_controlled_shutdown,
+        })
+    }
+
+    fn local_epoch(&self) -> BrokerEpoch {
+        self.node_context.broker_epoch()
+    }
+
+    fn holds_lease(&self) -> bool {
+        self.lease.holds(self.node_context.env.clock.monotonic())
+    }
+
+    fn now_ms(&self) -> i64 {
+        let now = self.node_context.env.clock.monotonic().as_millis();
+        i64::try_from(now).unwrap_or(i64::MAX / 2)
+    }
+
+    fn lag_max_ms(&self) -> i64 {
+        self.node_context.config().replication.replica_lag_time_max_ms
+    }
+
+    fn propose(&self, partition: Arc<Partition>, change: Arc<IsrChange>) {
+        self.changes.submit(partition, change);
+    }
+}

@@ -1,0 +1,632 @@
+//! A replica fetcher: fetches from one leader with one request in flight.
+//!
+//! Every partition is fetched unless it is backing off after an error. For topics that require
+//! fsync, the log is flushed before each request, so the fetch offset means "flushed". A stale or
+//! corrupt response changes nothing. Adding a partition interrupts a pending long poll, so it need
+//! not wait for other partitions. Between requests, only partitions that changed are examined.
+
+use super::request::{self, FetchLimits};
+use super::session::{self, Session, SessionUpdate};
+use super::shared::{Key, Shared, key_of};
+use crate::common::node_context::NodeContext;
+use futures_util::future::join_all;
+use keld_env::{Address, Monotonic};
+use keld_log::EpochEndOffset;
+use keld_replication::{
+    Allowance, Fetched, FollowerPosition, Partition, PartitionError, Truncated,
+};
+use keld_transport::{Peer, PeerError};
+use keld_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use keld_wire::messages::fetch_response::PartitionData;
+use keld_wire::messages::{FetchRequest, FetchResponse};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// A partition's first backoff. It doubles up to `replica.fetch.backoff.ms`. It starts short
+/// because a leader soon learns of its leadership or of a returning replica.
+const BACKOFF_FIRST: Duration = Duration::from_millis(20);
+/// Minimum interval between interruptions of a long poll.
+const INTERRUPT_INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+/// The node's handle to a fetcher task.
+#[derive(Debug)]
+pub(super) struct Fetcher {
+    leader: BrokerId,
+    inbox: Mutex<Vec<PartitionChange>>,
+    has_moves: Notify,
+    /// The largest lag of its partitions at the last fetch, in committed records.
+    lag_max: AtomicI64,
+}
+
+/// A change to the fetcher's partition set.
+#[derive(Debug)]
+enum PartitionChange {
+    Add(Arc<Partition>),
+    Remove(Key),
+}
+
+impl Fetcher {
+    pub(super) fn new(leader: BrokerId) -> Self {
+        Self {
+            leader,
+            inbox: Mutex::default(),
+            has_moves: Notify::new(),
+            lag_max: AtomicI64::new(0),
+        }
+    }
+
+    pub(super) fn lag_max(&self) -> i64 {
+        self.lag_max.load(Ordering::Relaxed)
+    }
+
+    fn inbox(&self) -> MutexGuard<'_, Vec<PartitionChange>> {
+        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether added partitions are waiting to be fetched.
+    fn has_new(&self) -> bool {
+        self.inbox().iter().any(|moved| matches!(moved, PartitionChange::Add(_)))
+    }
+
+    pub(super) fn add(&self, partition: Arc<Partition>) {
+        self.inbox().push(PartitionChange::Add(partition));
+        self.has_moves.notify_one();
+    }
+
+    pub(super) fn remove(&self, key: Key) {
+        self.inbox().push(PartitionChange::Remove(key));
+        self.has_moves.notify_one();
+    }
+}
+
+/// A partition that is fetched.
+struct Tracked {
+    partition: Arc<Partition>,
+    position: FollowerPosition,
+    /// The end of its backoff.
+    until: Monotonic,
+    /// Whether it had all committed records at the last response, which exempts it from throttling.
+    is_in_sync: bool,
+    /// The committed records it lacked at the last response.
+    lag: i64,
+    /// Consecutive failures.
+    failures: u32,
+}
+
+impl Tracked {
+    /// Whether its fetch parameters stay the same regardless of time and throttle.
+    fn is_settled(&self, now: Monotonic) -> bool {
+        self.until <= now && self.is_in_sync && !self.position.awaits_durability
+    }
+}
+
+/// The plan for one fetch request.
+#[derive(Default)]
+struct FetchPlan {
+    /// The positions of the unsettled partitions. `None` omits a partition.
+    positions: Vec<(Key, Option<FollowerPosition>)>,
+    /// Tracked partitions that this request omits.
+    left_out: BTreeSet<Key>,
+    /// The byte limits of the throttled partitions.
+    throttled: BTreeMap<Key, i32>,
+    /// How long the throttle excludes partitions.
+    pause: Option<Duration>,
+    /// The largest lag, including omitted partitions.
+    lag_max: i64,
+}
+
+impl FetchPlan {
+    fn leave_out(&mut self, key: Key) {
+        self.positions.push((key, None));
+        self.left_out.insert(key);
+    }
+}
+
+/// The state of a fetcher task.
+struct Task {
+    node_context: Arc<NodeContext>,
+    shared: Arc<Shared>,
+    fetcher: Arc<Fetcher>,
+    peer: Option<Peer>,
+    session: Session<Key, FollowerPosition>,
+    tracked: BTreeMap<Key, Tracked>,
+    /// Partitions added, changed or removed since the last request, or not yet settled.
+    unsettled: BTreeSet<Key>,
+    interrupted_at: Monotonic,
+    /// Whether the last connection attempt was refused.
+    is_refused: bool,
+}
+
+/// The result of a fetch request.
+enum Outcome {
+    Answered(Box<FetchResponse>),
+    Failed(PeerError),
+    /// The request was abandoned because partitions were added.
+    Interrupted,
+    Stopping,
+}
+
+/// Runs until the node stops.
+pub(super) async fn run(shared: Arc<Shared>, fetcher: Arc<Fetcher>) {
+    let node_context = Arc::clone(&shared.node_context);
+    let interrupted_at = node_context.env.clock.monotonic();
+    let mut task = Task {
+        node_context,
+        shared,
+        fetcher,
+        peer: None,
+        session: Session::default(),
+        tracked: BTreeMap::new(),
+        unsettled: BTreeSet::new(),
+        interrupted_at,
+        is_refused: false,
+    };
+    while task.step().await {}
+}
+
+impl Task {
+    fn now(&self) -> Monotonic {
+        self.node_context.env.clock.monotonic()
+    }
+
+    /// `replica.socket.timeout.ms`: the timeout in addition to the fetch's maximum wait.
+    fn answer_timeout(&self) -> Duration {
+        let timeout = self.node_context.config().replication.replica_socket_timeout_ms;
+        Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
+    }
+
+    fn backoff(&self, failures: u32) -> Duration {
+        let backoff = self.node_context.config().replication.replica_fetch_backoff_ms;
+        let longest = Duration::from_millis(u64::try_from(backoff).unwrap_or(0));
+        BACKOFF_FIRST.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(longest)
+    }
+
+    /// Sends one request or waits once. Returns `false` on shutdown.
+    async fn step(&mut self) -> bool {
+        if self.node_context.is_stopping() {
+            return false;
+        }
+        self.take_moves();
+        self.flush().await;
+        let now = self.now();
+        let peer = self.peer();
+        if self.session.is_new() {
+            self.unsettled = self.tracked.keys().copied().collect();
+        }
+        let mut wanted = self.wanted(now);
+        self.fetcher.lag_max.store(wanted.lag_max, Ordering::Relaxed);
+        if wanted.left_out.len() == self.tracked.len() {
+            return self.idle(now, wanted.pause).await;
+        }
+        let Some(peer) = peer else {
+            self.delay_all(&wanted.left_out);
+            return true;
+        };
+        let update = self.session.next_of(std::mem::take(&mut wanted.positions));
+        let is_unsettled = |key: &Key| self.tracked.get(key).is_some_and(|it| !it.is_settled(now));
+        self.unsettled.retain(is_unsettled);
+        let limits = self.limits(&wanted);
+        match self.ask(&peer, update, limits).await {
+            Outcome::Stopping => return false,
+            Outcome::Interrupted => {
+                peer.disconnect();
+                self.session.restart();
+            }
+            Outcome::Failed(error) => {
+                tracing::debug!(leader = %self.fetcher.leader, %error, "fetch failed");
+                self.note_refusal(&error);
+                peer.disconnect();
+                self.session.restart();
+                self.delay_all(&wanted.left_out);
+            }
+            Outcome::Answered(response) => {
+                if std::mem::take(&mut self.is_refused) {
+                    self.shared.unreachable.note_answered(self.fetcher.leader);
+                }
+                self.handle_response(&peer, *response).await;
+            }
+        }
+        true
+    }
+
+    /// Records a refused connection, so that clients are not sent to that leader.
+    fn note_refusal(&mut self, error: &PeerError) {
+        let leader = self.fetcher.leader;
+        if !matches!(error, PeerError::Connect { is_refused: true, .. }) {
+            return;
+        }
+        if let Some(broker) = self.node_context.image_now().broker(leader) {
+            self.is_refused = true;
+            self.shared.unreachable.note_refused(leader, broker.epoch, self.now());
+        }
+    }
+
+    /// Plans the next request. To keep the ISR intact, only out-of-sync partitions are throttled.
+    /// They share the allowance or are omitted.
+    fn wanted(&self, now: Monotonic) -> FetchPlan {
+        let mut wanted = FetchPlan::default();
+        let allowance = self.shared.throttles.follower.allowance(now);
+        for key in &self.unsettled {
+            let Some(tracked) = self.tracked.get(key) else {
+                wanted.positions.push((*key, None));
+                continue;
+            };
+            wanted.lag_max = wanted.lag_max.max(tracked.lag);
+            if tracked.until > now {
+                wanted.leave_out(*key);
+                continue;
+            }
+            let is_throttled = allowance != Allowance::Unlimited
+                && !tracked.is_in_sync
+                && tracked.partition.is_throttled_following();
+            if is_throttled && let Some(pause) = allowance.pause() {
+                wanted.pause = Some(pause);
+                wanted.leave_out(*key);
+                continue;
+            }
+            wanted.positions.push((*key, Some(tracked.position)));
+            if is_throttled {
+                wanted.throttled.insert(*key, 0);
+            }
+        }
+        let share = allowance.bytes_max() / wanted.throttled.len().max(1);
+        let share = i32::try_from(share).unwrap_or(i32::MAX).max(1);
+        wanted.throttled.values_mut().for_each(|max| *max = share);
+        wanted
+    }
+
+    fn take_moves(&mut self) {
+        let moves = std::mem::take(&mut *self.fetcher.inbox());
+        for moved in moves {
+            match moved {
+                PartitionChange::Add(partition) => {
+                    // Discard any earlier backoff.
+                    self.tracked.remove(&key_of(&partition));
+                    self.track(partition, Duration::ZERO);
+                }
+                PartitionChange::Remove(key) => {
+                    self.tracked.remove(&key);
+                    self.unsettled.insert(key);
+                }
+            }
+        }
+    }
+
+    /// Fetches a partition from its current position, unless its leader has changed.
+    fn track(&mut self, partition: Arc<Partition>, until: Monotonic) {
+        let key = key_of(&partition);
+        self.unsettled.insert(key);
+        match partition.follower_position() {
+            Ok(Some(position)) if position.leader == self.fetcher.leader => {
+                let is_in_sync = self.tracked.get(&key).is_some_and(|held| {
+                    held.is_in_sync && held.position.leader_epoch == position.leader_epoch
+                });
+                let held = self.tracked.get(&key);
+                let (lag, failures) = held.map_or((0, 0), |held| (held.lag, held.failures));
+                let tracked = Tracked { partition, position, until, is_in_sync, lag, failures };
+                self.tracked.insert(key, tracked);
+            }
+            Ok(_) => {
+                self.tracked.remove(&key);
+            }
+            Err(error) => {
+                tracing::error!(partition = %partition.topic_partition(), %error, "not replicated");
+                self.tracked.remove(&key);
+            }
+        }
+    }
+
+    /// Reloads a partition's position.
+    fn refresh(&mut self, key: &Key, until: Monotonic) {
+        if let Some(tracked) = self.tracked.get(key) {
+            let partition = Arc::clone(&tracked.partition);
+            self.track(partition, until);
+        }
+    }
+
+    fn delay(&mut self, key: &Key) {
+        let Some(tracked) = self.tracked.get_mut(key) else { return };
+        let failures = tracked.failures;
+        tracked.failures = failures.saturating_add(1);
+        let until = self.now() + self.backoff(failures);
+        self.refresh(key, until);
+    }
+
+    fn delay_all(&mut self, but: &BTreeSet<Key>) {
+        let keys: Vec<Key> =
+            self.tracked.keys().filter(|key| !but.contains(key)).copied().collect();
+        keys.iter().for_each(|key| self.delay(key));
+    }
+
+    /// Flushes the partitions whose next fetch offset must be durable.
+    async fn flush(&mut self) {
+        let waiting = self.unsettled.iter().filter_map(|key| {
+            let Tracked { partition, position, .. } = self.tracked.get(key)?;
+            let durable = || partition.durable(position.fetch_offset, position.leader_epoch);
+            position.awaits_durability.then(|| (*key, durable()))
+        });
+        let (keys, flushes): (Vec<Key>, Vec<_>) = waiting.unzip();
+        if flushes.is_empty() {
+            return;
+        }
+        tokio::select! {
+            biased;
+            () = self.node_context.stopped() => return,
+            _ = join_all(flushes) => {}
+        }
+        for key in keys {
+            self.refresh(&key, Duration::ZERO);
+        }
+    }
+
+    /// Waits for new partitions, or for a backoff or throttle to end.
+    async fn idle(&mut self, now: Monotonic, pause: Option<Duration>) -> bool {
+        // Those that are ready are throttled.
+        let waiting = self.tracked.values().filter(|tracked| tracked.until > now);
+        let next = waiting.map(|tracked| tracked.until).min();
+        let clock = Arc::clone(&self.node_context.env.clock);
+        let fetcher = Arc::clone(&self.fetcher);
+        let backed_off = async {
+            match next {
+                Some(until) => clock.sleep_until(until).await,
+                None => std::future::pending().await,
+            }
+        };
+        let throttles = Arc::clone(&self.shared.throttles);
+        let throttled = async {
+            match pause {
+                Some(pause) => throttles.follower.wait(clock.as_ref(), pause).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.node_context.stopped() => false,
+            () = fetcher.has_moves.notified() => true,
+            () = backed_off => true,
+            () = throttled => true,
+        }
+    }
+
+    /// A connection to the leader's current address.
+    fn peer(&mut self) -> Option<Peer> {
+        let config = self.node_context.config();
+        let image = self.node_context.image_now();
+        let broker = image.broker(self.fetcher.leader)?;
+        let endpoint = broker.endpoint(config.inter_broker_listener_name.as_str())?;
+        let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+        if self.peer.as_ref().is_none_or(|held| *held.address() != address) {
+            let client = format!("broker-{}-fetcher", config.node_id);
+            self.peer = Some(Peer::new(&self.node_context.to_brokers, &client, address));
+            self.session = Session::default();
+        }
+        self.peer.clone()
+    }
+
+    fn limits(&self, wanted: &FetchPlan) -> FetchLimits {
+        let config = self.node_context.config();
+        let replication = &config.replication;
+        // End the long poll when the throttled partitions become eligible again.
+        let pause = wanted.pause.and_then(|pause| i32::try_from(pause.as_millis()).ok());
+        FetchLimits {
+            replica: config.node_id,
+            broker_epoch: self.node_context.broker_epoch(),
+            max_wait_ms: replication.replica_fetch_wait_max_ms.min(pause.unwrap_or(i32::MAX)),
+            min_bytes: replication.replica_fetch_min_bytes,
+            max_bytes: replication.replica_fetch_response_max_bytes,
+            partition_max_bytes: replication.replica_fetch_max_bytes,
+            throttled: wanted.throttled.clone(),
+        }
+    }
+
+    async fn ask(
+        &mut self,
+        peer: &Peer,
+        update: SessionUpdate<Key, FollowerPosition>,
+        limits: FetchLimits,
+    ) -> Outcome {
+        let wait = Duration::from_millis(u64::try_from(limits.max_wait_ms).unwrap_or(0));
+        let timeout = self.answer_timeout() + wait;
+        let unsupported = || PeerError::Unsupported { peer: peer.address().clone(), api: "Fetch" };
+        let call = async {
+            let versions = peer.versions(keld_wire::ApiKey::Fetch).await?;
+            if versions.max < request::FETCH_VERSION_MIN {
+                return Err(unsupported());
+            }
+            let build = |version| -> FetchRequest { request::fetch(&limits, &update, version) };
+            peer.call_with(timeout, build).await
+        };
+        let clock = Arc::clone(&self.node_context.env.clock);
+        let may_interrupt = self.interrupted_at + INTERRUPT_INTERVAL_MIN;
+        let fetcher = Arc::clone(&self.fetcher);
+        let interrupted = async {
+            // A notification may be for partitions that were already added.
+            while !fetcher.has_new() {
+                fetcher.has_moves.notified().await;
+            }
+            // Wait briefly, because more partitions may follow.
+            clock.sleep_until(may_interrupt.max(clock.monotonic())).await;
+        };
+        tokio::select! {
+            biased;
+            () = self.node_context.stopped() => Outcome::Stopping,
+            answer = call => match answer {
+                Ok(response) => Outcome::Answered(Box::new(response)),
+                Err(error) => Outcome::Failed(error),
+            },
+            () = interrupted => {
+                self.interrupted_at = self.now();
+                Outcome::Interrupted
+            }
+        }
+    }
+
+    async fn handle_response(&mut self, peer: &Peer, response: FetchResponse) {
+        if !self.session.take(response.error_code, response.session_id) {
+            let code = response.error_code;
+            if !session::is_lost(code) {
+                tracing::warn!(leader = %self.fetcher.leader, ?code, "fetch refused");
+                self.delay_all(&BTreeSet::new());
+            }
+            return;
+        }
+        for (key, data) in request::partitions(response) {
+            // Ignore partitions that were not requested.
+            let Some(asked) = self.session.sent(&key).copied() else { continue };
+            let Some(tracked) = self.tracked.get(&key) else { continue };
+            let partition = Arc::clone(&tracked.partition);
+            match data.error_code {
+                ErrorCode::NONE if data.diverging_epoch.epoch >= 0 => {
+                    self.truncate(&key, partition, asked, &data).await;
+                }
+                ErrorCode::NONE => self.append(&key, &partition, &asked, data),
+                ErrorCode::OFFSET_OUT_OF_RANGE => {
+                    self.reset(&key, peer, partition, asked).await;
+                }
+                ErrorCode::FENCED_LEADER_EPOCH => self.park(&key, &asked),
+                code => {
+                    let name = partition.topic_partition();
+                    tracing::debug!(partition = %name, ?code, "the leader does not serve it");
+                    self.delay(&key);
+                }
+            }
+        }
+    }
+
+    fn append(
+        &mut self,
+        key: &Key,
+        partition: &Arc<Partition>,
+        asked: &FollowerPosition,
+        data: PartitionData,
+    ) {
+        let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        let fetched = Fetched {
+            records,
+            high_watermark: Offset::new(data.high_watermark),
+            log_start: Offset::new(data.log_start_offset),
+        };
+        match partition.append_fetched(asked, &fetched) {
+            Ok(Some(appended)) => {
+                if appended.is_throttled {
+                    // In-sync partitions count too, because the limit covers all throttled
+                    // replicas.
+                    self.shared.throttles.follower.record(appended.bytes, self.now());
+                }
+                self.unsettled.insert(*key);
+                if let Some(tracked) = self.tracked.get_mut(key) {
+                    tracked.position = appended.next;
+                    tracked.is_in_sync = fetched.high_watermark <= appended.next.fetch_offset;
+                    let end = appended.next.fetch_offset.get();
+                    tracked.lag = fetched.high_watermark.get().saturating_sub(end);
+                    tracked.failures = 0;
+                }
+            }
+            Ok(None) => self.refresh(key, Duration::ZERO),
+            Err(error) => self.refused(key, partition, &error),
+        }
+    }
+
+    /// Logs a response that could not be applied and backs the partition off.
+    fn refused(&mut self, key: &Key, partition: &Partition, error: &PartitionError) {
+        tracing::error!(
+            partition = %partition.topic_partition(), leader = %self.fetcher.leader, %error,
+            "the leader's answer is not taken"
+        );
+        self.delay(key);
+    }
+
+    async fn truncate(
+        &mut self,
+        key: &Key,
+        partition: Arc<Partition>,
+        asked: FollowerPosition,
+        data: &PartitionData,
+    ) {
+        let diverging = EpochEndOffset {
+            leader_epoch: LeaderEpoch::new(data.diverging_epoch.epoch),
+            end_offset: Offset::new(data.diverging_epoch.end_offset),
+        };
+        tracing::info!(
+            partition = %partition.topic_partition(), ?asked, ?diverging, "the leader's log diverges"
+        );
+        let held = Arc::clone(&partition);
+        let work = move || held.truncate_diverging(&asked, diverging);
+        let cut = self.node_context.env.block("truncate", work).await;
+        self.after_truncation(key, &partition, cut);
+    }
+
+    /// Handles `OFFSET_OUT_OF_RANGE` by resetting the log to the leader's range.
+    async fn reset(
+        &mut self,
+        key: &Key,
+        peer: &Peer,
+        partition: Arc<Partition>,
+        asked: FollowerPosition,
+    ) {
+        let name = partition.topic_partition();
+        let replica = self.node_context.config().node_id;
+        let mut ends = [Offset::ZERO; 2];
+        for (end, timestamp) in ends.iter_mut().zip([request::EARLIEST, request::LATEST]) {
+            let request = request::list_offsets(replica, name, asked.leader_epoch, timestamp);
+            let answer = peer.call(request, self.answer_timeout()).await;
+            let found = answer.map_err(|error| error.to_string()).and_then(|response| {
+                request::listed_offset(&response).map_err(|code| format!("{code:?}"))
+            });
+            match found {
+                Ok(offset) => *end = offset,
+                Err(error) => {
+                    tracing::info!(partition = %name, %error, "the leader's offsets are not known");
+                    self.delay(key);
+                    return;
+                }
+            }
+        }
+        let [leader_start, leader_end] = ends;
+        tracing::warn!(
+            partition = %name, ?asked, %leader_start, %leader_end, "out of the leader's range"
+        );
+        let held = Arc::clone(&partition);
+        let work = move || held.reset_to_leader(&asked, leader_start, leader_end);
+        let cut = self.node_context.env.block("truncate", work).await;
+        let is_as_before = matches!(&cut, Some(Ok(Some(cut))) if cut.log_end == asked.fetch_offset);
+        self.after_truncation(key, &partition, cut);
+        if is_as_before {
+            // An immediate retry would be out of range again.
+            self.delay(key);
+        }
+    }
+
+    fn after_truncation(
+        &mut self,
+        key: &Key,
+        partition: &Partition,
+        cut: Option<Result<Option<Truncated>, PartitionError>>,
+    ) {
+        match cut {
+            Some(Ok(cut)) => {
+                if cut.is_some_and(|cut| cut.is_below_high_watermark) {
+                    self.shared.unclean_truncations.fetch_add(1, Ordering::Relaxed);
+                }
+                self.refresh(key, Duration::ZERO);
+            }
+            Some(Err(error)) => self.refused(key, partition, &error),
+            None => self.delay(key),
+        }
+    }
+
+    /// Stops fetching until the metadata brings the leader's newer epoch.
+    fn park(&mut self, key: &Key, asked: &FollowerPosition) {
+        self.refresh(key, Duration::ZERO);
+        if self
+            .tracked
+            .get(key)
+            .is_some_and(|held| held.position.leader_epoch == asked.leader_epoch)
+        {
+            self.tracked.remove(key);
+        }
+    }
+}

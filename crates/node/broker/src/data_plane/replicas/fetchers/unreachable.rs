@@ -1,0 +1,120 @@
+//! Tracks leaders that refuse this node's replica fetch connections.
+//!
+//! A dead process loses its sockets immediately, so a follower notices within about 20 ms, before
+//! the controller fences the broker. Clients refresh their metadata in that window. Given the same
+//! leader again, librdkafka retries after a second. Given no leader, it retries after 100 ms.
+//!
+//! Only a refused connection counts, and only for the broker epoch in which it occurred. A slow or
+//! partitioned broker counts as reachable. The effect is limited in time: a broker that the
+//! controller has not fenced by then must be reachable for others.
+
+use keld_env::Monotonic;
+use keld_metadata::ClusterImage;
+use keld_types::{BrokerEpoch, BrokerId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// How long one refusal counts. Fetchers retry within `replica.fetch.backoff.ms`, 1 s by default.
+const REFUSAL_TTL: Duration = Duration::from_secs(2);
+
+/// How long a series of refusals counts. Slightly longer than the default broker session.
+const REFUSAL_SERIES_MAX: Duration = Duration::from_secs(10);
+
+/// Recent refusals, at most one entry per current or former broker.
+#[derive(Debug, Default)]
+pub(super) struct Unreachable {
+    refused: Mutex<BTreeMap<BrokerId, Refused>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Refused {
+    epoch: BrokerEpoch,
+    first: Monotonic,
+    last: Monotonic,
+}
+
+impl Unreachable {
+    fn refused(&self) -> MutexGuard<'_, BTreeMap<BrokerId, Refused>> {
+        self.refused.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records a refused connection.
+    pub(super) fn note_refused(&self, id: BrokerId, epoch: BrokerEpoch, now: Monotonic) {
+        let mut refused = self.refused();
+        match refused.get_mut(&id).filter(|known| known.epoch == epoch) {
+            Some(known) => known.last = now,
+            None => {
+                refused.insert(id, Refused { epoch, first: now, last: now });
+            }
+        }
+    }
+
+    /// Clears a broker's refusals after a response.
+    pub(super) fn note_answered(&self, id: BrokerId) {
+        self.refused().remove(&id);
+    }
+
+    /// Brokers of the image that cannot be reached now.
+    pub(super) fn among(&self, image: &ClusterImage, now: Monotonic) -> BTreeSet<BrokerId> {
+        let mut refused = self.refused();
+        if refused.is_empty() {
+            return BTreeSet::new();
+        }
+        refused.retain(|id, known| {
+            now < known.last + REFUSAL_TTL
+                && image.broker(*id).is_some_and(|broker| broker.epoch == known.epoch)
+        });
+        let believed = refused.iter().filter(|(_, known)| now < known.first + REFUSAL_SERIES_MAX);
+        believed.map(|(id, _)| *id).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::cluster_view::fixture;
+
+    const ID: BrokerId = BrokerId::new(1);
+    /// The fixture's broker epoch.
+    const EPOCH: BrokerEpoch = BrokerEpoch::new(10);
+    const EARLY: Monotonic = Duration::from_secs(5);
+
+    fn image() -> ClusterImage {
+        fixture::image(vec![fixture::broker(1, &["A"], false)], vec![])
+    }
+
+    #[test]
+    fn a_refusal_is_believed_for_a_while() {
+        let unreachable = Unreachable::default();
+        assert!(unreachable.among(&image(), EARLY).is_empty());
+        unreachable.note_refused(ID, EPOCH, EARLY);
+        let last = EARLY + REFUSAL_TTL - Duration::from_millis(1);
+        assert_eq!(unreachable.among(&image(), last), BTreeSet::from([ID]));
+        assert!(unreachable.among(&image(), EARLY + REFUSAL_TTL).is_empty());
+    }
+
+    #[test]
+    fn refusals_are_not_believed_for_ever() {
+        let unreachable = Unreachable::default();
+        for second in 0..30 {
+            let now = EARLY + Duration::from_secs(second);
+            unreachable.note_refused(ID, EPOCH, now);
+            let is_believed = !unreachable.among(&image(), now).is_empty();
+            assert_eq!(is_believed, second < 10, "after {second} s");
+        }
+        unreachable.note_answered(ID);
+        unreachable.note_refused(ID, EPOCH, EARLY);
+        assert!(!unreachable.among(&image(), EARLY).is_empty());
+    }
+
+    #[test]
+    fn a_broker_that_answers_or_registers_anew_can_be_reached() {
+        let unreachable = Unreachable::default();
+        unreachable.note_refused(ID, EPOCH, EARLY);
+        unreachable.note_answered(ID);
+        assert!(unreachable.among(&image(), EARLY).is_empty());
+        unreachable.note_refused(ID, BrokerEpoch::new(9), EARLY);
+        assert!(unreachable.among(&image(), EARLY).is_empty());
+    }
+}

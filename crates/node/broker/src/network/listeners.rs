@@ -1,0 +1,204 @@
+//! A node's listeners. They are bound first so that their ports are known, then opened to quorum
+//! peers, and later to clients.
+
+use crate::common::node_context::NodeContext;
+use crate::security::audit::AuditLog;
+use crate::security::authentication::authenticators;
+use keld_config::{Listener, NodeConfig, NodeSecurityConfig};
+use keld_env::{Address, Tuning, memory_bytes};
+use keld_net::{
+    BoundListener, Limits, ListenerLimits, ListenerSpec, RequestHandler, Server, ServerStats,
+};
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+/// The node's network server and its settings.
+#[derive(Debug)]
+pub(crate) struct Listeners {
+    node_context: Arc<NodeContext>,
+    /// Set from binding until shutdown.
+    server: Mutex<Option<Arc<Server>>>,
+    /// The security settings that the current authenticators were built from.
+    protection: Mutex<NodeSecurityConfig>,
+    /// The request memory budget in bytes, fixed at binding.
+    memory: OnceLock<usize>,
+    /// Records successful and failed authentications.
+    audit: Option<Arc<AuditLog>>,
+}
+
+/// By default, requests may use a quarter of the system's memory.
+const REQUEST_MEMORY_PART: u64 = 4;
+/// The request memory budget if the system's memory size is unknown.
+const REQUEST_MEMORY_DEFAULT: u64 = 256 << 20;
+
+impl Listeners {
+    pub(crate) fn new(node_context: Arc<NodeContext>, audit: Option<Arc<AuditLog>>) -> Self {
+        let protection = Mutex::new(node_context.config().protection.clone());
+        Self { node_context, server: Mutex::new(None), protection, memory: OnceLock::new(), audit }
+    }
+
+    fn server(&self) -> Option<Arc<Server>> {
+        self.server.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Binds all listeners without accepting connections yet.
+    pub(crate) async fn bind(&self, handler: Arc<dyn RequestHandler>) -> io::Result<()> {
+        let config = self.node_context.config();
+        let specs = specs(&config);
+        let (node_context, options) = (Arc::clone(&self.node_context), Arc::clone(&config));
+        let audit = self.audit.clone();
+        let read = move || authenticators(&node_context, &options, audit.as_ref());
+        let authenticators = self.node_context.env.block("read certificates", read);
+        let authenticators =
+            authenticators.await.unwrap_or_else(|| Ok(Vec::new())).map_err(io::Error::other)?;
+        self.memory.set(request_memory(&self.node_context, &config)).ok();
+        let limits = self.limits(&config);
+        let server = Server::bind(&self.node_context.env, &specs, limits, handler).await?;
+        for (listener, authenticator) in authenticators {
+            server.set_gate(&listener, authenticator);
+        }
+        *self.server.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(server));
+        Ok(())
+    }
+
+    /// The server limits. The maximum request size is capped at the request memory budget.
+    fn limits(&self, config: &NodeConfig) -> Limits {
+        let limits = limits(config);
+        let memory_bytes_max = self.memory.get().copied().unwrap_or(limits.memory_bytes_max);
+        let request_bytes_max = limits.request_bytes_max.min(memory_bytes_max);
+        Limits { memory_bytes_max, request_bytes_max, ..limits }
+    }
+
+    /// Starts accepting connections on the controller listeners.
+    pub(crate) fn accept_nodes(&self) {
+        if let Some(server) = self.server() {
+            server.start(|listener| self.node_context.is_controller_listener(listener));
+        }
+    }
+
+    /// Starts accepting connections on all listeners.
+    pub(crate) fn accept_clients(&self) {
+        if let Some(server) = self.server() {
+            server.start(|_| true);
+        }
+    }
+
+    /// Applies changed limits, and changed certificates and credentials for new connections.
+    pub(crate) fn configure(&self) {
+        let Some(server) = self.server() else { return };
+        let config = self.node_context.config();
+        server.set_limits(self.limits(&config));
+        let mut known = self.protection.lock().unwrap_or_else(PoisonError::into_inner);
+        if *known == config.protection {
+            return;
+        }
+        *known = config.protection.clone();
+        match authenticators(&self.node_context, &config, self.audit.as_ref()) {
+            Ok(authenticators) => authenticators
+                .into_iter()
+                .for_each(|(name, authenticator)| server.set_gate(&name, authenticator)),
+            Err(error) => tracing::error!(%error, "listeners stay as they were"),
+        }
+    }
+
+    /// The listeners with the ports the system chose.
+    pub(crate) fn bound(&self) -> Vec<BoundListener> {
+        self.server().map(|server| server.bound().to_vec()).unwrap_or_default()
+    }
+
+    /// The advertised listeners of brokers and of controllers, with the ports that were bound where
+    /// the configuration left the choice to the system.
+    pub(crate) fn advertised(&self) -> (Vec<Listener>, Vec<Listener>) {
+        let (config, bound) = (self.node_context.config(), self.bound());
+        let reachable = |listeners: &[Listener]| {
+            let with_port = |listener: &Listener| {
+                let own = bound.iter().find(|known| &*known.name == listener.name.as_str());
+                let port = match (listener.port, own) {
+                    (0, Some(own)) => own.address.port(),
+                    (port, _) => port,
+                };
+                Listener { port, ..listener.clone() }
+            };
+            listeners.iter().map(with_port).collect()
+        };
+        let brokers = reachable(&config.advertised_listeners);
+        (brokers, reachable(&config.advertised_controller_listeners))
+    }
+
+    /// Counters of connections and bytes.
+    pub(crate) fn stats(&self) -> Option<Arc<ServerStats>> {
+        self.server().map(|server| server.stats())
+    }
+
+    /// Stops accepting connections and waits up to `grace` for in-flight requests.
+    pub(crate) async fn stop(&self, grace: Duration) {
+        let server = self.server.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(server) = server {
+            server.stop(grace).await;
+        }
+    }
+}
+
+/// The memory budget for the requests of all connections.
+fn request_memory(node_context: &NodeContext, config: &NodeConfig) -> usize {
+    let bytes = u64::try_from(config.socket.queued_max_request_bytes).ok().filter(|max| *max > 0);
+    let bytes = bytes.unwrap_or_else(|| {
+        let all = memory_bytes(&*node_context.env.disk);
+        all.map_or(REQUEST_MEMORY_DEFAULT, |all| all / REQUEST_MEMORY_PART)
+    });
+    usize::try_from(bytes).unwrap_or(usize::MAX / 2)
+}
+
+fn specs(config: &NodeConfig) -> Vec<ListenerSpec> {
+    let spec = |listener: &Listener| ListenerSpec {
+        name: listener.name.as_str().into(),
+        address: Address { host: listener.host.clone().unwrap_or_default(), port: listener.port },
+    };
+    config.listeners.iter().map(spec).collect()
+}
+
+fn limits(config: &NodeConfig) -> Limits {
+    let socket = &config.socket;
+    let bound = |value: i32| usize::try_from(value).unwrap_or(0);
+    let overrides = socket.max_connections_per_ip_overrides.iter();
+    Limits {
+        request_bytes_max: bound(socket.request_max_bytes),
+        idle: u64::try_from(socket.connections_max_idle_ms)
+            .map_or(Duration::from_secs(u64::from(u32::MAX)), Duration::from_millis),
+        handshake: Duration::from_millis(u64::try_from(socket.handshake_timeout_ms).unwrap_or(0)),
+        receive: Duration::from_millis(u64::try_from(socket.receive_timeout_ms).unwrap_or(0)),
+        handshakes_max: bound(socket.max_handshakes),
+        connections_per_principal_max: bound(socket.max_connections_per_principal),
+        connections_max: bound(socket.max_connections),
+        creation_rate: u32::try_from(socket.max_connection_creation_rate).unwrap_or(0),
+        listeners: config
+            .listeners
+            .iter()
+            .filter_map(|listener| {
+                let name = listener.name.as_str();
+                let own = socket.listeners.get(&name.to_lowercase())?;
+                let limits = ListenerLimits {
+                    connections_max: own.max_connections.map(bound),
+                    creation_rate: own
+                        .max_connection_creation_rate
+                        .map(|rate| u32::try_from(rate).unwrap_or(0)),
+                    congestion_control: own.congestion_control.clone(),
+                };
+                Some((name.to_owned(), limits))
+            })
+            .collect(),
+        connections_per_ip_max: bound(socket.max_connections_per_ip),
+        connections_per_ip_overrides: overrides
+            .filter_map(|(ip, count)| Some((ip.parse::<IpAddr>().ok()?, bound(*count))))
+            .collect(),
+        tuning: Tuning {
+            send_buffer_bytes: usize::try_from(socket.send_buffer_bytes).ok(),
+            congestion_control: Some(socket.congestion_control.clone())
+                .filter(|name| !name.is_empty()),
+        },
+        backlog: u32::try_from(socket.listen_backlog_size).unwrap_or(50),
+        ..Limits::default()
+    }
+}

@@ -1,0 +1,270 @@
+//! Handler replies and their encoding.
+
+use crate::network::context::RequestContext;
+use crate::network::request_metrics::{RequestMetrics, RequestTimer, WaitKind};
+use bytes::Bytes;
+use keld_env::{BoxFuture, File, Monotonic};
+use keld_net::{Answer, Frame, Outcome, Part};
+use keld_wire::{Encode as _, EncodedPart, Encoder, Response, ResponseHeader};
+use std::sync::Arc;
+
+/// The result of a request handler.
+pub(crate) enum Reply {
+    /// An immediate response.
+    Now(Response),
+    /// An immediate response whose body is already encoded.
+    Encoded(Bytes),
+    /// A deferred response. No thread is blocked meanwhile.
+    Later(BoxFuture<Response>),
+    /// A deferred response that also reports its wait times.
+    Awaited(BoxFuture<(Response, WaitKind)>),
+    /// A response whose records are file ranges.
+    FileBackedResponse(FileBackedResponse),
+    /// A response encoded by another node, including its header.
+    Raw(Bytes),
+    /// A deferred reply of any kind.
+    Eventually(BoxFuture<Reply>),
+    /// No response is sent (Produce with `acks=0`).
+    Nothing,
+    /// The connection is closed without a response.
+    Close,
+}
+
+/// A change applied to a response before it is sent.
+pub(crate) type Amend = Box<dyn FnOnce(&mut Response) + Send>;
+
+/// A file range that a response's records refer to by index.
+#[derive(Clone, Debug)]
+pub(crate) struct FileRange {
+    pub(crate) file: Arc<dyn File>,
+    pub(crate) position: u64,
+    pub(crate) length: usize,
+}
+
+/// A response whose `RecordsPart::External` handles are indexes into `ranges`.
+#[derive(Debug)]
+pub(crate) struct FileBackedResponse {
+    pub(crate) response: Response,
+    pub(crate) ranges: Vec<FileRange>,
+    pub(crate) waited: WaitKind,
+}
+
+impl<R: Into<Response>> From<R> for Reply {
+    fn from(response: R) -> Self {
+        Self::Now(response.into())
+    }
+}
+
+impl Reply {
+    /// A reply that comes later.
+    pub(crate) fn later<R: Into<Response>>(
+        future: impl Future<Output = R> + Send + 'static,
+    ) -> Self {
+        Self::Later(Box::pin(async move { future.await.into() }))
+    }
+
+    /// Applies `amend` to the response once it is ready. Encoded responses are left unchanged.
+    pub(crate) fn amended(self, amend: Amend) -> Self {
+        match self {
+            Self::Now(mut response) => {
+                amend(&mut response);
+                Self::Now(response)
+            }
+            Self::FileBackedResponse(mut ranged) => {
+                amend(&mut ranged.response);
+                Self::FileBackedResponse(ranged)
+            }
+            Self::Later(future) => Self::Later(Box::pin(async move {
+                let mut response = future.await;
+                amend(&mut response);
+                response
+            })),
+            Self::Awaited(future) => Self::Awaited(Box::pin(async move {
+                let (mut response, waited) = future.await;
+                amend(&mut response);
+                (response, waited)
+            })),
+            Self::Eventually(future) => {
+                Self::Eventually(Box::pin(async move { future.await.amended(amend) }))
+            }
+            Self::Encoded(_) | Self::Raw(_) | Self::Nothing | Self::Close => self,
+        }
+    }
+
+    /// Converts the reply for `keld-net`. `timer` records the latency once the response is ready.
+    pub(crate) fn into_answer(
+        self,
+        context: RequestContext,
+        timer: Option<RequestTimer<'_>>,
+    ) -> Answer {
+        let kept = || timer.map(|it| (Arc::clone(it.request_metrics), it.began));
+        match self {
+            Self::Later(future) => {
+                let timer = kept();
+                Answer::Later(Box::pin(async move {
+                    let response = future.await;
+                    encode_and_record(&context, &response, &[], &WaitKind::Others, of(&timer))
+                }))
+            }
+            Self::Awaited(future) => {
+                let timer = kept();
+                Answer::Later(Box::pin(async move {
+                    let (response, waited) = future.await;
+                    encode_and_record(&context, &response, &[], &waited, of(&timer))
+                }))
+            }
+            Self::Eventually(future) => {
+                let timer = kept();
+                Answer::Later(Box::pin(async move {
+                    let timer = of(&timer);
+                    let answer = match future.await {
+                        Self::Now(response) => {
+                            return encode_and_record(
+                                &context,
+                                &response,
+                                &[],
+                                &WaitKind::Others,
+                                timer,
+                            );
+                        }
+                        reply => reply.into_answer(context, timer),
+                    };
+                    match answer {
+                        Answer::Now(outcome) => outcome,
+                        Answer::Later(future) => future.await,
+                    }
+                }))
+            }
+            Self::Now(response) => {
+                Answer::Now(encode_and_record(&context, &response, &[], &WaitKind::Nothing, timer))
+            }
+            Self::FileBackedResponse(FileBackedResponse { response, ranges, waited }) => {
+                Answer::Now(encode_and_record(&context, &response, &ranges, &waited, timer))
+            }
+            Self::Encoded(body) => Answer::Now(record_completion(
+                with_header(&context, body),
+                &context,
+                &WaitKind::Nothing,
+                timer,
+            )),
+            Self::Raw(bytes) => {
+                let mut frame = Frame::new();
+                frame.push(Part::Bytes(bytes));
+                Answer::Now(record_completion(
+                    Outcome::Reply(frame),
+                    &context,
+                    &WaitKind::Others,
+                    timer,
+                ))
+            }
+            Self::Nothing => Answer::Now(record_completion(
+                Outcome::Nothing,
+                &context,
+                &WaitKind::Nothing,
+                timer,
+            )),
+            Self::Close => {
+                Answer::Now(record_completion(Outcome::Close, &context, &WaitKind::Nothing, timer))
+            }
+        }
+    }
+}
+
+fn of(timer: &Option<(Arc<RequestMetrics>, Monotonic)>) -> Option<RequestTimer<'_>> {
+    timer.as_ref().map(|(request_metrics, began)| RequestTimer { request_metrics, began: *began })
+}
+
+/// Encodes a response and records the request as complete.
+fn encode_and_record(
+    context: &RequestContext,
+    response: &Response,
+    ranges: &[FileRange],
+    waited: &WaitKind,
+    timer: Option<RequestTimer<'_>>,
+) -> Outcome {
+    let outcome = encode(context, response, ranges);
+    if let Some(timer) = timer {
+        let file = ranges.first().map(|range| (&*range.file, range.position));
+        timer.note(context, Some(response), (waited, file));
+    }
+    outcome
+}
+
+/// Records a request as complete when it has no typed response.
+fn record_completion(
+    outcome: Outcome,
+    context: &RequestContext,
+    waited: &WaitKind,
+    timer: Option<RequestTimer<'_>>,
+) -> Outcome {
+    if let Some(timer) = timer {
+        timer.note(context, None, (waited, None));
+    }
+    outcome
+}
+
+/// Prepends the response header to an encoded body.
+fn with_header(context: &RequestContext, body: Bytes) -> Outcome {
+    let header =
+        ResponseHeader { correlation_id: context.correlation_id, ..ResponseHeader::default() };
+    let version = context.api_key.response_header_version(context.response_version());
+    let mut out = Encoder::with_capacity(16);
+    let encoded = header.encode(&mut out, version).and_then(|()| out.finish_bytes());
+    match encoded {
+        Ok(header) => {
+            let mut frame = Frame::new();
+            frame.push(Part::Bytes(header));
+            frame.push(Part::Bytes(body));
+            Outcome::Reply(frame)
+        }
+        Err(error) => {
+            let api = context.api_key.name();
+            tracing::error!(api, version, %error, "header cannot be encoded; closing connection");
+            Outcome::Close
+        }
+    }
+}
+
+/// Encodes a response with its header. A failure is a handler bug: it is logged, and the connection
+/// is closed rather than sent a wrong response.
+fn encode(context: &RequestContext, response: &Response, ranges: &[FileRange]) -> Outcome {
+    match try_encode(context, response, ranges) {
+        Ok(frame) => Outcome::Reply(frame),
+        Err(error) => {
+            let (api, version) = (context.api_key.name(), context.response_version());
+            tracing::error!(api, version, %error, "answer cannot be encoded; closing connection");
+            Outcome::Close
+        }
+    }
+}
+
+fn try_encode(
+    context: &RequestContext,
+    response: &Response,
+    ranges: &[FileRange],
+) -> Result<Frame, String> {
+    let version = context.response_version();
+    let header_version = context.api_key.response_header_version(version);
+    let header =
+        ResponseHeader { correlation_id: context.correlation_id, ..ResponseHeader::default() };
+    let mut out = Encoder::with_capacity(256);
+    header.encode(&mut out, header_version).map_err(|error| error.to_string())?;
+    response.encode(&mut out, version).map_err(|error| error.to_string())?;
+    let mut frame = Frame::new();
+    for part in out.finish().parts {
+        frame.push(match part {
+            EncodedPart::Bytes(bytes) => Part::Bytes(bytes),
+            EncodedPart::External { handle, length } => {
+                let range = usize::try_from(handle).ok().and_then(|index| ranges.get(index));
+                let range = range
+                    .filter(|range| range.length == length)
+                    .ok_or_else(|| format!("no file range {handle} of {length} bytes"))?;
+                Part::File { file: Arc::clone(&range.file), position: range.position, length }
+            }
+        });
+    }
+    if frame.length() == 0 {
+        frame.push(Part::Bytes(Bytes::new()));
+    }
+    Ok(frame)
+}

@@ -1,0 +1,379 @@
+//! Request metrics: latency per API, and a breakdown of the slowest requests of the last hour.
+//!
+//! A request that is not slow costs one clock read, two additions and two comparisons. The
+//! breakdown is derived on demand from timestamps that waiting handlers already have ([`WaitKind`]).
+
+mod latency;
+mod traces;
+mod wait_times;
+
+use crate::common::node_context::NodeContext;
+use crate::network::context::RequestContext;
+use keld_diagnostics::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog};
+use keld_env::Monotonic;
+use keld_types::{TopicId, Uuid};
+use keld_wire::{ApiKey, Response};
+pub(crate) use latency::{BUCKETS, Latency};
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use serde_json::{Map, json};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+pub(crate) use traces::{FirstRange, TracedBatch, Traces};
+pub(crate) use wait_times::WaitKind;
+
+/// Maximum slow-request log lines per second. More logging would slow requests further.
+const LOG_LINES_PER_SECOND_MAX: u32 = 20;
+
+/// Requests per API whose latency breakdown is sampled after each scrape that asks for it.
+const SAMPLE_SIZE: u64 = 1_000;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
+pub(crate) struct ApiLabel {
+    pub(crate) api: &'static str,
+}
+
+/// Latency histograms for all APIs.
+#[derive(Debug)]
+pub(crate) struct ApiLatencies {
+    /// The total latencies as a metric family, for the registry.
+    pub(crate) seconds: Family<ApiLabel, Latency>,
+    /// By API key.
+    apis: Vec<Option<ApiLatency>>,
+}
+
+/// Latency histograms of one API.
+#[derive(Debug)]
+pub(crate) struct ApiLatency {
+    key: ApiKey,
+    /// From the last byte of the request until its response is ready.
+    pub(crate) total: Latency,
+    /// Local processing time and remote wait time, sampled.
+    pub(crate) local: Latency,
+    pub(crate) remote: Latency,
+    /// Time queued behind earlier responses on the connection, from the same sample.
+    pub(crate) queued: Latency,
+    /// Latency above which a request takes the slow path for sampling, logging or tracing.
+    inspect_from_ns: AtomicU64,
+    /// Latency above which a request is among the slowest of the last hour.
+    slow_from_ns: AtomicU64,
+    /// Requests still to be sampled.
+    wanted: AtomicU64,
+}
+
+/// Records request latencies, slow requests and trace samples.
+#[derive(Debug)]
+pub(crate) struct RequestMetrics {
+    node_context: Arc<NodeContext>,
+    times: Arc<ApiLatencies>,
+    slowest: Mutex<SlowRequestLog>,
+    /// Requests to be exported as spans.
+    pub(crate) traces: Traces,
+    /// Latency above which a request is logged.
+    log_from_ns: AtomicU64,
+    logged: Mutex<LogWindow>,
+}
+
+/// Log lines written in the current second, and lines suppressed since the last one.
+#[derive(Debug, Default)]
+struct LogWindow {
+    second: u64,
+    lines: u32,
+    kept_back: u64,
+}
+
+/// Timer for an in-flight request.
+#[derive(Clone, Copy)]
+pub(crate) struct RequestTimer<'a> {
+    pub(crate) request_metrics: &'a Arc<RequestMetrics>,
+    /// When the last byte of the request arrived.
+    pub(crate) began: Monotonic,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn ns(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+impl RequestTimer<'_> {
+    /// Records the completed request. `response` is `None` if no typed response is available.
+    #[inline]
+    pub(crate) fn note(
+        self,
+        context: &RequestContext,
+        response: Option<&Response>,
+        (waited, file): (&WaitKind, Option<FirstRange<'_>>),
+    ) {
+        let now = self.request_metrics.node_context.env.clock.monotonic();
+        let Some(api) = self.request_metrics.times.of(context.api_key) else { return };
+        let took_ns = ns(now.saturating_sub(self.began));
+        api.total.observe_ns(took_ns);
+        if let Some(response) = response {
+            self.request_metrics.node_context.traffic.record_response(context.api_key, response);
+        }
+        if took_ns >= api.inspect_from_ns.load(Ordering::Relaxed) {
+            let spent = waited.spent(context.api_key, self.began, now);
+            self.inspect(api, context, (response, file), &spent);
+        }
+    }
+
+    #[cold]
+    fn inspect(
+        self,
+        api: &ApiLatency,
+        context: &RequestContext,
+        (response, file): (Option<&Response>, Option<FirstRange<'_>>),
+        spent: &LatencyBreakdown,
+    ) {
+        let Self { request_metrics, began } = self;
+        if api.is_wanted() {
+            api.local.observe(spent.handled);
+            api.queued.observe(spent.queue);
+            api.remote.observe(spent.disk + spent.replicas + spent.others + spent.data);
+        }
+        let own_ns = ns(spent.own());
+        let is_logged = own_ns >= request_metrics.log_from_ns.load(Ordering::Relaxed);
+        let is_slow = is_logged || own_ns >= api.slow_from_ns.load(Ordering::Relaxed);
+        let is_traced =
+            request_metrics.traces.wants(is_slow, &*request_metrics.node_context.env.random);
+        if is_slow || is_traced {
+            let mut request = Request {
+                id: (context.connection_id, began),
+                at_ms: request_metrics.wall_ms(began),
+                api: context.api_key.name(),
+                client: context.client_id().to_owned(),
+                user: context.principal.name().to_owned(),
+                host: context.host(),
+                topics: response.map_or_else(Vec::new, |response| request_metrics.topics(response)),
+                spent: *spent,
+            };
+            request.shorten();
+            if is_logged {
+                request_metrics.log(&request);
+            }
+            if is_traced {
+                request_metrics
+                    .traces
+                    .add(request.clone(), response.and_then(|it| traces::place(it, file)));
+            }
+            if is_slow {
+                request_metrics.keep(api, request);
+            }
+        }
+        request_metrics.update_threshold(api);
+    }
+}
+
+impl ApiLatencies {
+    pub(crate) fn new(apis: impl IntoIterator<Item = ApiKey>) -> Arc<Self> {
+        let (seconds, mut by_key) = (Family::<ApiLabel, Latency>::default(), Vec::new());
+        for key in apis {
+            let total = seconds.get_or_create(&ApiLabel { api: key.name() }).clone();
+            let place = usize::try_from(key.code()).unwrap_or_default();
+            by_key.resize_with(by_key.len().max(place + 1), || None);
+            if let Some(slot) = by_key.get_mut(place) {
+                *slot = Some(ApiLatency::new(key, total));
+            }
+        }
+        Arc::new(Self { seconds, apis: by_key })
+    }
+
+    pub(crate) fn of(&self, key: ApiKey) -> Option<&ApiLatency> {
+        self.apis.get(usize::try_from(key.code()).ok()?)?.as_ref()
+    }
+
+    pub(crate) fn apis(&self) -> impl Iterator<Item = &ApiLatency> {
+        self.apis.iter().flatten()
+    }
+}
+
+impl ApiLatency {
+    pub(crate) fn new(key: ApiKey, total: Latency) -> Self {
+        Self {
+            key,
+            total,
+            local: Latency::default(),
+            remote: Latency::default(),
+            queued: Latency::default(),
+            inspect_from_ns: AtomicU64::new(ns(SLOW_MIN)),
+            slow_from_ns: AtomicU64::new(ns(SLOW_MIN)),
+            wanted: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn name(&self) -> &'static str {
+        self.key.name()
+    }
+
+    /// Claims a slot in the sample, if one is left.
+    fn is_wanted(&self) -> bool {
+        let less = |wanted: u64| wanted.checked_sub(1);
+        self.wanted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+    }
+}
+
+impl RequestMetrics {
+    pub(crate) fn new(node_context: Arc<NodeContext>, times: Arc<ApiLatencies>) -> Arc<Self> {
+        let request_metrics = Self {
+            node_context,
+            times,
+            slowest: Mutex::default(),
+            traces: Traces::default(),
+            log_from_ns: AtomicU64::new(u64::MAX),
+            logged: Mutex::default(),
+        };
+        request_metrics.configure();
+        Arc::new(request_metrics)
+    }
+
+    /// Applies the current configuration.
+    pub(crate) fn configure(&self) {
+        let from = self.node_context.config().log_slow_requests;
+        self.log_from_ns.store(from.map_or(u64::MAX, ns), Ordering::Relaxed);
+        self.times.apis().for_each(|api| self.update_threshold(api));
+    }
+
+    /// Starts sampling the latency breakdown of the next requests.
+    pub(crate) fn sample(&self) {
+        for api in self.times.apis() {
+            api.wanted.store(SAMPLE_SIZE, Ordering::Relaxed);
+            self.update_threshold(api);
+        }
+    }
+
+    /// Starts buffering spans for this fraction of all requests, and for all slow requests.
+    pub(crate) fn trace(&self, ratio: f64) {
+        self.traces.begin(ratio);
+        self.times.apis().for_each(|api| self.update_threshold(api));
+    }
+
+    /// Recomputes the API's slow-path threshold.
+    fn update_threshold(&self, api: &ApiLatency) {
+        let slow = api.slow_from_ns.load(Ordering::Relaxed);
+        let from = match api.wanted.load(Ordering::Relaxed) {
+            0 if !self.traces.is_sampling() => slow.min(self.log_from_ns.load(Ordering::Relaxed)),
+            _ => 0,
+        };
+        api.inspect_from_ns.store(from, Ordering::Relaxed);
+    }
+
+    /// Converts a monotonic instant to wall-clock time.
+    pub(crate) fn wall_ms(&self, then: Monotonic) -> i64 {
+        let clock = &self.node_context.env.clock;
+        let ago = clock.monotonic().saturating_sub(then);
+        clock.wall_ms() - i64::try_from(ago.as_millis()).unwrap_or_default()
+    }
+
+    fn keep(&self, api: &ApiLatency, request: Request) {
+        let from = locked(&self.slowest).add(request);
+        api.slow_from_ns.store(ns(from), Ordering::Relaxed);
+    }
+
+    /// Records a request whose client was throttled by a quota.
+    pub(crate) fn paused(&self, key: ApiKey, mut request: Request) {
+        request.shorten();
+        if let Some(api) = self.times.of(key) {
+            self.keep(api, request);
+            self.update_threshold(api);
+        }
+    }
+
+    /// Records that sending a response to the client took `took`.
+    pub(crate) fn sent(&self, connection_id: u64, took: Duration) {
+        let since = self.node_context.env.clock.monotonic().saturating_sub(took);
+        locked(&self.slowest).sent(connection_id, since, took);
+    }
+
+    /// Drops slow requests older than one hour.
+    pub(crate) fn sweep(&self) {
+        let kept = locked(&self.slowest).sweep(self.node_context.env.clock.wall_ms());
+        for (name, from) in kept {
+            if let Some(api) = self.times.apis().find(|api| api.name() == name) {
+                api.slow_from_ns.store(ns(from), Ordering::Relaxed);
+                self.update_threshold(api);
+            }
+        }
+    }
+
+    /// The slowest requests of the last hour, each a JSON object.
+    pub(crate) fn slowest(&self) -> Vec<String> {
+        self.sweep();
+        locked(&self.slowest).all().map(to_json).collect()
+    }
+
+    /// The topics named in a response.
+    fn topics(&self, response: &Response) -> Vec<String> {
+        let image = self.node_context.image_now();
+        let name = |name: &str, id: Uuid| match id {
+            Uuid::ZERO => name.to_owned(),
+            id => {
+                let topic = image.topic_by_id(TopicId::new(id));
+                topic.map_or_else(|| id.to_string(), |topic| topic.name.as_str().to_owned())
+            }
+        };
+        macro_rules! names {
+            ($topics:expr, |$topic:ident| $name:expr) => {
+                $topics.iter().take(keld_diagnostics::TOPICS_MAX).map(|$topic| $name).collect()
+            };
+        }
+        match response {
+            Response::Produce(it) => {
+                names!(it.responses, |topic| name(&topic.name, topic.topic_id))
+            }
+            Response::Fetch(it) => names!(it.responses, |topic| name(&topic.topic, topic.topic_id)),
+            Response::ListOffsets(it) => names!(it.topics, |topic| topic.name.to_string()),
+            Response::OffsetCommit(it) => {
+                names!(it.topics, |topic| name(&topic.name, topic.topic_id))
+            }
+            Response::CreateTopics(it) => names!(it.topics, |topic| topic.name.to_string()),
+            Response::CreatePartitions(it) => names!(it.results, |topic| topic.name.to_string()),
+            _ => Vec::new(),
+        }
+    }
+
+    fn log(&self, request: &Request) {
+        let kept_back = {
+            let mut logged = locked(&self.logged);
+            let second = self.node_context.env.clock.monotonic().as_secs();
+            if logged.second != second {
+                (logged.second, logged.lines) = (second, 0);
+            }
+            if logged.lines >= LOG_LINES_PER_SECOND_MAX {
+                logged.kept_back += 1;
+                return;
+            }
+            logged.lines += 1;
+            std::mem::take(&mut logged.kept_back)
+        };
+        let parts = request.spent.parts().into_iter().filter(|(_, time)| !time.is_zero());
+        let spent: Vec<_> =
+            parts.map(|(name, time)| format!("{name} {:.1} ms", ms(time))).collect();
+        tracing::warn!(
+            api = request.api, client_id = request.client, user = request.user, host = %request.host,
+            topics = request.topics.join(","), ms = ms(request.spent.made()),
+            spent = spent.join(", "), kept_back = (kept_back > 0).then_some(kept_back),
+            "slow request"
+        );
+    }
+}
+
+/// Milliseconds, rounded to three decimals.
+fn ms(time: Duration) -> f64 {
+    (time.as_secs_f64() * 1e6).round() / 1e3
+}
+
+fn to_json(request: &Request) -> String {
+    let Request { id: _, at_ms, api, client, user, host, topics, spent } = request;
+    let parts = spent.parts().into_iter().filter(|(_, time)| !time.is_zero());
+    let parts: Map<_, _> = parts.map(|(name, time)| (name.to_owned(), json!(ms(time)))).collect();
+    let took = spent.made() + spent.quota + spent.sent;
+    json!({
+        "at_ms": at_ms, "api": api, "client": client, "user": user, "host": host, "topics": topics,
+        "took_ms": ms(took), "spent_ms": parts,
+    })
+    .to_string()
+}

@@ -1,0 +1,124 @@
+//! Buffers sampled and slow requests for export as trace spans. The exporter drains the buffer and
+//! reads the trace context from the records (`crates/node/broker/src/node/observe.rs`).
+
+use keld_diagnostics::Request;
+use keld_env::{File, Random};
+use keld_types::{Offset, PartitionIndex, Uuid};
+use keld_wire::{Records, RecordsPart, Response, Str};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use tokio::sync::Notify;
+
+/// Maximum buffered spans. Further spans are dropped and counted.
+const WAITING_MAX: usize = 2_048;
+
+/// Buffer size at which the exporter is woken.
+const DRAIN_THRESHOLD: usize = WAITING_MAX / 4;
+
+/// Position of a request's first batch: topic name or id, partition and offset.
+pub(crate) type TracedBatch = (Str, Uuid, PartitionIndex, Offset);
+
+/// The first file range of a response: the file and the start position.
+pub(crate) type FirstRange<'a> = (&'a dyn File, u64);
+
+/// A bounded buffer of requests to export as spans.
+#[derive(Debug, Default)]
+pub(crate) struct Traces {
+    is_on: AtomicBool,
+    /// A request is sampled if its random number is at most this threshold.
+    sample_threshold: AtomicU64,
+    waiting: Mutex<Vec<(Request, Option<TracedBatch>)>>,
+    dropped: AtomicU64,
+    many: Notify,
+}
+
+impl Traces {
+    /// Starts tracing this fraction of all requests, and all slow requests.
+    pub(super) fn begin(&self, ratio: f64) {
+        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates")]
+        let sample_threshold = (ratio * u64::MAX as f64) as u64;
+        self.sample_threshold.store(sample_threshold, Ordering::Relaxed);
+        self.is_on.store(true, Ordering::Release);
+    }
+
+    /// Whether random sampling is enabled.
+    pub(super) fn is_sampling(&self) -> bool {
+        self.sample_threshold.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether to trace a request.
+    pub(super) fn wants(&self, is_slow: bool, random: &dyn Random) -> bool {
+        self.is_on.load(Ordering::Acquire)
+            && (is_slow
+                || (self.is_sampling()
+                    && random.next_u64() <= self.sample_threshold.load(Ordering::Relaxed)))
+    }
+
+    pub(super) fn add(&self, request: Request, place: Option<TracedBatch>) {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        if waiting.len() >= WAITING_MAX {
+            self.dropped.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        waiting.push((request, place));
+        if waiting.len() == DRAIN_THRESHOLD {
+            self.many.notify_one();
+        }
+    }
+
+    /// Completes when the buffer should be drained.
+    pub(crate) async fn many(&self) {
+        self.many.notified().await;
+    }
+
+    /// Removes up to `most` of the oldest spans.
+    pub(crate) fn take(&self, most: usize) -> Vec<(Request, Option<TracedBatch>)> {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = most.min(waiting.len());
+        waiting.drain(..count).collect()
+    }
+
+    /// The number of spans dropped because the buffer was full.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
+    }
+}
+
+/// The position of the first batch that a request wrote or read.
+pub(super) fn place(response: &Response, file: Option<FirstRange<'_>>) -> Option<TracedBatch> {
+    match response {
+        Response::Produce(answer) => answer.responses.iter().find_map(|topic| {
+            let partitions = topic.partition_responses.iter();
+            let written = partitions.filter(|it| it.error_code.is_none() && it.base_offset >= 0);
+            let first = written.map(|it| (it.index, it.base_offset)).next();
+            first.map(|(index, offset)| placed(&topic.name, topic.topic_id, index, offset))
+        }),
+        Response::Fetch(answer) => answer.responses.iter().find_map(|topic| {
+            let mut partitions = topic.partitions.iter();
+            let (index, offset) = partitions.find_map(|it| {
+                Some((it.partition_index, first_offset(it.records.as_ref()?, file)?))
+            })?;
+            Some(placed(&topic.topic, topic.topic_id, index, offset))
+        }),
+        _ => None,
+    }
+}
+
+fn placed(name: &Str, id: Uuid, index: i32, offset: i64) -> TracedBatch {
+    (name.clone(), id, PartitionIndex::new(index), Offset::new(offset))
+}
+
+/// Reads the base offset from the start of a batch. Never waits for the disk.
+fn first_offset(records: &Records, file: Option<FirstRange<'_>>) -> Option<i64> {
+    let bytes = match records.parts().first()? {
+        RecordsPart::Bytes(bytes) => *bytes.first_chunk()?,
+        RecordsPart::External { handle: 0, .. } => {
+            let (file, position) = file?;
+            let mut bytes = [0; 8];
+            let read = file.read_at_now(&mut bytes, position).ok()?;
+            (read == bytes.len()).then_some(bytes)?
+        }
+        RecordsPart::External { .. } => return None,
+    };
+    Some(i64::from_be_bytes(bytes))
+}

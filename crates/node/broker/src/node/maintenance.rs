@@ -1,0 +1,275 @@
+//! Background maintenance: flushes, checkpoints, retention, producer expiry and removal of deleted
+//! directories.
+//!
+//! One task wakes at a fixed interval and runs one round at a time off the worker threads. A round
+//! visits the partitions that changed or are due ([`schedule`]). It holds each partition's lock for
+//! in-memory work only and does file operations after releasing it. Deleted directories are removed
+//! concurrently with the rounds.
+
+mod schedule;
+
+use crate::common::failure::Failure;
+use crate::common::node_context::NodeContext;
+use crate::data_plane::replicas::logs::LogDirectories;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::membership::lifecycle::Lifecycle;
+use keld_log::{LogError, PartitionLog, SegmentRemoval};
+use keld_replication::{DirtyPartitions, Partition};
+use schedule::{Checks, DueTimes, Next, Schedule};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// The interval between rounds.
+const TICK: Duration = Duration::from_secs(1);
+
+/// When each kind of work was last done, in milliseconds of the monotonic clock.
+#[derive(Debug, Default)]
+struct Last {
+    checkpoint_ms: i64,
+    retention_ms: i64,
+    expiry_ms: i64,
+    isr_ms: i64,
+}
+
+/// The components that maintenance depends on.
+#[derive(Debug)]
+pub(crate) struct MaintenanceParts {
+    pub(crate) node_context: Arc<NodeContext>,
+    pub(crate) logs: Arc<LogDirectories>,
+    pub(crate) partitions: Arc<PartitionTable>,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) failure: Arc<Failure>,
+    /// Partitions that changed since the last round.
+    pub(crate) touched: Arc<DirtyPartitions>,
+}
+
+/// The background maintenance task.
+#[derive(Debug)]
+pub(crate) struct Maintenance {
+    parts: MaintenanceParts,
+    /// Held by the round in flight.
+    schedule: Mutex<Schedule>,
+}
+
+impl Maintenance {
+    pub(crate) fn new(parts: MaintenanceParts) -> Self {
+        Self { parts, schedule: Mutex::default() }
+    }
+
+    /// Runs until the node stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let clock = Arc::clone(&self.parts.node_context.env.clock);
+        let monotonic_ms = || i64::try_from(clock.monotonic().as_millis()).unwrap_or(i64::MAX);
+        let now = monotonic_ms();
+        let mut last = Last { checkpoint_ms: now, retention_ms: now, expiry_ms: now, isr_ms: now };
+        let delay =
+            u64::try_from(self.parts.node_context.config().log.initial_task_delay_ms).unwrap_or(0);
+        let mut next = clock.monotonic() + TICK;
+        let first_retention = clock.monotonic() + Duration::from_millis(delay);
+        let is_purging = Arc::new(AtomicBool::new(false));
+        loop {
+            tokio::select! {
+                biased;
+                () = self.parts.node_context.stopped() => return,
+                () = clock.sleep_until(next) => {}
+            }
+            next = clock.monotonic() + TICK;
+            let now = monotonic_ms();
+            let config = self.parts.node_context.config();
+            self.check_directories();
+            let is_due = |last: &mut i64, interval: i64| {
+                let due = now - *last >= interval;
+                if due {
+                    *last = now;
+                }
+                due
+            };
+            let due = Checks {
+                checkpoint: is_due(
+                    &mut last.checkpoint_ms,
+                    config.replication.high_watermark_checkpoint_interval_ms.max(1),
+                ),
+                retention: clock.monotonic() >= first_retention
+                    && is_due(
+                        &mut last.retention_ms,
+                        config.log.retention_check_interval_ms.max(1),
+                    ),
+                expiry: is_due(
+                    &mut last.expiry_ms,
+                    i64::from(config.transactions.producer_id_expiration_check_interval_ms).max(1),
+                ),
+            };
+            if is_due(&mut last.isr_ms, (config.replication.replica_lag_time_max_ms / 2).max(1)) {
+                self.shrink_isrs();
+            }
+            self.purge(&is_purging);
+            if due != Checks::default()
+                || !self.is_idle(self.parts.node_context.env.clock.wall_ms())
+            {
+                let this = Arc::clone(&self);
+                self.parts
+                    .node_context
+                    .env
+                    .block("housekeeping", move || this.run_round(due))
+                    .await;
+            }
+        }
+    }
+
+    /// Handles newly failed log directories: takes their partitions offline and notifies the
+    /// controller, or fails the node if it cannot run without them.
+    fn check_directories(self: &Arc<Self>) {
+        let failed = self.parts.logs.newly_failed();
+        if failed.is_empty() {
+            return;
+        }
+        for partition in self.parts.partitions.partitions() {
+            if !partition.is_online() {
+                drop(partition.take_log());
+            }
+        }
+        if let Some(reason) = self.parts.logs.fatal_error() {
+            self.parts.failure.fail(reason);
+            return;
+        }
+        self.parts.lifecycle.directories_failed(failed);
+    }
+
+    /// Removes the directories due for deletion in a separate task, because that can be slow.
+    fn purge(self: &Arc<Self>, is_purging: &Arc<AtomicBool>) {
+        if !self.parts.logs.has_due_deletions() || is_purging.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let (this, is_purging) = (Arc::clone(self), Arc::clone(is_purging));
+        let work = move || {
+            this.parts.logs.remove_due_directories();
+            is_purging.store(false, Ordering::Release);
+        };
+        drop(self.parts.node_context.env.spawn.blocking("purge", Box::new(work)));
+    }
+
+    /// Writes the current leader epoch to every log.
+    pub(crate) fn write_epochs(&self) {
+        self.for_each_partition(|partition| {
+            if let Err(error) = partition.write_epoch() {
+                let partition = partition.topic_partition();
+                tracing::error!(%partition, %error, "leader epoch cannot be taken");
+            }
+        });
+    }
+
+    fn for_each_partition(&self, mut each: impl FnMut(&Arc<Partition>)) {
+        for topic in self.parts.partitions.topics() {
+            topic.partitions.values().for_each(&mut each);
+        }
+    }
+
+    /// One round. Blocks.
+    fn run_round(&self, due: Checks) {
+        let now_ms = self.parts.node_context.env.clock.wall_ms();
+        let mut schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
+        for (id, checks) in schedule.round(self.parts.touched.take(), due, now_ms) {
+            let partition = self.parts.partitions.partition_by_id(id);
+            match partition.and_then(|partition| self.keep(&partition, checks, now_ms)) {
+                Some(due_times) => schedule.settle(id, checks, due_times),
+                None => schedule.forget(id),
+            }
+        }
+        drop(schedule);
+        if due.checkpoint {
+            self.parts.logs.write_checkpoints();
+        }
+    }
+
+    /// Maintains one partition and returns its next due times. Returns `None` if it has no log.
+    fn keep(&self, partition: &Arc<Partition>, checks: Checks, now_ms: i64) -> Option<DueTimes> {
+        let look = partition.keep(|log| self.inspect_log(log, checks, now_ms))?;
+        let name = partition.topic_partition();
+        match look.deleted {
+            Ok(0) => {}
+            Ok(segments) => {
+                tracing::info!(partition = %name, segments, "old segments deleted");
+                partition.wake();
+            }
+            Err(error) => tracing::error!(partition = %name, %error, "retention failed"),
+        }
+        if let Some(removal) = look.removal
+            && let Err(error) = removal.run().and_then(|()| removal.remove_due(now_ms))
+        {
+            tracing::error!(partition = %name, %error, "old segments cannot be removed");
+        }
+        if look.is_flush_due {
+            partition.start_flush();
+        }
+        Some(look.due_times)
+    }
+
+    /// The part of the maintenance that runs under the partition's lock.
+    fn inspect_log(&self, log: &mut PartitionLog, checks: Checks, now_ms: i64) -> Inspection {
+        if checks.expiry {
+            log.expire_producers(now_ms);
+        }
+        let mut checkpoint = Next::Never;
+        if checks.checkpoint {
+            if log.close_idle_file() {
+                checkpoint = Next::Soon;
+            }
+            self.parts.logs.note_offsets(log);
+        }
+        // The cleaner applies retention to compacted logs, to avoid conflicts with compaction.
+        let is_cleaners = log.config().compact && self.parts.node_context.config().cleaner.runs();
+        let deleted = match checks.retention && !is_cleaners {
+            true => log.take_old_segments(now_ms),
+            false => Ok(0),
+        };
+        let retention = match &deleted {
+            Ok(_) if is_cleaners => Next::Never,
+            Ok(_) => log.next_deletion_ms().into(),
+            Err(_) => Next::Soon,
+        };
+        let removal = log.is_removal_due(now_ms).then(|| log.removal());
+        let is_flush_due = log.is_flush_due(now_ms);
+        // This work may create more, which the next round will find.
+        let chore = match removal.is_some() || is_flush_due {
+            true => Next::Soon,
+            false => log.next_maintenance_ms().into(),
+        };
+        let expiry = log.next_expiry_ms().into();
+        let due_times = DueTimes { chore, checkpoint, retention, expiry };
+        Inspection { deleted, removal, is_flush_due, due_times }
+    }
+
+    /// Proposes removing lagging replicas from the ISRs of the partitions led here.
+    fn shrink_isrs(&self) {
+        self.for_each_partition(|partition| partition.shrink_isr());
+    }
+
+    /// Whether a round without periodic checks would have nothing to do.
+    fn is_idle(&self, now_ms: i64) -> bool {
+        let schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
+        self.parts.touched.is_empty() && schedule.is_idle(now_ms)
+    }
+
+    /// Partitions that changed since the last round.
+    #[cfg(test)]
+    pub(crate) fn touched(&self) -> &DirtyPartitions {
+        &self.parts.touched
+    }
+
+    /// Counts the partitions that a round with all checks would visit. Consumes the schedule.
+    #[cfg(test)]
+    pub(crate) fn visits_due(&self, now_ms: i64) -> usize {
+        let mut schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = Checks { checkpoint: true, retention: true, expiry: true };
+        schedule.round(self.parts.touched.take(), all, now_ms).len()
+    }
+}
+
+/// The result of inspecting a log.
+struct Inspection {
+    deleted: Result<usize, LogError>,
+    removal: Option<SegmentRemoval>,
+    is_flush_due: bool,
+    due_times: DueTimes,
+}

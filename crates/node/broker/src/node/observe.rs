@@ -1,0 +1,279 @@
+//! Observability of a node: metrics, readiness and request traces.
+
+use crate::network::request_metrics::TracedBatch;
+use crate::node::Node;
+use crate::observability::metrics::{
+    KafkaSnapshot, MetricsFormat, RaftStats, ReplicaStats, Snapshot,
+};
+use keld_diagnostics::Request;
+use keld_diagnostics::otlp::{Span, SpanId};
+use keld_record::batches;
+use keld_replication::{Partition, ReadFrom, ReadRequest, Role, Waiting};
+use keld_types::{BrokerId, Offset, TopicId, TopicIdPartition, TopicPartition, Uuid};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Maximum records per batch searched for a trace context, and maximum parent spans per request.
+const RECORDS_MAX: usize = 500;
+const PARENTS_MAX: usize = 16;
+
+/// The W3C Trace Context header.
+const TRACE_PARENT: &[u8] = b"traceparent";
+
+impl Node {
+    /// Starts buffering spans for this fraction of all requests, and for all slow requests.
+    pub fn trace(&self, ratio: f64) {
+        self.dispatch.request_metrics.trace(ratio);
+    }
+
+    /// Completes when the span buffer should be drained.
+    pub async fn many_spans(&self) {
+        self.dispatch.request_metrics.traces.many().await;
+    }
+
+    /// Removes up to `most` of the oldest spans. Reads their records, so it may block.
+    pub fn take_spans(&self, most: usize) -> Vec<Span> {
+        let random = &self.node_context.env.random;
+        let taken = self.dispatch.request_metrics.traces.take(most).into_iter();
+        let span = |(request, place): (Request, Option<TracedBatch>)| {
+            let id =
+                SpanId { trace: random.bytes16(), span: random.next_u64().max(1).to_be_bytes() };
+            let parents = place.and_then(|place| self.parents(&place)).unwrap_or_default();
+            Span { request, id, parents }
+        };
+        taken.map(span).collect()
+    }
+
+    /// The number of spans dropped because the buffer was full.
+    pub fn dropped_spans(&self) -> u64 {
+        self.dispatch.request_metrics.traces.dropped()
+    }
+
+    /// The client spans named in the record headers of a batch.
+    fn parents(&self, (name, id, index, offset): &TracedBatch) -> Option<Vec<SpanId>> {
+        let partition = match *id {
+            Uuid::ZERO => self.partitions.partition(name, *index),
+            id => {
+                let id = TopicIdPartition { topic_id: TopicId::new(id), partition: *index };
+                self.partitions.partition_by_id(id)
+            }
+        }?;
+        let request = ReadRequest {
+            offset: *offset,
+            bytes_max: 0,
+            min_one_batch: true,
+            from: ReadFrom::Replica,
+            current_leader_epoch: None,
+            last_fetched_epoch: None,
+        };
+        let data = partition.read_anywhere(&request, Waiting::Allowed).ok()?.data?;
+        let batch = batches(data.read_all().ok()?).next()?.ok()?;
+        let mut parents = Vec::new();
+        for record in batch.records().ok()?.take(RECORDS_MAX) {
+            let headers = record.ok()?.headers;
+            let header = headers.iter().find(|header| header.key == TRACE_PARENT);
+            let parent = header.and_then(|it| SpanId::parse(it.value.as_deref()?));
+            parents.extend(parent.filter(|parent| !parents.contains(parent)));
+            if parents.len() >= PARENTS_MAX {
+                break;
+            }
+        }
+        Some(parents)
+    }
+
+    /// Every metric, as OpenMetrics text.
+    pub fn metrics_text(&self) -> String {
+        self.metrics_in(MetricsFormat::OpenMetrics)
+    }
+
+    /// Every metric, as text.
+    pub fn metrics_in(&self, format: MetricsFormat) -> String {
+        self.metrics.render(&self.snapshot(), format)
+    }
+
+    /// The metrics of Kafka's JMX exporter, in the Prometheus text format. Includes per-partition
+    /// metrics only if `has_partitions`. Counters start at the first call.
+    pub fn kafka_metrics(&self, has_partitions: bool) -> String {
+        let text = self.metrics.render_for_kafka(&self.kafka_snapshot(has_partitions));
+        // Sample latency breakdowns for the next scrape.
+        self.dispatch.request_metrics.sample();
+        text
+    }
+
+    fn kafka_snapshot(&self, has_partitions: bool) -> KafkaSnapshot {
+        let replica = |partition: &Arc<Partition>| {
+            let led = match partition.role() {
+                Role::Leader(leadership) => Some((leadership.isr.len(), leadership.replicas)),
+                Role::Follower { .. } => None,
+            };
+            let log = partition.with_log(|log| {
+                let ends = (log.log_start_offset().get(), log.log_end_offset().get());
+                (ends, log.size_bytes(), log.segment_count())
+            });
+            let ((start, end), bytes, segments) = log.unwrap_or_default();
+            ReplicaStats {
+                name: partition.topic_partition().clone(),
+                led,
+                min_isr: partition.settings().min_insync_replicas,
+                is_online: partition.is_online(),
+                start,
+                end,
+                bytes,
+                segments,
+            }
+        };
+        let config = self.node_context.config();
+        let status = self.quorum.status();
+        let is_leader = status.as_ref().is_some_and(|status| status.is_leader);
+        let is_controller = config.roles.controller;
+        let raft = status.map(|status| RaftStats {
+            state: match (is_leader, is_controller) {
+                (true, _) => "leader",
+                (false, true) => "follower",
+                (false, false) => "observer",
+            },
+            leader: status.leader.unwrap_or(BrokerId::NONE).get(),
+            epoch: status.epoch.get(),
+            high_watermark: status.high_watermark.unwrap_or(Offset::NONE).get(),
+            end: status.log_end.get(),
+            tally: status.tally,
+        });
+        let mut groups = BTreeMap::new();
+        // A coordinator that is still loading counts nothing yet.
+        let seen = self.groups.read_all_shards(|shard| {
+            shard.see_groups(|_, state| *groups.entry(state).or_default() += 1);
+        });
+        seen.ok();
+        let connections = self.listeners.stats();
+        let topics = self.partitions.topics();
+        KafkaSnapshot {
+            now: self.node_context.env.clock.monotonic(),
+            topics: self
+                .node_context
+                .traffic
+                .topics(topics.iter().map(|it| (it.name.clone(), it.id))),
+            errors: self.node_context.traffic.errors(),
+            lag_max: self.fetchers.lag_max(),
+            image: self.node_context.image(),
+            node: config.node_id,
+            controller: is_controller.then_some(is_leader),
+            raft,
+            replicas: self.partitions.partitions().iter().map(replica).collect(),
+            groups,
+            connections: connections
+                .map_or(0, |stats| stats.open_connections.load(Ordering::Relaxed)),
+            has_partitions,
+        }
+    }
+
+    /// The reason the node is not ready, or `None` if it is.
+    pub fn not_ready(&self) -> Option<String> {
+        if self.node_context.is_stopping() {
+            return Some("stopping".to_owned());
+        }
+        let image = self.node_context.image();
+        let id = self.node_context.config().node_id;
+        if !self.node_context.config().roles.broker {
+            let is_known = image.controllers.contains_key(&id);
+            return (!is_known).then(|| "not registered with the active controller yet".to_owned());
+        }
+        match image.broker(id) {
+            None => Some("not registered with the controller yet".to_owned()),
+            Some(broker) if broker.fenced => Some("fenced by the controller".to_owned()),
+            Some(_) if !self.logs.dirs.iter().any(|dir| dir.is_online()) => {
+                Some("every log directory is offline: see the log for the failed one".to_owned())
+            }
+            Some(_) => None,
+        }
+    }
+
+    /// Unhealthy replicas in healthy log directories, each with the reason. Accesses files.
+    pub fn troubled_partitions(&self) -> Vec<(TopicPartition, String)> {
+        self.partitions.troubled()
+    }
+
+    /// The latest push of client metrics of each instance: its id, and OTLP `MetricsData`.
+    pub fn client_metrics(&self) -> Vec<(Uuid, bytes::Bytes)> {
+        self.telemetry.latest()
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let image = self.node_context.image();
+        let partitions = self.partitions.partitions();
+        let own = self.node_context.config().node_id;
+        let leaders =
+            partitions.iter().filter(|partition| partition.leader_and_epoch().0 == own).count();
+        let offline = partitions.iter().filter(|partition| !partition.is_online()).count();
+        let lacks_replicas = |partition: &&Arc<Partition>| match partition.role() {
+            Role::Leader(leadership) => leadership.isr.len() < leadership.replicas,
+            Role::Follower { .. } => false,
+        };
+        let under_replicated_partitions = partitions.iter().filter(lacks_replicas).count();
+        let directories = self.logs.dirs.iter().map(|dir| {
+            let space = self.node_context.env.disk.space(&dir.path).ok();
+            (
+                dir.path.display().to_string(),
+                dir.is_online(),
+                space.map_or(0, |space| space.total_bytes),
+                space.map_or(0, |space| space.usable_bytes),
+            )
+        });
+        let (telemetry_pushes, telemetry_bytes) = self.telemetry.counts();
+        let (mut groups, mut transactions) = (BTreeMap::new(), BTreeMap::new());
+        // A coordinator that is still loading counts nothing yet.
+        let seen = self.groups.read_all_shards(|shard| {
+            shard.see_groups(|kind, state| *groups.entry((kind, state)).or_default() += 1);
+        });
+        seen.ok();
+        let seen = self.transactions.list(|_, info| -> Option<()> {
+            *transactions.entry(info.status.name()).or_default() += 1;
+            None
+        });
+        seen.ok();
+        let mut snapshot = Snapshot {
+            uptime: self
+                .node_context
+                .env
+                .clock
+                .monotonic()
+                .saturating_sub(self.node_context.opened_at),
+            topics: image.topics.len(),
+            partitions: partitions.len(),
+            leaders,
+            offline_partitions: offline,
+            under_replicated_partitions,
+            unclean_truncations: self.fetchers.unclean_truncations(),
+            metadata_offset: image.provenance.offset.get(),
+            telemetry_pushes,
+            telemetry_bytes,
+            directories: directories.collect(),
+            throttles: self.throttles.stats(self.node_context.env.clock.monotonic()),
+            groups,
+            transactions,
+            mirrors: self.links.mirror_stats(),
+            failovers: self.links.failover_stats(),
+            quotas: self.dispatch.quotas.stats(),
+            audit: self.audit().iter().flat_map(|audit| audit.counts()).collect(),
+            ..Snapshot::default()
+        };
+        if let Some(stats) = self.listeners.stats() {
+            snapshot.connections = stats.open_connections.load(Ordering::Relaxed);
+            snapshot.accepted_connections = stats.accepted_connections.load(Ordering::Relaxed);
+            snapshot.refused_connections = stats.refused_connections.load(Ordering::Relaxed);
+            snapshot.refused_handshakes = stats.refused_handshakes.load(Ordering::Relaxed);
+            snapshot.handshakes = stats.handshakes.load(Ordering::Relaxed);
+            snapshot.request_memory = (
+                stats.request_memory_bytes.load(Ordering::Relaxed),
+                stats.request_memory_max_bytes.load(Ordering::Relaxed),
+            );
+            snapshot.slow_connections = (
+                stats.gave_way.load(Ordering::Relaxed),
+                stats.late_requests.load(Ordering::Relaxed),
+            );
+            snapshot.received_bytes = stats.received_bytes.load(Ordering::Relaxed);
+            snapshot.sent_bytes = stats.sent_bytes.load(Ordering::Relaxed);
+        }
+        snapshot
+    }
+}

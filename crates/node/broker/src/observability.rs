@@ -1,0 +1,4 @@
+//! Prometheus metrics and diagnostics queries.
+
+pub(crate) mod diagnostics;
+pub(crate) mod metrics;

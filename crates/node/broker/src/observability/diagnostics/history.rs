@@ -1,0 +1,202 @@
+//! Samples the node once a minute to build the 24-hour metric history.
+//!
+//! | subject | metric | meaning |
+//! |---|---|---|
+//! | topic | `written` | records appended to the partitions that this node leads |
+//! | group | `lag` | consumer lag, as its coordinator sees it |
+//! | client | `quota_percent` | quota usage |
+//! | node | `written`, `received`, `sent` | records appended, and client bytes in and out |
+//! | | `sync_us` | duration of a group commit round |
+//! | | `out_of_sync` | under-replicated partitions that this node leads |
+
+use super::{Diagnostics, known, locked};
+use crate::network::quotas::QuotaOwner;
+use keld_diagnostics::Subject;
+use keld_types::{BrokerId, GroupId, Offset, PartitionIndex, TopicName};
+use keld_wire::Str;
+use keld_wire::messages::ListOffsetsRequest;
+use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A sample younger than this is reused.
+const SAMPLE_MAX_AGE: Duration = Duration::from_secs(1);
+
+/// The ListOffsets timestamp that requests the latest offset.
+const LATEST: i64 = -1;
+
+type PartitionKey = (TopicName, PartitionIndex);
+
+/// The committed offsets of the groups coordinated here.
+type Committed = Vec<(GroupId, PartitionKey, i64)>;
+
+impl Diagnostics {
+    /// Samples once a minute until the node stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        let clock = Arc::clone(&self.parts.node_context.env.clock);
+        loop {
+            self.sample().await;
+            tokio::select! {
+                biased;
+                () = self.parts.node_context.stopped() => return,
+                () = clock.sleep_until(clock.monotonic() + SAMPLE_INTERVAL) => {}
+            }
+        }
+    }
+
+    /// Takes a sample unless a recent one exists.
+    pub(super) async fn sample(self: &Arc<Self>) {
+        let now = self.parts.node_context.env.clock.monotonic();
+        {
+            let mut seen = locked(&self.seen);
+            if seen.at.is_some_and(|at| now.saturating_sub(at) < SAMPLE_MAX_AGE) {
+                return;
+            }
+            seen.at = Some(now);
+        }
+        let this = Arc::clone(self);
+        let looked = self.parts.node_context.env.block("figures of a minute", move || {
+            this.sample_node();
+            this.committed()
+        });
+        if let Some(committed) = looked.await {
+            self.sample_groups(committed).await;
+        }
+        locked(&self.days).sweep(self.minute());
+        self.parts.request_metrics.sweep();
+    }
+
+    fn sample_node(&self) {
+        let (minute, node) = (self.minute(), Subject::Cluster);
+        let (mut totals, mut out_of_sync) = (BTreeMap::new(), 0_u64);
+        let mut came: Vec<(Subject, u64)> = Vec::new();
+        let mut held = locked(&self.seen);
+        let seen = &mut *held;
+        for topic in self.parts.partitions.topics() {
+            let mut written = 0;
+            for glance in topic.partitions.values().filter_map(|partition| partition.glance()) {
+                written += (glance.log_end - glance.led_from).max(0);
+                out_of_sync += u64::from(!glance.out_of_sync.is_empty());
+            }
+            // The count restarts when this node becomes leader.
+            let before = seen.written.get(&topic.id).copied().unwrap_or_default();
+            let since = u64::try_from(written - if written < before { 0 } else { before });
+            let since = since.unwrap_or_default();
+            if written > 0 {
+                totals.insert(topic.id, written);
+            }
+            if since > 0 {
+                came.push((Subject::Topic(topic.name.as_str().to_owned()), since));
+            }
+        }
+        seen.written = totals;
+        let mut days = locked(&self.days);
+        days.add(minute, &node, "written", came.iter().map(|(_, came)| came).sum());
+        came.iter().for_each(|(topic, came)| days.add(minute, topic, "written", *came));
+        days.set(minute, &node, "out_of_sync", out_of_sync);
+        if let Some(stats) = self.parts.listeners.stats() {
+            for (figure, now, before) in [
+                ("received", &stats.received_bytes, &mut seen.received),
+                ("sent", &stats.sent_bytes, &mut seen.sent),
+            ] {
+                let now = now.load(Ordering::Relaxed);
+                days.add(minute, &node, figure, now.saturating_sub(std::mem::replace(before, now)));
+            }
+        }
+        let rounds = self.parts.committers.rounds();
+        let longest = rounds.iter().map(|(_, round)| round.as_micros()).max().unwrap_or_default();
+        days.set(minute, &node, "sync_us", u64::try_from(longest).unwrap_or(u64::MAX));
+        for figure in self.parts.quotas.stats() {
+            let QuotaOwner::Client(user, client) = &figure.owner else { continue };
+            let name = if client.is_empty() { user } else { client };
+            let about = Subject::Client(name.clone().into_string());
+            let percent = (figure.used_ratio * 100.0).round().clamp(0.0, 1e9);
+            #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "clamped")]
+            days.set(minute, &about, "quota_percent", percent as u64);
+        }
+    }
+
+    fn committed(&self) -> Committed {
+        let mut committed = Vec::new();
+        // A coordinator that is still loading reports nothing.
+        let seen = self.parts.groups.read_all_shards(|shard| {
+            shard.see_offsets(|group, topic, partition, offset| {
+                committed.push((group.clone(), (topic.clone(), partition), offset.get()));
+            });
+        });
+        seen.ok();
+        committed
+    }
+
+    async fn sample_groups(&self, committed: Committed) {
+        let mut ends: BTreeMap<PartitionKey, Option<i64>> = BTreeMap::new();
+        for (_, place, _) in &committed {
+            if !ends.contains_key(place) {
+                let held = self.parts.partitions.partition(place.0.as_str(), place.1);
+                let end = held.and_then(|partition| partition.offsets());
+                ends.insert(place.clone(), end.and_then(|offsets| known(offsets.high_watermark)));
+            }
+        }
+        self.fetch_remote_ends(&mut ends).await;
+        let mut lags: BTreeMap<&GroupId, i64> = BTreeMap::new();
+        for (group, place, offset) in &committed {
+            let end = ends.get(place).copied().flatten();
+            let lag = end.map_or(0, |end| (end - offset).max(0));
+            let sum = lags.entry(group).or_default();
+            *sum = sum.saturating_add(lag);
+        }
+        let (minute, mut days) = (self.minute(), locked(&self.days));
+        for (group, lag) in lags {
+            let about = Subject::Group(group.as_str().to_owned());
+            days.set(minute, &about, "lag", u64::try_from(lag).unwrap_or_default());
+        }
+    }
+
+    /// Fetches the end offsets of partitions without a local replica from their leaders.
+    async fn fetch_remote_ends(&self, ends: &mut BTreeMap<PartitionKey, Option<i64>>) {
+        let image = self.parts.node_context.image();
+        let mut wanted: BTreeMap<BrokerId, BTreeMap<TopicName, Vec<ListOffsetsPartition>>> =
+            BTreeMap::new();
+        for ((topic, index), _) in ends.iter().filter(|(_, end)| end.is_none()) {
+            let Some(partition) = image.partition_of(topic, *index) else { continue };
+            if partition.leader == BrokerId::NONE || partition.leader == self.own() {
+                continue;
+            }
+            let topics = wanted.entry(partition.leader).or_default();
+            topics.entry(topic.clone()).or_default().push(ListOffsetsPartition {
+                partition_index: index.get(),
+                timestamp: LATEST,
+                ..ListOffsetsPartition::default()
+            });
+        }
+        for (leader, topics) in wanted {
+            let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic {
+                name: Str::from(name.as_str()),
+                partitions,
+                ..ListOffsetsTopic::default()
+            });
+            let request = ListOffsetsRequest {
+                replica_id: -1,
+                topics: topics.collect(),
+                ..ListOffsetsRequest::default()
+            };
+            // An unreachable leader is asked again at the next sample.
+            let Ok(answer) = self.brokers.call(leader, request).await else { continue };
+            for topic in answer.topics {
+                let name = TopicName::new(topic.name.as_str());
+                for partition in topic.partitions {
+                    let place = (name.clone(), PartitionIndex::new(partition.partition_index));
+                    ends.insert(place, known(Offset::new(partition.offset)));
+                }
+            }
+        }
+    }
+
+    fn own(&self) -> BrokerId {
+        self.parts.node_context.config().node_id
+    }
+}

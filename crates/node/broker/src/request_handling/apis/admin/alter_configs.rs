@@ -1,0 +1,44 @@
+//! AlterConfigs: submitted to the controller.
+
+use super::AdminApi;
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use crate::request_handling::authorization::links::may_manage_links;
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
+use keld_types::ErrorCode;
+use keld_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
+use keld_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use std::sync::Arc;
+
+pub(crate) fn handle(
+    api: &Arc<AdminApi>,
+    context: &RequestContext,
+    request: AlterConfigsRequest,
+) -> Reply {
+    let resources: Vec<_> = request
+        .resources
+        .iter()
+        .map(|resource| (resource.resource_type, resource.resource_name.clone()))
+        .collect();
+    let decided = api.quorum.submit(match may_manage_links(context) {
+        true => Command::AlterConfigs(request),
+        false => Command::AlterConfigsExceptLinks(request),
+    });
+    Reply::later(async move {
+        let error = match decided.await {
+            ControllerReply::AlterConfigs(response) => return response,
+            ControllerReply::Refused(error) => error,
+            _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
+        };
+        let responses = resources.into_iter().map(|(resource_type, resource_name)| {
+            AlterConfigsResourceResponse {
+                error_code: error.code,
+                error_message: error.wire_message(),
+                resource_type,
+                resource_name,
+                ..AlterConfigsResourceResponse::default()
+            }
+        });
+        AlterConfigsResponse { responses: responses.collect(), ..AlterConfigsResponse::default() }
+    })
+}

@@ -1,0 +1,31 @@
+//! AlterPartitionReassignments: submitted to the controller.
+
+use super::AdminApi;
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use keld_controller::{ApiError, Command, Reply as ControllerReply};
+use keld_types::ErrorCode;
+use keld_wire::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use std::sync::Arc;
+
+pub(crate) fn handle(
+    api: &Arc<AdminApi>,
+    _context: &RequestContext,
+    request: AlterPartitionReassignmentsRequest,
+) -> Reply {
+    let decided = api.quorum.submit(Command::AlterPartitionReassignments(request));
+    Reply::later(async move {
+        let error = match decided.await {
+            ControllerReply::AlterPartitionReassignments(response) => return response,
+            ControllerReply::Refused(error) => error,
+            _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
+        };
+        AlterPartitionReassignmentsResponse {
+            error_code: error.code,
+            error_message: error.wire_message(),
+            ..AlterPartitionReassignmentsResponse::default()
+        }
+    })
+}

@@ -1,0 +1,268 @@
+//! DescribeConfigs: every option of a topic, broker, group or client-metrics subscription.
+
+use super::AdminApi;
+use crate::common::error_codes::INVALID_REQUEST;
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use keld_config::describe::{self, ConfigEntry};
+use keld_diagnostics::DiagnosticsQuery;
+use keld_links::{DigestQuery, link_of_status, parse_history_option};
+use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
+use keld_types::{ErrorCode, TopicName};
+use keld_wire::Str;
+use keld_wire::messages::describe_configs_request::DescribeConfigsResource;
+use keld_wire::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use keld_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use std::sync::Arc;
+
+/// The error code and message for one resource.
+type ResourceError = (ErrorCode, String);
+
+pub(crate) fn handle(
+    api: &Arc<AdminApi>,
+    _context: &RequestContext,
+    request: DescribeConfigsRequest,
+) -> Reply {
+    if let Some(query) = digest_query(api, &request) {
+        return digest(Arc::clone(api), query, request);
+    }
+    if let Some(name) = own_name(api, &request)
+        && let Some((link, topic)) = parse_history_option(name)
+    {
+        let (name, link, topic) = (name.to_owned(), link.to_owned(), TopicName::new(topic));
+        let api = Arc::clone(api);
+        return Reply::later(async move {
+            respond(&request, lines(&name, api.links.history(&link, &topic).await.into_iter()))
+        });
+    }
+    if let Some(question) = own_name(api, &request).and_then(DiagnosticsQuery::parse) {
+        return diagnostics(Arc::clone(api), question, request);
+    }
+    let unexpected = request.resources.iter().find(|resource| {
+        matches!(
+            ConfigResourceType::from_id(resource.resource_type),
+            ConfigResourceType::Unknown(_)
+        )
+    });
+    // As in Kafka, one unknown resource type fails the whole request with the generic message.
+    let request_error =
+        unexpected.map(|_| (ErrorCode::INVALID_REQUEST, INVALID_REQUEST.to_owned()));
+    let results = request.resources.iter().map(|resource| {
+        let described = match &request_error {
+            Some(refusal) => Err(refusal.clone()),
+            None => describe_resource(api, resource),
+        };
+        result(resource, described, request.include_synonyms, request.include_documentation)
+    });
+    let results = results.collect();
+    DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() }.into()
+}
+
+/// Computes a log digest. The response waits until the range has been read.
+fn digest(api: Arc<AdminApi>, query: DigestQuery, request: DescribeConfigsRequest) -> Reply {
+    Reply::later(async move {
+        let name = query.to_string();
+        respond(&request, lines(&name, api.links.digest(query).await.into_iter()))
+    })
+}
+
+/// Runs a diagnostics query, which may sample for a duration that the client chooses.
+fn diagnostics(
+    api: Arc<AdminApi>,
+    question: DiagnosticsQuery,
+    request: DescribeConfigsRequest,
+) -> Reply {
+    Reply::later(async move {
+        let name = question.to_string();
+        let told = Arc::clone(&api.diagnostics).answer(question).await;
+        respond(&request, lines(&name, told.into_iter()))
+    })
+}
+
+fn respond(request: &DescribeConfigsRequest, found: Vec<ConfigEntry>) -> DescribeConfigsResponse {
+    let results = request.resources.iter();
+    let results = results.map(|resource| result(resource, Ok(found.clone()), false, false));
+    DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() }
+}
+
+fn describe_resource(
+    api: &AdminApi,
+    resource: &DescribeConfigsResource,
+) -> Result<Vec<ConfigEntry>, ResourceError> {
+    let name = resource.resource_name.as_str();
+    let resource_type = ConfigResourceType::from_id(resource.resource_type);
+    let image = api.node_context.image();
+    let overrides = || -> ConfigMap {
+        let key = ConfigResource::new(resource_type, name);
+        image.config(&key).map(|map| ConfigMap::clone(map)).unwrap_or_default()
+    };
+    let layers = api.node_context.layers();
+    let config = api.node_context.config();
+    match resource_type {
+        ConfigResourceType::Topic => {
+            let topic = name
+                .parse::<TopicName>()
+                .map_err(|error| (ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))?;
+            if image.topic(&topic).is_none() {
+                return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, String::new()));
+            }
+            // Describe only the requested options: a client may ask for one option of 10,000
+            // topics.
+            let names = resource.configuration_keys.as_deref().unwrap_or_default();
+            let is_wanted =
+                |option: &str| names.is_empty() || names.iter().any(|name| name.as_str() == option);
+            Ok(describe::topic(&layers, &config, &overrides(), is_wanted))
+        }
+        ConfigResourceType::Broker if name.is_empty() => {
+            let options = describe::broker_defaults(&layers).into_iter();
+            Ok(options.chain(describe::links(&overrides())).collect())
+        }
+        ConfigResourceType::Broker => {
+            check_own_id(api, name, " or empty string,")?;
+            if let Some(report) = link_report(api, resource) {
+                return Ok(report);
+            }
+            Ok(describe::broker(&layers))
+        }
+        ConfigResourceType::BrokerLogger if name.is_empty() => {
+            Err(invalid("Broker id must not be empty".to_owned()))
+        }
+        ConfigResourceType::BrokerLogger => {
+            check_own_id(api, name, "")?;
+            Ok(vec![root_logger(&config.log_level)])
+        }
+        ConfigResourceType::ClientMetrics if name.is_empty() => {
+            Err(invalid("Client metrics subscription name must not be empty".to_owned()))
+        }
+        ConfigResourceType::ClientMetrics => Ok(describe::client_metrics(&overrides())),
+        ConfigResourceType::Group if name.is_empty() => {
+            Err(invalid("Group name must not be empty".to_owned()))
+        }
+        ConfigResourceType::Group => Ok(describe::group(&layers, &config, &overrides())),
+        ConfigResourceType::Unknown(id) => Err(invalid(format!("Unsupported resource type: {id}"))),
+    }
+}
+
+/// The status of a cluster link, if it is the only key requested.
+fn link_report(api: &AdminApi, resource: &DescribeConfigsResource) -> Option<Vec<ConfigEntry>> {
+    let [name] = resource.configuration_keys.as_deref()? else { return None };
+    let report = api.links.report(link_of_status(name)?)?;
+    Some(lines(name, report.into_iter().map(|line| line.to_string())))
+}
+
+/// Parses the request as a digest query for a local replica, if it is one.
+fn digest_query(api: &AdminApi, request: &DescribeConfigsRequest) -> Option<DigestQuery> {
+    DigestQuery::parse(own_name(api, request)?)
+}
+
+/// The config key, if the request asks for exactly one key of this broker.
+fn own_name<'a>(api: &AdminApi, request: &'a DescribeConfigsRequest) -> Option<&'a str> {
+    let [resource] = &request.resources[..] else { return None };
+    let [name] = resource.configuration_keys.as_deref()? else { return None };
+    let is_own = resource.resource_type == ConfigResourceType::Broker.id()
+        && check_own_id(api, &resource.resource_name, "").is_ok();
+    is_own.then_some(name.as_str())
+}
+
+/// Returns one config entry named `name` per line.
+fn lines(name: &str, lines: impl Iterator<Item = String>) -> Vec<ConfigEntry> {
+    let entry = |line: String| ConfigEntry {
+        name: name.to_owned(),
+        value: Some(line),
+        source: describe::ConfigSource::DynamicBroker,
+        is_sensitive: false,
+        is_read_only: true,
+        synonyms: Vec::new(),
+        type_id: 0,
+        documentation: None,
+    };
+    lines.map(entry).collect()
+}
+
+fn invalid(message: String) -> ResourceError {
+    (ErrorCode::INVALID_REQUEST, message)
+}
+
+fn check_own_id(api: &AdminApi, name: &str, or_else: &str) -> Result<(), ResourceError> {
+    let own = api.node_context.config().node_id;
+    match name.parse::<i32>() {
+        Err(_) => Err(invalid(format!("Broker id must be an integer, but it is: {name}"))),
+        Ok(id) if id != own.get() => Err(invalid(format!(
+            "Unexpected broker id, expected {own}{or_else} but received {name}"
+        ))),
+        Ok(_) => Ok(()),
+    }
+}
+
+/// The only logger. Its level is `keld.log.level`.
+fn root_logger(level: &str) -> ConfigEntry {
+    ConfigEntry {
+        name: "root".to_owned(),
+        value: Some(level.to_ascii_uppercase()),
+        source: describe::ConfigSource::BrokerLogger,
+        is_sensitive: false,
+        is_read_only: true,
+        synonyms: Vec::new(),
+        type_id: 0,
+        documentation: None,
+    }
+}
+
+fn result(
+    resource: &DescribeConfigsResource,
+    described: Result<Vec<ConfigEntry>, ResourceError>,
+    include_synonyms: bool,
+    include_documentation: bool,
+) -> DescribeConfigsResult {
+    let mut result = DescribeConfigsResult {
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name.clone(),
+        ..DescribeConfigsResult::default()
+    };
+    match described {
+        Ok(entries) => {
+            let is_asked = |entry: &ConfigEntry| match resource.configuration_keys.as_deref() {
+                None | Some([]) => true,
+                Some(keys) => keys.iter().any(|key| key.as_str() == entry.name),
+            };
+            result.configs = entries
+                .into_iter()
+                .filter(is_asked)
+                .map(|entry| row(entry, include_synonyms, include_documentation))
+                .collect();
+        }
+        Err((error_code, message)) => {
+            result.error_code = error_code;
+            result.error_message = Some(Str::from(message));
+        }
+    }
+    result
+}
+
+fn row(
+    entry: ConfigEntry,
+    include_synonyms: bool,
+    include_documentation: bool,
+) -> DescribeConfigsResourceResult {
+    let synonyms = entry.synonyms.into_iter().filter(|_| include_synonyms);
+    DescribeConfigsResourceResult {
+        name: entry.name.into(),
+        value: entry.value.map(Str::from),
+        read_only: entry.is_read_only,
+        config_source: entry.source.response_id(),
+        is_sensitive: entry.is_sensitive,
+        synonyms: synonyms
+            .map(|synonym| DescribeConfigsSynonym {
+                name: synonym.name.into(),
+                value: synonym.value.map(Str::from),
+                source: synonym.source.response_id(),
+                ..DescribeConfigsSynonym::default()
+            })
+            .collect(),
+        config_type: entry.type_id,
+        documentation: entry.documentation.filter(|_| include_documentation).map(Str::from),
+        ..DescribeConfigsResourceResult::default()
+    }
+}

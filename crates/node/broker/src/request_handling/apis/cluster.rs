@@ -1,0 +1,40 @@
+//! Cluster APIs: brokers, topic metadata, API versions and client telemetry.
+
+pub(crate) mod api_versions;
+pub(crate) mod describe_cluster;
+pub(crate) mod describe_topic_partitions;
+mod encoded_topics;
+pub(crate) mod get_telemetry_subscriptions;
+pub(crate) mod metadata;
+mod metadata_entries;
+pub(crate) mod push_telemetry;
+pub(crate) mod sasl;
+mod telemetry;
+
+use crate::common::node_context::NodeContext;
+use crate::controller_client::TopicCreator;
+use crate::data_plane::replicas::fetchers::Fetchers;
+use crate::membership::recently_fenced::RecentlyFenced;
+use keld_quorum::QuorumHandle;
+use keld_wire::ApiKey;
+use std::sync::Arc;
+
+pub(crate) use encoded_topics::EncodedTopics;
+pub(crate) use telemetry::Telemetry;
+
+/// State shared by the cluster handlers.
+#[derive(Debug)]
+pub(crate) struct ClusterApi {
+    pub(crate) node_context: Arc<NodeContext>,
+    pub(crate) quorum: QuorumHandle,
+    pub(crate) topics: Arc<TopicCreator>,
+    /// Recently fenced brokers.
+    pub(crate) recently_fenced: Arc<RecentlyFenced>,
+    /// Used to find unreachable leaders.
+    pub(crate) fetchers: Arc<Fetchers>,
+    /// Client metrics.
+    pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) served: Vec<ApiKey>,
+    /// Cache of encoded topics for Metadata responses.
+    pub(crate) encoded_topics: EncodedTopics,
+}

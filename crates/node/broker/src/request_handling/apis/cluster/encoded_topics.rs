@@ -1,0 +1,323 @@
+//! Caches the encoded topics of Metadata responses.
+//!
+//! Clients request the same topics repeatedly, and the metadata image rarely changes in between.
+//! The topics and the rest of the response are cached per image, version and listener. A new image
+//! clears the cache.
+
+use super::metadata_entries::{NO_CONTROLLER, describe};
+use crate::common::cluster_view::{ClusterView, plain_ids};
+use bytes::{BufMut as _, Bytes, BytesMut};
+use keld_env::Random;
+use keld_metadata::ClusterImage;
+use keld_wire::messages::MetadataResponse;
+use keld_wire::messages::metadata_request::MetadataRequestTopic;
+use keld_wire::{Encode as _, EncodeError, Encoder};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+
+/// Maximum number of cached (version, listener) pairs.
+const ENTRIES_MAX: usize = 4;
+
+/// First version with compact lengths and tagged fields.
+const FLEXIBLE_SINCE: i16 = 9;
+
+/// Size of the controller id, which precedes the topics from version 1 on.
+const CONTROLLER_ID: usize = 4;
+/// Maximum size of the encoded topic count.
+const COUNT_MAX: usize = 5;
+
+/// The node's cache of encoded topic metadata.
+#[derive(Debug, Default)]
+pub(crate) struct EncodedTopics {
+    kinds: Mutex<Vec<Arc<CacheEntry>>>,
+}
+
+/// Encoded topics of one image, version and listener.
+#[derive(Debug)]
+struct CacheEntry {
+    image: Arc<ClusterImage>,
+    version: i16,
+    listener: Arc<str>,
+    topics: RwLock<HashMap<Box<str>, Encoded>>,
+    /// The rest of the response. The second entry includes the cluster's authorized operations.
+    frames: [OnceLock<ResponseTemplate>; 2],
+}
+
+/// A Metadata request that the cache may be able to serve.
+#[derive(Debug)]
+pub(super) struct CacheQuery<'a> {
+    pub(super) image: &'a Arc<ClusterImage>,
+    pub(super) listener: &'a Arc<str>,
+    pub(super) topics: &'a [MetadataRequestTopic],
+    pub(super) cluster_operations: bool,
+    pub(super) version: i16,
+}
+
+/// An encoded response without its topics.
+#[derive(Debug)]
+struct ResponseTemplate {
+    /// The bytes before the controller id, which the topics follow.
+    before: Bytes,
+    after: Bytes,
+    /// The live brokers, one of which is reported as the controller.
+    alive: Vec<i32>,
+}
+
+#[derive(Clone, Debug)]
+struct Encoded {
+    /// A dense index within the cache entry, used to skip duplicates.
+    number: usize,
+    bytes: Bytes,
+}
+
+impl EncodedTopics {
+    fn kind(
+        &self,
+        image: &Arc<ClusterImage>,
+        version: i16,
+        listener: &Arc<str>,
+    ) -> Arc<CacheEntry> {
+        let mut kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        kinds.retain(|kind| Arc::ptr_eq(&kind.image, image));
+        let found = kinds.iter().find(|kind| kind.version == version && kind.listener == *listener);
+        if let Some(found) = found {
+            return Arc::clone(found);
+        }
+        let kind = Arc::new(CacheEntry {
+            image: Arc::clone(image),
+            version,
+            listener: Arc::clone(listener),
+            topics: RwLock::default(),
+            frames: Default::default(),
+        });
+        if kinds.len() >= ENTRIES_MAX {
+            kinds.remove(0);
+        }
+        kinds.push(Arc::clone(&kind));
+        kind
+    }
+
+    /// Builds a response body with each requested topic once. Returns `None` if a topic is unknown
+    /// or requested by id. `without_topics` builds the rest of the response, once per image.
+    pub(super) fn answer(
+        &self,
+        asking: &CacheQuery<'_>,
+        random: &(dyn Random + 'static),
+        without_topics: impl FnOnce() -> MetadataResponse,
+    ) -> Option<Bytes> {
+        let CacheQuery { image, listener, topics, cluster_operations, version } = *asking;
+        let kind = self.kind(image, version, listener);
+        let topics = kind.encoded(topics)?;
+        let slot = kind.frames.get(usize::from(cluster_operations))?;
+        let frame = match slot.get() {
+            Some(frame) => frame,
+            None => {
+                let alive = ClusterView { image, listener }.alive_ids();
+                let made =
+                    ResponseTemplate::of(&without_topics(), plain_ids(&alive), version).ok()?;
+                slot.get_or_init(|| made)
+            }
+        };
+        frame.around(&topics, random, version).ok()
+    }
+}
+
+impl CacheEntry {
+    /// The encoded topics, in order of first occurrence in the request.
+    fn encoded(&self, asked: &[MetadataRequestTopic]) -> Option<Vec<Bytes>> {
+        let mut found = Vec::with_capacity(asked.len());
+        let mut seen = Vec::new();
+        let mut missing = Vec::new();
+        {
+            let topics = self.topics.read().unwrap_or_else(PoisonError::into_inner);
+            for topic in asked {
+                let name = topic.name.as_deref()?;
+                match topics.get(name) {
+                    Some(known) => take(known, &mut seen, &mut found),
+                    None => missing.push(name),
+                }
+            }
+        }
+        if missing.is_empty() {
+            return Some(found);
+        }
+        let view = ClusterView { image: &self.image, listener: &self.listener };
+        let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+        for name in missing {
+            if topics.contains_key(name) {
+                continue;
+            }
+            let topic =
+                self.image.topic_ids.get(name).and_then(|id| self.image.topic_by_id(*id))?;
+            let mut out = Encoder::with_capacity(256);
+            describe(view, topic, self.version).encode(&mut out, self.version).ok()?;
+            let encoded = Encoded { number: topics.len(), bytes: out.finish_bytes().ok()? };
+            topics.insert(name.into(), encoded);
+        }
+        // All topics are cached now.
+        (found, seen) = (Vec::with_capacity(asked.len()), Vec::new());
+        for topic in asked {
+            take(topics.get(topic.name.as_deref()?)?, &mut seen, &mut found);
+        }
+        Some(found)
+    }
+}
+
+/// Appends a topic unless it is a duplicate.
+fn take(known: &Encoded, seen: &mut Vec<bool>, found: &mut Vec<Bytes>) {
+    if seen.len() <= known.number {
+        seen.resize(known.number + 1, false);
+    }
+    if let Some(seen) = seen.get_mut(known.number).filter(|seen| !**seen) {
+        *seen = true;
+        found.push(known.bytes.clone());
+    }
+}
+
+impl ResponseTemplate {
+    /// Encodes a response without topics and splits it where they belong.
+    fn of(response: &MetadataResponse, alive: Vec<i32>, version: i16) -> Result<Self, EncodeError> {
+        let flexible = version >= FLEXIBLE_SINCE;
+        let mut out = Encoder::with_capacity(256);
+        response.encode(&mut out, version)?;
+        let empty = out.finish_bytes()?;
+        let count_length = if flexible { 1 } else { 4 };
+        // The topics are followed by the authorized operations, the error code and the tags.
+        let operations = if (8..=10).contains(&version) { 4 } else { 0 };
+        let error_code = if version >= 13 { 2 } else { 0 };
+        let rest = operations + error_code + usize::from(flexible);
+        let after = empty.slice(empty.len().saturating_sub(rest)..);
+        let before = empty.slice(..empty.len().saturating_sub(rest + count_length + CONTROLLER_ID));
+        Ok(Self { before, after, alive })
+    }
+
+    /// Inserts the topics, and a random live broker as the controller.
+    fn around(
+        &self,
+        topics: &[Bytes],
+        random: &(dyn Random + 'static),
+        version: i16,
+    ) -> Result<Bytes, EncodeError> {
+        let length: usize = topics.iter().map(Bytes::len).sum();
+        let fixed = CONTROLLER_ID + COUNT_MAX;
+        let mut body =
+            BytesMut::with_capacity(self.before.len() + fixed + length + self.after.len());
+        body.extend_from_slice(&self.before);
+        body.put_i32(self.controller(random));
+        let number = u32::try_from(topics.len()).unwrap_or(u32::MAX);
+        if version >= FLEXIBLE_SINCE {
+            let mut count = Encoder::with_capacity(COUNT_MAX);
+            count.unsigned_varint(number.saturating_add(1));
+            body.extend_from_slice(&count.finish_bytes()?);
+        } else {
+            body.put_u32(number);
+        }
+        topics.iter().for_each(|topic| body.extend_from_slice(topic));
+        body.extend_from_slice(&self.after);
+        Ok(body.freeze())
+    }
+
+    fn controller(&self, random: &(dyn Random + 'static)) -> i32 {
+        let place = match self.alive.len() {
+            0 | 1 => 0,
+            several => usize::try_from(random.below(several as u64)).unwrap_or(0),
+        };
+        self.alive.get(place).copied().unwrap_or(NO_CONTROLLER)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::common::cluster_view::fixture;
+    use keld_env::os::OsRandom;
+    use keld_types::TopicName;
+    use keld_wire::Rpc as _;
+    use keld_wire::messages::MetadataRequest;
+
+    fn asked(names: &[&str]) -> Vec<MetadataRequestTopic> {
+        let topic = |name: &&str| MetadataRequestTopic {
+            name: Some((*name).into()),
+            ..MetadataRequestTopic::default()
+        };
+        names.iter().map(topic).collect()
+    }
+
+    fn image() -> Arc<ClusterImage> {
+        let partition = || fixture::partition(&[1, 2], &[1], 1);
+        let brokers = vec![fixture::broker(1, &["A"], false), fixture::broker(2, &["A"], true)];
+        let topics = vec![("a", vec![partition()]), ("b", vec![partition(), partition()])];
+        Arc::new(fixture::image(brokers, topics))
+    }
+
+    #[test]
+    fn a_spliced_answer_is_the_encoded_one_at_every_version() {
+        let (image, listener) = (image(), Arc::from("A"));
+        let view = ClusterView { image: &image, listener: &listener };
+        let kept = EncodedTopics::default();
+        let versions = MetadataRequest::API_KEY.versions();
+        for version in versions.min.max(1)..=versions.max {
+            let mut response = MetadataResponse {
+                brokers: crate::request_handling::apis::cluster::metadata_entries::brokers(
+                    view,
+                    &Default::default(),
+                ),
+                cluster_id: Some("cluster".into()),
+                controller_id: 1,
+                ..MetadataResponse::default()
+            };
+            for names in [&["b", "a", "b"][..], &["b"], &["a", "a"]] {
+                let asking = CacheQuery {
+                    image: &image,
+                    listener: &listener,
+                    topics: &asked(names),
+                    cluster_operations: false,
+                    version,
+                };
+                let spliced = kept.answer(&asking, &OsRandom, || response.clone()).unwrap();
+                let mut known = Vec::new();
+                for name in names {
+                    if !known.contains(name) {
+                        known.push(*name);
+                    }
+                }
+                response.topics = known
+                    .iter()
+                    .map(|name| {
+                        describe(view, image.topic(&TopicName::new(*name)).unwrap(), version)
+                    })
+                    .collect();
+                let mut out = Encoder::with_capacity(256);
+                response.encode(&mut out, version).unwrap();
+                assert_eq!(spliced, out.finish_bytes().unwrap(), "version {version}, {names:?}");
+                response.topics.clear();
+            }
+        }
+        assert!(kept.kinds.lock().unwrap().len() <= ENTRIES_MAX);
+    }
+
+    #[test]
+    fn a_topic_that_is_not_there_is_for_the_slow_way_and_a_new_image_begins_anew() {
+        let (before, listener): (_, Arc<str>) = (image(), Arc::from("A"));
+        let kept = EncodedTopics::default();
+        let response = MetadataResponse::default();
+        let answer = |image: &Arc<ClusterImage>, names: &[&str]| {
+            let asking = CacheQuery {
+                image,
+                listener: &listener,
+                topics: &asked(names),
+                cluster_operations: false,
+                version: 12,
+            };
+            kept.answer(&asking, &OsRandom, || response.clone())
+        };
+        assert!(answer(&before, &["a", "c"]).is_none());
+        let all = answer(&before, &["a", "b"]).unwrap();
+        assert_eq!(answer(&before, &["a", "b"]).unwrap(), all);
+        let mut changed = (*before).clone();
+        let mut brokers = (*changed.brokers).clone();
+        brokers.pop_first();
+        changed.brokers = Arc::new(brokers);
+        assert_ne!(answer(&Arc::new(changed), &["a", "b"]).unwrap(), all);
+    }
+}

@@ -1,0 +1,25 @@
+//! StreamsGroupTopologyDescriptionUpdate: always rejected, as in Kafka without a storage plugin.
+//! Heartbeat responses never ask for a description.
+
+use super::GroupsApi;
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use keld_types::ErrorCode;
+use keld_wire::messages::{
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+};
+use std::sync::Arc;
+
+pub(crate) fn handle(
+    _api: &Arc<GroupsApi>,
+    _context: &RequestContext,
+    _request: StreamsGroupTopologyDescriptionUpdateRequest,
+) -> Reply {
+    let message = "The broker has no streams group topology description plugin configured.";
+    StreamsGroupTopologyDescriptionUpdateResponse {
+        error_code: ErrorCode::UNSUPPORTED_VERSION,
+        error_message: Some(message.into()),
+        ..StreamsGroupTopologyDescriptionUpdateResponse::default()
+    }
+    .into()
+}

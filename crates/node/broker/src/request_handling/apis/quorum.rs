@@ -1,0 +1,22 @@
+//! Controller APIs: Raft messages, voter changes and requests from brokers to the controller.
+
+pub(crate) mod brokers;
+pub(crate) mod describe_quorum;
+pub(crate) mod envelope;
+pub(crate) mod peers;
+pub(crate) mod raft_voters;
+
+use crate::common::node_context::NodeContext;
+use crate::controller_client::ControllerClient;
+use crate::membership::liveness::Liveness;
+use keld_quorum::QuorumHandle;
+use std::sync::Arc;
+
+/// State shared by the quorum handlers.
+#[derive(Debug)]
+pub(crate) struct QuorumApi {
+    pub(crate) node_context: Arc<NodeContext>,
+    pub(crate) quorum: QuorumHandle,
+    pub(crate) controller: Arc<ControllerClient>,
+    pub(crate) liveness: Arc<Liveness>,
+}

@@ -1,0 +1,69 @@
+//! Record APIs: Produce, Fetch and other requests to partitions.
+
+pub(crate) mod delete_records;
+pub(crate) mod describe_producers;
+mod fetch;
+mod fetch_sessions;
+pub(crate) mod filtered_fetch;
+pub(crate) mod leader_hint;
+pub(crate) mod list_offsets;
+pub(crate) mod offset_for_leader_epoch;
+pub(crate) mod produce;
+
+use crate::common::node_context::NodeContext;
+use crate::coordinators::transactions::Transactions;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::data_plane::replicas::throttles::Throttles;
+use crate::data_plane::schemas::SchemaRules;
+use fetch_sessions::FetchSessions;
+use keld_env::ColdReads;
+use produce::ordering_queue::OrderingQueues;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// Maximum filtered fetches that are running or queued. Further ones are served unfiltered.
+const FILTERED_FETCHES_MAX: usize = 16;
+
+/// State shared by the record handlers.
+#[derive(Debug)]
+pub(crate) struct RecordsApi {
+    node_context: Arc<NodeContext>,
+    partitions: Arc<PartitionTable>,
+    throttles: Arc<Throttles>,
+    transactions: Arc<Transactions>,
+    /// Per-connection queues that keep waiting produce requests in order.
+    ordering_queues: OrderingQueues,
+    schemas: Arc<SchemaRules>,
+    fetch_sessions: FetchSessions,
+    cold_reads: Arc<ColdReads>,
+    /// Permits for filtered fetches.
+    filter_permits: Arc<Semaphore>,
+}
+
+impl RecordsApi {
+    pub(crate) fn new(
+        node_context: Arc<NodeContext>,
+        partitions: Arc<PartitionTable>,
+        throttles: Arc<Throttles>,
+        transactions: Arc<Transactions>,
+        schemas: Arc<SchemaRules>,
+    ) -> Self {
+        let slots = node_context.config().limits.max_incremental_fetch_session_cache_slots;
+        Self {
+            fetch_sessions: FetchSessions::new(usize::try_from(slots).unwrap_or(0)),
+            cold_reads: ColdReads::new(Arc::clone(&node_context.env.spawn)),
+            filter_permits: Arc::new(Semaphore::new(FILTERED_FETCHES_MAX)),
+            node_context,
+            partitions,
+            throttles,
+            transactions,
+            ordering_queues: OrderingQueues::default(),
+            schemas,
+        }
+    }
+
+    /// Releases the state of a closed connection.
+    pub(crate) fn closed(&self, connection_id: u64) {
+        self.ordering_queues.forget(connection_id);
+    }
+}

@@ -1,0 +1,125 @@
+//! The results of a fetch so far and its remaining byte budget.
+
+use crate::request_handling::apis::records::fetch_sessions::FetchParams;
+use keld_log::{CacheMiss, FetchData};
+use keld_replication::{Allowance, Partition, Read, Throttled};
+use keld_types::{BrokerId, ErrorCode};
+use std::sync::Arc;
+
+/// The results of one pass over all partitions.
+#[derive(Default)]
+pub(super) struct Round {
+    pub(super) results: Vec<PartitionResult>,
+    /// Indexes of the results whose lookup missed the page cache, with the missing range.
+    pub(super) cold: Vec<(usize, CacheMiss)>,
+    pub(super) bytes: usize,
+    /// The part of `bytes` that counts against the replication throttle.
+    pub(super) throttled_bytes: usize,
+    /// The throttle budget at the start of the pass, if a follower is fetching.
+    pub(super) allowance: Option<Allowance>,
+    /// Set by an error, a divergence or a preferred read replica, which must not be delayed.
+    pub(super) must_answer: bool,
+}
+
+/// The read result of one partition.
+pub(super) struct PartitionResult {
+    pub(super) params: FetchParams,
+    pub(super) partition: Option<Arc<Partition>>,
+    pub(super) read: Result<Read, ErrorCode>,
+    /// The preferred read replica.
+    pub(super) preferred: Option<BrokerId>,
+}
+
+/// A read result and the preferred read replica, if any.
+pub(super) type ReadResult = (Result<Read, ErrorCode>, Option<BrokerId>);
+
+/// The limits for reading one partition.
+#[derive(Clone, Copy)]
+pub(super) struct ReadLimits {
+    /// Bytes left by the other partitions.
+    pub(super) left: usize,
+    /// No other partition has returned data.
+    pub(super) is_first: bool,
+    /// The remaining throttle budget.
+    pub(super) allowance: Allowance,
+}
+
+impl Round {
+    /// The limits for reading the partition at index `place`.
+    pub(super) fn room(&self, place: usize, bytes_max: usize) -> ReadLimits {
+        let own = self.results.get(place);
+        let others = self.bytes.saturating_sub(own.map_or(0, PartitionResult::bytes));
+        let throttled =
+            self.throttled_bytes.saturating_sub(own.map_or(0, PartitionResult::throttled_bytes));
+        let allowance = self.allowance.unwrap_or(Allowance::Unlimited);
+        ReadLimits {
+            left: bytes_max.saturating_sub(others),
+            is_first: others == 0,
+            allowance: allowance.less(u64::try_from(throttled).unwrap_or(u64::MAX)),
+        }
+    }
+
+    /// Stores or replaces the result at index `place`.
+    pub(super) fn put(&mut self, place: usize, found: Result<ReadResult, CacheMiss>) {
+        let Some(outcome) = self.results.get_mut(place) else { return };
+        self.bytes = self.bytes.saturating_sub(outcome.bytes());
+        self.throttled_bytes = self.throttled_bytes.saturating_sub(outcome.throttled_bytes());
+        match found {
+            Ok((read, preferred)) => {
+                (outcome.read, outcome.preferred) = (read, preferred);
+                self.bytes += outcome.bytes();
+                self.throttled_bytes += outcome.throttled_bytes();
+                self.must_answer |= outcome.must_respond_now();
+            }
+            Err(spot) => {
+                outcome.read = Err(ErrorCode::KAFKA_STORAGE_ERROR);
+                self.cold.push((place, spot));
+            }
+        }
+    }
+
+    /// Whether waiting cannot enlarge the response, because a partition hit its byte limit or the
+    /// end of a segment. Otherwise a consumer with a larger `min_bytes` would always wait until its
+    /// deadline.
+    pub(super) fn has_more(&self) -> bool {
+        let has_more = |outcome: &PartitionResult| outcome.data().is_some_and(|data| data.has_more);
+        self.bytes > 0 && self.results.iter().any(has_more)
+    }
+
+    /// Indexes of the throttled partitions.
+    pub(super) fn held_back(&self) -> Vec<u32> {
+        if self.allowance.is_none_or(|allowance| allowance == Allowance::Unlimited) {
+            return Vec::new();
+        }
+        let places = (0..).zip(&self.results).filter(|(_, outcome)| outcome.is_held_back());
+        places.map(|(place, _)| place).collect()
+    }
+}
+
+impl PartitionResult {
+    fn data(&self) -> Option<&FetchData> {
+        self.read.as_ref().ok().and_then(|read| read.data.as_ref())
+    }
+
+    /// Bytes charged to this partition, including omitted bytes, which other partitions need not
+    /// fill.
+    fn bytes(&self) -> usize {
+        self.data().map_or(0, |data| data.length + data.left_out)
+    }
+
+    /// Bytes that count against the replication throttle.
+    fn throttled_bytes(&self) -> usize {
+        let counts = self.read.as_ref().is_ok_and(|read| read.throttled != Throttled::No);
+        if counts { self.data().map_or(0, |data| data.length) } else { 0 }
+    }
+
+    /// Whether the throttle withheld this partition's records.
+    pub(super) fn is_held_back(&self) -> bool {
+        self.read.as_ref().is_ok_and(|read| read.throttled == Throttled::HeldBack)
+    }
+
+    /// Whether the result is an error, a divergence or a redirect, which must not be delayed.
+    fn must_respond_now(&self) -> bool {
+        self.read.as_ref().map_or(true, |read| read.data.is_none())
+    }
+}

@@ -1,0 +1,244 @@
+//! ListOffsets: the offset at the start, the end, the largest timestamp, or a time.
+
+use super::RecordsApi;
+use crate::common::error_codes::{error_code, missing_partition_code};
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use keld_log::{CacheMiss, LogError};
+use keld_replication::{
+    ListOffsetsResult, OffsetQuery, Partition, PartitionError, ReadFrom, Waiter, Waiting,
+};
+use keld_types::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex};
+use keld_wire::messages::list_offsets_request::ListOffsetsPartition;
+use keld_wire::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use keld_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The replica id of a consumer.
+const CONSUMER: i32 = -1;
+/// Maximum off-worker reads after cache misses before the lookup blocks on the disk.
+const WARM_TRIES_MAX: usize = 64;
+
+/// The meaning of a requested timestamp.
+enum OffsetSpec {
+    Log(OffsetQuery),
+    /// A tiered storage offset. Keld has no tiered topics.
+    Tiered,
+}
+
+/// How long a lookup waits for a new leader to learn its high watermark. That takes one follower
+/// fetch, and some clients do not retry. The limit is below every client's request timeout.
+const HIGH_WATERMARK_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) fn handle(
+    api: &Arc<RecordsApi>,
+    context: &RequestContext,
+    request: ListOffsetsRequest,
+) -> Reply {
+    let version = context.version;
+    let first = LookUp::of(api, version, &request, Waiting::Refused);
+    match first {
+        Ok(found) if found.behind.is_empty() => found.response.into(),
+        first => {
+            let api = Arc::clone(api);
+            Reply::later(
+                async move { wait_for_high_watermarks(&api, version, &request, first).await },
+            )
+        }
+    }
+}
+
+/// Responds once every partition has a result or `HIGH_WATERMARK_TIMEOUT` has passed.
+async fn wait_for_high_watermarks(
+    api: &RecordsApi,
+    version: i16,
+    request: &ListOffsetsRequest,
+    mut found: Result<LookUpResult, CacheMiss>,
+) -> ListOffsetsResponse {
+    let clock = &api.node_context.env.clock;
+    let mut timer = clock.sleep_until(clock.monotonic() + HIGH_WATERMARK_TIMEOUT);
+    loop {
+        let LookUpResult { response, behind } = warmed(api, version, request, found).await;
+        if behind.is_empty() {
+            return response;
+        }
+        let waiter = Waiter::new(1);
+        // If a partition has caught up meanwhile, retry immediately.
+        if behind.iter().all(|partition| partition.watch_catching_up(&waiter)) {
+            tokio::select! {
+                biased;
+                () = &*waiter => {}
+                () = &mut timer => return response,
+            }
+        }
+        found = LookUp::of(api, version, request, Waiting::Refused);
+    }
+}
+
+/// Loads the ranges that missed the page cache on another thread, then retries the lookup.
+async fn warmed(
+    api: &RecordsApi,
+    version: i16,
+    request: &ListOffsetsRequest,
+    mut found: Result<LookUpResult, CacheMiss>,
+) -> LookUpResult {
+    for _ in 0..WARM_TRIES_MAX {
+        let spot = match found {
+            Ok(found) => return found,
+            Err(spot) => spot,
+        };
+        // The retry reports any I/O error.
+        api.cold_reads.warm(spot.file, spot.position, spot.length).await.ok();
+        found = LookUp::of(api, version, request, Waiting::Refused);
+    }
+    // Under memory pressure, pages can be evicted before the retry reads them.
+    LookUp::of(api, version, request, Waiting::Allowed).unwrap_or_default()
+}
+
+/// The result of one lookup pass.
+#[derive(Default)]
+struct LookUpResult {
+    response: ListOffsetsResponse,
+    /// Partitions whose new leader does not know its high watermark yet.
+    behind: Vec<Arc<Partition>>,
+}
+
+/// One pass over all partitions of a request.
+struct LookUp<'a> {
+    api: &'a RecordsApi,
+    version: i16,
+    from: ReadFrom,
+    waiting: Waiting,
+    behind: Vec<Arc<Partition>>,
+}
+
+impl<'a> LookUp<'a> {
+    /// Runs the pass. The error is a range that must first be read from disk.
+    fn of(
+        api: &'a RecordsApi,
+        version: i16,
+        request: &ListOffsetsRequest,
+        waiting: Waiting,
+    ) -> Result<LookUpResult, CacheMiss> {
+        let known = IsolationLevel::from_i8(request.isolation_level);
+        let from = if request.replica_id == CONSUMER {
+            ReadFrom::Consumer(known.unwrap_or_default())
+        } else {
+            ReadFrom::Replica
+        };
+        let mut look_up = Self { api, version, from, waiting, behind: Vec::new() };
+        let mut times_named: BTreeMap<(&str, i32), usize> = BTreeMap::new();
+        for topic in &request.topics {
+            for partition in &topic.partitions {
+                *times_named.entry((&topic.name, partition.partition_index)).or_default() += 1;
+            }
+        }
+        let mut topics = Vec::with_capacity(request.topics.len());
+        for topic in &request.topics {
+            let mut partitions = Vec::with_capacity(topic.partitions.len());
+            for asked in &topic.partitions {
+                let index = asked.partition_index;
+                let is_duplicate = times_named.get(&(&*topic.name, index)).is_some_and(|n| *n > 1);
+                let answer = if known.is_none() {
+                    // Kafka also fails on an unknown isolation level.
+                    Err(ErrorCode::UNKNOWN_SERVER_ERROR)
+                } else if is_duplicate {
+                    Err(ErrorCode::INVALID_REQUEST)
+                } else {
+                    look_up.answer(&topic.name, asked)?
+                };
+                partitions.push(response_of(index, version, answer));
+            }
+            topics.push(ListOffsetsTopicResponse {
+                name: topic.name.clone(),
+                partitions,
+                ..ListOffsetsTopicResponse::default()
+            });
+        }
+        let response = ListOffsetsResponse { topics, ..ListOffsetsResponse::default() };
+        Ok(LookUpResult { response, behind: look_up.behind })
+    }
+
+    fn answer(
+        &mut self,
+        topic: &str,
+        asked: &ListOffsetsPartition,
+    ) -> Result<Result<ListOffsetsResult, ErrorCode>, CacheMiss> {
+        let Self { api, version, from, waiting, .. } = *self;
+        let Some(query) = query_of(asked.timestamp, version) else {
+            return Ok(Err(ErrorCode::UNSUPPORTED_VERSION));
+        };
+        let index = PartitionIndex::new(asked.partition_index);
+        let Some(partition) = api.partitions.partition(topic, index) else {
+            return Ok(Err(missing_partition_code(&api.node_context.image_now(), topic, index)));
+        };
+        let epoch = Some(asked.current_leader_epoch).filter(|epoch| *epoch != -1);
+        let epoch = epoch.map(LeaderEpoch::new);
+        let found = match query {
+            OffsetSpec::Log(query) => partition.query_offset(query, from, epoch, waiting),
+            // Query anyway, to validate leadership and the leader epoch.
+            OffsetSpec::Tiered => partition
+                .query_offset(OffsetQuery::Earliest, from, epoch, waiting)
+                .map(|_| ListOffsetsResult::NONE),
+        };
+        if let Err(PartitionError::Log(LogError::Cold { spot, .. })) = found {
+            return Err(spot);
+        }
+        Ok(found.map_err(|error| {
+            tracing::debug!(partition = %partition.topic_partition(), %error, "no offset");
+            match error_code(&error) {
+                ErrorCode::OFFSET_NOT_AVAILABLE => {
+                    self.behind.push(partition);
+                    match version {
+                        ..5 => ErrorCode::LEADER_NOT_AVAILABLE,
+                        _ => ErrorCode::OFFSET_NOT_AVAILABLE,
+                    }
+                }
+                code => code,
+            }
+        }))
+    }
+}
+
+fn response_of(
+    partition_index: i32,
+    version: i16,
+    answer: Result<ListOffsetsResult, ErrorCode>,
+) -> ListOffsetsPartitionResponse {
+    match answer {
+        Ok(found) => ListOffsetsPartitionResponse {
+            partition_index,
+            timestamp: found.timestamp,
+            offset: found.offset.get(),
+            leader_epoch: if version >= 4 { found.leader_epoch.get() } else { -1 },
+            ..ListOffsetsPartitionResponse::default()
+        },
+        Err(error_code) => ListOffsetsPartitionResponse {
+            partition_index,
+            error_code,
+            timestamp: -1,
+            offset: -1,
+            ..ListOffsetsPartitionResponse::default()
+        },
+    }
+}
+
+/// Decodes a timestamp. Returns `None` for a special value that `version` does not support.
+fn query_of(timestamp: i64, version: i16) -> Option<OffsetSpec> {
+    let (asked, since) = match timestamp {
+        0.. => (OffsetSpec::Log(OffsetQuery::Timestamp(timestamp)), 0),
+        -1 => (OffsetSpec::Log(OffsetQuery::Latest), 1),
+        -2 => (OffsetSpec::Log(OffsetQuery::Earliest), 1),
+        -3 => (OffsetSpec::Log(OffsetQuery::MaxTimestamp), 7),
+        // Without tiered storage, the local log start is the log start.
+        -4 => (OffsetSpec::Log(OffsetQuery::Earliest), 8),
+        -5 => (OffsetSpec::Tiered, 9),
+        -6 => (OffsetSpec::Tiered, 11),
+        _ => return None,
+    };
+    (version >= since).then_some(asked)
+}

@@ -1,0 +1,32 @@
+//! Produce: appends each partition's batch on this thread, in request order. The response is
+//! immediate unless a batch must first be flushed or replicated.
+
+pub(crate) mod coalesce;
+mod deferred;
+pub(crate) mod ordering_queue;
+mod producer;
+mod schemas;
+
+use super::RecordsApi;
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use keld_wire::messages::ProduceRequest;
+use producer::{Producer, ResponseBuilder};
+use std::sync::Arc;
+
+pub(crate) fn handle(
+    api: &Arc<RecordsApi>,
+    context: &RequestContext,
+    request: ProduceRequest,
+) -> Reply {
+    let needs_schema_check = schemas::needs_validation(api, &request);
+    if request.transactional_id.is_some() || needs_schema_check {
+        return deferred::handle(api, context, request, needs_schema_check);
+    }
+    let producer = Producer::of(api, context, &request);
+    let mut answer = ResponseBuilder::with_capacity(request.topic_data.len());
+    for topic in request.topic_data {
+        producer.topic(topic, &mut answer);
+    }
+    producer.reply(answer, request.timeout_ms)
+}

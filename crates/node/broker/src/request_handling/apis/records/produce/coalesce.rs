@@ -1,0 +1,129 @@
+//! Coalesces single-batch produce requests that arrived together into one append per partition.
+
+use super::producer::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
+use super::schemas;
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use crate::request_handling::apis::records::RecordsApi;
+use keld_record::RecordBatch;
+use keld_replication::{Appended, Partition};
+use keld_types::{PartitionIndex, RequiredAcks};
+use keld_wire::messages::ProduceRequest;
+use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use keld_wire::messages::produce_response::TopicProduceResponse;
+use std::sync::Arc;
+
+/// A single-batch request that is being coalesced.
+struct CoalescedRequest<'a> {
+    producer: Producer<'a>,
+    timeout_ms: i32,
+    entry: TopicProduceResponse,
+    index: PartitionIndex,
+    state: State,
+}
+
+enum State {
+    Prepared(Prepared),
+    Done(Result<(Arc<Partition>, Appended), ProduceError>),
+}
+
+/// Whether a request can be coalesced: one batch, no transaction, no schema validation and not
+/// `acks=0`. Nothing may be appended after a failed `acks=0` request.
+pub(crate) fn is_coalescable(api: &RecordsApi, request: &ProduceRequest) -> bool {
+    let is_one = matches!(&*request.topic_data, [topic]
+        if matches!(&*topic.partition_data, [data] if data.expected_offset().is_none()));
+    is_one
+        && request.transactional_id.is_none()
+        && RequiredAcks::from_i16(request.acks) != Some(RequiredAcks::None)
+        && !schemas::needs_validation(api, request)
+}
+
+/// Handles requests that satisfy [`is_coalescable`], in order, with one reply each.
+pub(crate) fn handle_coalescable(
+    api: &Arc<RecordsApi>,
+    requests: &mut Vec<(RequestContext, ProduceRequest)>,
+    mut reply: impl FnMut(RequestContext, Reply),
+) {
+    let mut contexts = Vec::with_capacity(requests.len());
+    let mut bodies = Vec::with_capacity(requests.len());
+    for (context, request) in requests.drain(..) {
+        contexts.push(context);
+        bodies.push(request);
+    }
+    let mut singles: Vec<CoalescedRequest<'_>> = contexts
+        .iter()
+        .zip(bodies)
+        .filter_map(|(context, request)| CoalescedRequest::of(api, context, request))
+        .collect();
+    for first in 0..singles.len() {
+        append_from(&mut singles, first);
+    }
+    let replies: Vec<Reply> = singles.into_iter().map(CoalescedRequest::reply).collect();
+    contexts.into_iter().zip(replies).for_each(|(context, answer)| reply(context, answer));
+}
+
+/// Appends the batch at `first`, if it is not yet done, and all later ones of its partition.
+fn append_from(singles: &mut [CoalescedRequest<'_>], first: usize) {
+    let Some(CoalescedRequest { state: State::Prepared(ready), .. }) = singles.get(first) else {
+        return;
+    };
+    let partition = Arc::clone(&ready.held);
+    let is_same = |single: &CoalescedRequest<'_>| match &single.state {
+        State::Prepared(ready) => Arc::ptr_eq(&ready.held, &partition),
+        State::Done(_) => false,
+    };
+    let batches: Vec<(&RecordBatch, RequiredAcks)> = singles
+        .iter()
+        .skip(first)
+        .filter(|single| is_same(single))
+        .filter_map(|single| match &single.state {
+            State::Prepared(ready) => Some((&ready.batch, ready.acks)),
+            State::Done(_) => None,
+        })
+        .collect();
+    let results = partition.append_each(&batches);
+    let same = singles.iter_mut().skip(first).filter(|single| is_same(single));
+    for (single, result) in same.zip(results) {
+        single.state = State::Done(outcome(Arc::clone(&partition), result));
+    }
+}
+
+impl<'a> CoalescedRequest<'a> {
+    fn of(
+        api: &'a Arc<RecordsApi>,
+        context: &'a RequestContext,
+        request: ProduceRequest,
+    ) -> Option<Self> {
+        let producer = Producer::of(api, context, &request);
+        let timeout_ms = request.timeout_ms;
+        let TopicProduceData { name, topic_id, partition_data, .. } =
+            request.topic_data.into_iter().next()?;
+        let data: PartitionProduceData = partition_data.into_iter().next()?;
+        let index = PartitionIndex::new(data.index);
+        let state = match producer.prepare(&name, topic_id, data) {
+            Ok(ready) => State::Prepared(ready),
+            Err(refused) => State::Done(Err(refused)),
+        };
+        let partition_responses = Vec::with_capacity(1);
+        let entry = TopicProduceResponse {
+            name,
+            topic_id,
+            partition_responses,
+            ..TopicProduceResponse::default()
+        };
+        Some(Self { producer, timeout_ms, entry, index, state })
+    }
+
+    fn reply(mut self) -> Reply {
+        let result = match self.state {
+            State::Done(result) => result,
+            // Unreachable: every batch has been appended.
+            State::Prepared(_) => return Reply::Close,
+        };
+        let mut answer = ResponseBuilder::with_capacity(1);
+        let response = self.producer.respond(&self.entry, self.index, result, &mut answer);
+        self.entry.partition_responses.push(response);
+        answer.response.responses.push(self.entry);
+        self.producer.reply(answer, self.timeout_ms)
+    }
+}

@@ -1,0 +1,136 @@
+//! Keeps a connection's requests in order when one must wait before it is applied.
+//!
+//! A connection polls only its next response. So a waiting request, once applied, also applies the
+//! requests queued behind it, and only their responses wait for their turn. All of this runs
+//! sequentially on the connection's task.
+
+use crate::network::reply::Reply;
+use keld_env::BoxFuture;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// A request that may have to wait.
+pub(super) trait DeferredRequest: Send {
+    /// Applies the request if it does not need to wait.
+    fn now(&mut self) -> Option<Reply>;
+
+    /// Applies the request as soon as possible.
+    fn later(self: Box<Self>) -> BoxFuture<Reply>;
+}
+
+/// The ordering queues, by connection id.
+#[derive(Debug, Default)]
+pub(crate) struct OrderingQueues {
+    by_connection: Mutex<HashMap<u64, Arc<OrderingQueue>>>,
+}
+
+/// The ordering queue of one connection.
+#[derive(Default)]
+pub(super) struct OrderingQueue {
+    places: Mutex<Slots>,
+}
+
+#[derive(Default)]
+struct Slots {
+    next: u64,
+    by_number: BTreeMap<u64, Slot>,
+}
+
+enum Slot {
+    /// Not applied yet.
+    DeferredRequest(Box<dyn DeferredRequest>),
+    /// Being applied. No later request may overtake it.
+    Begun,
+    /// Applied. The response is waiting to be sent.
+    Done(Box<Reply>),
+}
+
+/// A request's slot in the queue, released when it responds or the connection closes.
+struct QueueTicket {
+    line: Arc<OrderingQueue>,
+    number: u64,
+}
+
+impl fmt::Debug for OrderingQueue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OrderingQueue").field("length", &self.places().by_number.len()).finish()
+    }
+}
+
+impl OrderingQueues {
+    fn ordering_queues(&self) -> MutexGuard<'_, HashMap<u64, Arc<OrderingQueue>>> {
+        self.by_connection.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn of(&self, connection_id: u64) -> Arc<OrderingQueue> {
+        Arc::clone(self.ordering_queues().entry(connection_id).or_default())
+    }
+
+    /// Removes the queue of a closed connection.
+    pub(crate) fn forget(&self, connection_id: u64) {
+        self.ordering_queues().remove(&connection_id);
+    }
+}
+
+impl OrderingQueue {
+    fn places(&self) -> MutexGuard<'_, Slots> {
+        self.places.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Applies a request after all earlier ones.
+    pub(super) fn handle(self: &Arc<Self>, mut request: Box<dyn DeferredRequest>) -> Reply {
+        let mut places = self.places();
+        let has_waiting = places.by_number.values().any(|place| !matches!(place, Slot::Done(_)));
+        if !has_waiting && let Some(reply) = request.now() {
+            return reply;
+        }
+        let number = places.next;
+        places.next += 1;
+        places.by_number.insert(number, Slot::DeferredRequest(request));
+        let turn = QueueTicket { line: Arc::clone(self), number };
+        Reply::Eventually(Box::pin(turn.answer()))
+    }
+
+    /// Applies the requests queued behind `done`, up to the first that must wait.
+    fn advance(&self, done: u64) {
+        let mut places = self.places();
+        places.by_number.remove(&done);
+        for place in places.by_number.values_mut() {
+            if let Slot::DeferredRequest(request) = place {
+                let Some(reply) = request.now() else { return };
+                *place = Slot::Done(Box::new(reply));
+            }
+        }
+    }
+}
+
+impl QueueTicket {
+    /// Polled when this response is next, so all earlier requests have been applied.
+    async fn answer(self) -> Reply {
+        let place = {
+            let mut places = self.line.places();
+            let place = places.by_number.get_mut(&self.number);
+            place.map(|place| std::mem::replace(place, Slot::Begun))
+        };
+        match place {
+            Some(Slot::Done(reply)) => *reply,
+            Some(Slot::DeferredRequest(request)) => {
+                let reply = request.later().await;
+                self.line.advance(self.number);
+                reply
+            }
+            // Unreachable: only this ticket takes the slot.
+            Some(Slot::Begun) | None => Reply::Close,
+        }
+    }
+}
+
+impl Drop for QueueTicket {
+    fn drop(&mut self) {
+        self.line.places().by_number.remove(&self.number);
+    }
+}
+
+#[cfg(test)]
+mod tests;

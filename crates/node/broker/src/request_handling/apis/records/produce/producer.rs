@@ -1,0 +1,403 @@
+//! Validates and appends the batches of a produce request and builds its response.
+
+use crate::common::error_codes::{error_code, validate_code};
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use crate::network::request_metrics::WaitKind;
+use crate::request_handling::apis::records::RecordsApi;
+use crate::request_handling::apis::records::leader_hint::{LeaderEndpoints, LeaderHint};
+use futures_util::FutureExt;
+use keld_log::AppendOrigin;
+use keld_record::{BatchError, RecordBatch, ValidateError, check_produce_records};
+use keld_replication::{Append, Appended, CommitBottleneck, Committed, Partition, PartitionError};
+use keld_types::{
+    ErrorCode, PartitionIndex, RequiredAcks, TopicId, TopicName, TopicPartition, Uuid,
+};
+use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use keld_wire::messages::produce_response::{
+    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+};
+use keld_wire::messages::{ProduceRequest, ProduceResponse};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The client id that may write to internal topics, as in Kafka.
+const ADMIN_CLIENT: &str = "__admin_client";
+
+/// A produce response under construction.
+pub(super) struct ResponseBuilder {
+    pub(super) response: ProduceResponse,
+    waiting: Vec<Waiting>,
+    has_errors: bool,
+    endpoints: LeaderEndpoints,
+}
+
+/// An uncommitted append and its position in the response.
+struct Waiting {
+    topic: usize,
+    partition: usize,
+    committed: Committed,
+}
+
+/// A validated batch that is ready to append.
+pub(super) struct Prepared {
+    pub(super) held: Arc<Partition>,
+    pub(super) batch: RecordBatch,
+    pub(super) acks: RequiredAcks,
+}
+
+/// Builds leader hints for clients that support them.
+struct Hints {
+    api: Arc<RecordsApi>,
+    listener: Arc<str>,
+}
+
+impl Hints {
+    fn hint(&self, topic: &TopicProduceResponse, index: i32) -> Option<LeaderHint> {
+        let index = PartitionIndex::new(index);
+        let name = topic_name(&self.api, &topic.name, TopicId::new(topic.topic_id))?;
+        Some(LeaderHint::of(&self.api, &self.listener, &name, index))
+    }
+}
+
+/// The topic's name, given by name or by id; `None` for an id that is not known.
+fn topic_name(api: &RecordsApi, name: &str, topic_id: TopicId) -> Option<TopicName> {
+    if topic_id == TopicId::ZERO {
+        Some(TopicName::new(name))
+    } else {
+        api.node_context.image_now().topic_by_id(topic_id).map(|topic| topic.name.clone())
+    }
+}
+
+/// The parameters shared by all partitions of a request.
+pub(super) struct Producer<'a> {
+    pub(super) api: &'a Arc<RecordsApi>,
+    pub(super) context: &'a RequestContext,
+    pub(super) acks: Option<RequiredAcks>,
+    pub(super) has_transactional_id: bool,
+}
+
+impl<'a> Producer<'a> {
+    pub(super) fn of(
+        api: &'a Arc<RecordsApi>,
+        context: &'a RequestContext,
+        request: &ProduceRequest,
+    ) -> Self {
+        let acks = RequiredAcks::from_i16(request.acks);
+        let has_transactional_id = request.transactional_id.is_some();
+        Self { api, context, acks, has_transactional_id }
+    }
+
+    /// Builds the reply once every partition has a result.
+    pub(super) fn reply(&self, answer: ResponseBuilder, timeout_ms: i32) -> Reply {
+        if self.acks == Some(RequiredAcks::None) {
+            // With `acks=0` there is no response, so closing the connection signals the error.
+            return if answer.has_errors {
+                let client_id = self.context.client_id();
+                tracing::info!(peer = %self.context.peer, client_id, "closing connection due to error during produce request with acks=0");
+                Reply::Close
+            } else {
+                Reply::Nothing
+            };
+        }
+        if answer.waiting.is_empty() {
+            return answer.finish().into();
+        }
+        let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
+        let since = self.api.node_context.env.clock.monotonic();
+        let timer = self.api.node_context.env.clock.sleep_until(since + timeout);
+        let hints = (self.context.version >= 10).then(|| Hints {
+            api: Arc::clone(self.api),
+            listener: Arc::clone(&self.context.listener),
+        });
+        Reply::Awaited(Box::pin(async move {
+            let (response, last) = answer.wait(timer, hints).await;
+            (response.into(), WaitKind::Commit { since, last })
+        }))
+    }
+
+    pub(super) fn topic(&self, topic: TopicProduceData, answer: &mut ResponseBuilder) {
+        let mut entry = TopicProduceResponse {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partition_responses: Vec::with_capacity(topic.partition_data.len()),
+            ..TopicProduceResponse::default()
+        };
+        for partition in topic.partition_data {
+            let index = PartitionIndex::new(partition.index);
+            let expected = partition.expected_offset();
+            let prepared = self.prepare(&topic.name, topic.topic_id, partition);
+            let result = prepared.and_then(|ready| {
+                let Prepared { held, batch, acks } = ready;
+                let origin = AppendOrigin::Client;
+                let append = Append { batch: &batch, origin, acks, leader_epoch: None };
+                let result = held.append_at(&append, expected);
+                outcome(held, result)
+            });
+            let response = self.respond(&entry, index, result, answer);
+            entry.partition_responses.push(response);
+        }
+        answer.response.responses.push(entry);
+    }
+
+    /// Builds the result of the next partition in `entry`.
+    pub(super) fn respond(
+        &self,
+        entry: &TopicProduceResponse,
+        index: PartitionIndex,
+        result: Result<(Arc<Partition>, Appended), ProduceError>,
+        answer: &mut ResponseBuilder,
+    ) -> PartitionProduceResponse {
+        match result {
+            Ok((held, appended)) => {
+                let must_wait = !appended.is_committed
+                    && (appended.must_be_durable || self.acks == Some(RequiredAcks::AllInSync));
+                if must_wait {
+                    answer.waiting.push(Waiting {
+                        topic: answer.response.responses.len(),
+                        partition: entry.partition_responses.len(),
+                        committed: held.committed(appended.required, appended.leader_epoch),
+                    });
+                }
+                PartitionProduceResponse {
+                    index: index.get(),
+                    base_offset: appended.info.first_offset.get(),
+                    log_append_time_ms: appended.info.log_append_time_ms,
+                    log_start_offset: appended.info.log_start_offset.get(),
+                    ..PartitionProduceResponse::default()
+                }
+            }
+            Err(refused) => {
+                answer.has_errors = true;
+                let name = self.topic_name(&entry.name, TopicId::new(entry.topic_id));
+                self.refuse(name.as_ref(), index, refused, answer)
+            }
+        }
+    }
+
+    /// The topic's name; `None` for an id that is not known.
+    fn topic_name(&self, name: &str, topic_id: TopicId) -> Option<TopicName> {
+        let is_named = !name.is_empty() || self.context.version <= 12;
+        if topic_id == TopicId::ZERO && !is_named {
+            return None;
+        }
+        topic_name(self.api, name, topic_id)
+    }
+
+    /// Runs the checks that precede the append.
+    pub(super) fn prepare(
+        &self,
+        name: &str,
+        topic_id: Uuid,
+        data: PartitionProduceData,
+    ) -> Result<Prepared, ProduceError> {
+        let topic_id = TopicId::new(topic_id);
+        let index = PartitionIndex::new(data.index);
+        let held = match topic_id {
+            TopicId::ZERO => self.api.partitions.partition(name, index),
+            _ => None,
+        };
+        let (held, partition) = match held {
+            Some(held) => {
+                let partition = held.topic_partition().clone();
+                (Some(held), partition)
+            }
+            None => {
+                let unknown = ProduceError::code(ErrorCode::UNKNOWN_TOPIC_ID);
+                let topic = self.topic_name(name, topic_id).ok_or(unknown)?;
+                let held = self.api.partitions.partition(topic.as_str(), index);
+                if held.is_none()
+                    && self.api.node_context.image_now().partition_of(&topic, index).is_none()
+                {
+                    return Err(ProduceError::code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+                }
+                (held, TopicPartition::new(topic, index))
+            }
+        };
+        let records = data.records.and_then(|records| records.to_bytes()).unwrap_or_default();
+        let batch =
+            check_produce_records(self.context.version, &records, &partition).map_err(|error| {
+                ProduceError {
+                    message: corrupt_message(&error),
+                    ..ProduceError::code(validate_code(&error))
+                }
+            })?;
+        let Some(acks) = self.acks else {
+            return Err(ProduceError::code(ErrorCode::INVALID_REQUIRED_ACKS));
+        };
+        if partition.topic.is_internal() && self.context.client_id() != ADMIN_CLIENT {
+            return Err(ProduceError::code(ErrorCode::INVALID_TOPIC_EXCEPTION));
+        }
+        if batch.header().is_transactional() && !self.has_transactional_id {
+            return Err(ProduceError::code(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED));
+        }
+        match held {
+            Some(held) => Ok(Prepared { held, batch, acks }),
+            None => Err(ProduceError::code(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
+        }
+    }
+
+    fn refuse(
+        &self,
+        topic: Option<&TopicName>,
+        index: PartitionIndex,
+        refused: ProduceError,
+        answer: &mut ResponseBuilder,
+    ) -> PartitionProduceResponse {
+        tracing::debug!(
+            topic = topic.map(TopicName::as_str), partition = %index, error = ?refused.code,
+            "produce refused"
+        );
+        let mut response = PartitionProduceResponse {
+            index: index.get(),
+            error_code: refused.code,
+            base_offset: -1,
+            log_append_time_ms: -1,
+            log_start_offset: refused.log_start_offset,
+            record_errors: refused.record_errors,
+            error_message: refused.message.as_deref().map(Into::into),
+            ..PartitionProduceResponse::default()
+        };
+        if refused.code == ErrorCode::NOT_LEADER_OR_FOLLOWER
+            && self.context.version >= 10
+            && let Some(topic) = topic
+        {
+            let hint = LeaderHint::of(self.api, &self.context.listener, topic, index);
+            response.current_leader = answer.endpoints.add_hint(hint);
+        }
+        response
+    }
+}
+
+/// The message for a batch rejected before the append. Kafka sends one only for an invalid magic or
+/// size.
+fn corrupt_message(error: &ValidateError) -> Option<String> {
+    match error {
+        ValidateError::Corrupt {
+            error: error @ (BatchError::InvalidMagic { .. } | BatchError::SizeTooSmall { .. }),
+            ..
+        } => Some(error.to_string()),
+        _ => None,
+    }
+}
+
+/// Why one partition's records were not appended.
+pub(super) struct ProduceError {
+    pub(super) code: ErrorCode,
+    pub(super) message: Option<String>,
+    pub(super) record_errors: Vec<BatchIndexAndErrorMessage>,
+    pub(super) log_start_offset: i64,
+}
+
+impl ProduceError {
+    pub(super) fn code(code: ErrorCode) -> Self {
+        Self { code, message: None, record_errors: Vec::new(), log_start_offset: -1 }
+    }
+
+    /// Converts an append error as Kafka does: a message only for per-record errors, and the log
+    /// start offset only for uncommon errors.
+    pub(super) fn by(partition: &Partition, error: PartitionError) -> Self {
+        let mut refused = Self::code(error_code(&error));
+        let is_routine = matches!(
+            refused.code,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                | ErrorCode::NOT_LEADER_OR_FOLLOWER
+                | ErrorCode::MESSAGE_TOO_LARGE
+                | ErrorCode::RECORD_LIST_TOO_LARGE
+                | ErrorCode::CORRUPT_MESSAGE
+                | ErrorCode::KAFKA_STORAGE_ERROR
+        );
+        if !is_routine {
+            refused.log_start_offset =
+                partition.offsets().map_or(-1, |offsets| offsets.log_start.get());
+        }
+        if let PartitionError::Invalid(
+            invalid @ (ValidateError::InvalidRecords { errors }
+            | ValidateError::InvalidTimestamps { errors }),
+        ) = &error
+        {
+            refused.message = Some(invalid.to_string());
+            refused.record_errors = errors
+                .iter()
+                .map(|error| BatchIndexAndErrorMessage {
+                    batch_index: error.index,
+                    batch_index_error_message: Some(error.message.as_str().into()),
+                    ..BatchIndexAndErrorMessage::default()
+                })
+                .collect();
+        }
+        if matches!(error, PartitionError::Mirror { .. }) {
+            refused.message = Some(error.to_string());
+        }
+        if is_routine {
+            tracing::debug!(partition = %partition.topic_partition(), %error, "append refused");
+        } else {
+            tracing::info!(partition = %partition.topic_partition(), %error, "append refused");
+        }
+        refused
+    }
+}
+
+pub(super) fn outcome(
+    held: Arc<Partition>,
+    result: Result<Appended, PartitionError>,
+) -> Result<(Arc<Partition>, Appended), ProduceError> {
+    match result {
+        Ok(appended) => Ok((held, appended)),
+        Err(error) => Err(ProduceError::by(&held, error)),
+    }
+}
+
+impl ResponseBuilder {
+    pub(super) fn with_capacity(topics: usize) -> Self {
+        let responses = Vec::with_capacity(topics);
+        Self {
+            response: ProduceResponse { responses, ..ProduceResponse::default() },
+            waiting: Vec::new(),
+            has_errors: false,
+            endpoints: LeaderEndpoints::default(),
+        }
+    }
+
+    fn finish(mut self) -> ProduceResponse {
+        self.response.node_endpoints = self.endpoints.named();
+        self.response
+    }
+
+    /// Waits for all appends until `timer` fires. Uncommitted ones then time out. Also returns the
+    /// last commit that caused a wait.
+    async fn wait(
+        mut self,
+        timer: impl Future<Output = ()> + Send,
+        hints: Option<Hints>,
+    ) -> (ProduceResponse, Option<Committed>) {
+        let (mut timer, mut last) = (std::pin::pin!(timer), None);
+        for Waiting { topic, partition, mut committed } in std::mem::take(&mut self.waiting) {
+            let outcome = tokio::select! {
+                biased;
+                outcome = &mut committed => Some(outcome),
+                // After the timeout, poll each remaining commit once more.
+                () = &mut timer => (&mut committed).now_or_never(),
+            };
+            if last.is_none() || committed.bottleneck() != CommitBottleneck::Nobody {
+                last = Some(committed);
+            }
+            let code = match outcome {
+                Some(Ok(())) => continue,
+                Some(Err(error)) => error_code(&error),
+                None => ErrorCode::REQUEST_TIMED_OUT,
+            };
+            let Some(entry) = self.response.responses.get_mut(topic) else { continue };
+            let index = entry.partition_responses.get(partition).map_or(-1, |slot| slot.index);
+            let hints = hints.as_ref().filter(|_| code == ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            let hint = hints.and_then(|hints| hints.hint(entry, index));
+            if let Some(slot) = entry.partition_responses.get_mut(partition) {
+                slot.error_code = code;
+                if let Some(hint) = hint {
+                    slot.current_leader = self.endpoints.add_hint(hint);
+                }
+            }
+        }
+        (self.finish(), last)
+    }
+}

@@ -1,0 +1,152 @@
+//! Schema validation of produced batches.
+//!
+//! An unknown schema may have just been registered through another node. The request then waits
+//! (`ordering_queue.rs`), without blocking a thread, until this node has caught up with the registry. A
+//! schema that is still unknown is rejected. If the registry is unavailable, the producer gets a
+//! retriable error.
+
+use super::producer::{Prepared, ProduceError};
+use crate::data_plane::schemas::{ExpectedSchema, SchemaError, Validator};
+use crate::request_handling::apis::records::RecordsApi;
+use keld_config::SubjectNaming;
+use keld_record::{Record, RecordIndexError, ValidateError};
+use keld_replication::PartitionError;
+use keld_types::{ErrorCode, TopicId};
+use keld_wire::messages::ProduceRequest;
+use std::time::Duration;
+
+/// How long a request waits for the registry. Shorter than client request timeouts.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum record errors per batch. Each one allocates a message.
+const ERRORS_MAX: usize = 1000;
+
+/// The headers in which serializers may name schemas.
+const KEY_HEADER: &[u8] = b"__key_schema_id";
+const VALUE_HEADER: &[u8] = b"__value_schema_id";
+
+/// The validation result of a batch.
+#[derive(Default)]
+struct ValidationResult {
+    errors: Vec<RecordIndexError>,
+    /// Whether an error may disappear once the registry has caught up.
+    may_change: bool,
+}
+
+/// Whether any topic in the request requires schema validation.
+pub(super) fn needs_validation(api: &RecordsApi, request: &ProduceRequest) -> bool {
+    let asks = |name: &str| api.schemas.of(name).is_some();
+    api.schemas.is_any()
+        && request.topic_data.iter().any(|topic| match TopicId::new(topic.topic_id) {
+            TopicId::ZERO => asks(&topic.name),
+            id => {
+                let image = api.node_context.image_now();
+                image.topic_by_id(id).is_some_and(|topic| asks(topic.name.as_str()))
+            }
+        })
+}
+
+/// Replaces an invalid batch with its error. Returns `false` if the result depends on a schema that
+/// is not known yet.
+pub(super) fn check_now(api: &RecordsApi, batch: &mut Result<Prepared, ProduceError>) -> bool {
+    let Ok(ready) = batch else { return true };
+    let checked = validate_batch(api, ready).and_then(|found| match found.may_change {
+        true => Ok(false),
+        false => found.refusal(ready).map_or(Ok(true), Err),
+    });
+    match checked {
+        Ok(is_known) => is_known,
+        Err(refused) => {
+            *batch = Err(refused);
+            true
+        }
+    }
+}
+
+/// Like [`check_now`], but waits for the registry to catch up.
+pub(super) async fn check(api: &RecordsApi, batch: &mut Result<Prepared, ProduceError>) {
+    if check_now(api, batch) {
+        return;
+    }
+    let (Ok(ready), Some(schemas)) = (&*batch, api.schemas.provider()) else { return };
+    let clock = &api.node_context.env.clock;
+    let refusal = tokio::select! {
+        biased;
+        () = schemas.catch_up() => match validate_batch(api, ready) {
+            Ok(found) => found.refusal(ready),
+            Err(refused) => Some(refused),
+        },
+        () = clock.sleep_until(clock.monotonic() + REGISTRY_TIMEOUT) => Some(not_known_yet()),
+    };
+    if let Some(refused) = refusal {
+        *batch = Err(refused);
+    }
+}
+
+impl ValidationResult {
+    fn refusal(self, ready: &Prepared) -> Option<ProduceError> {
+        let Self { errors, .. } = self;
+        let error = (!errors.is_empty()).then_some(ValidateError::InvalidRecords { errors })?;
+        Some(ProduceError::by(&ready.held, PartitionError::Invalid(error)))
+    }
+}
+
+/// For some clients, this is the only code that causes a retry without a metadata refresh.
+fn not_known_yet() -> ProduceError {
+    ProduceError {
+        message: Some("the schemas of the records cannot be looked up now".to_owned()),
+        ..ProduceError::code(ErrorCode::NOT_ENOUGH_REPLICAS)
+    }
+}
+
+/// Validates every record if the topic requires it. A corrupt batch passes here, so that the log
+/// reports the corruption.
+fn validate_batch(api: &RecordsApi, ready: &Prepared) -> Result<ValidationResult, ProduceError> {
+    let topic = ready.held.topic_partition().topic.as_str();
+    let Some(asked) = api.schemas.of(topic) else { return Ok(ValidationResult::default()) };
+    let schemas = api.schemas.provider().ok_or_else(not_known_yet)?;
+    let batch = &ready.batch;
+    let Some(records) = batch.verify_crc().ok().and_then(|()| batch.records().ok()) else {
+        return Ok(ValidationResult::default());
+    };
+    let validator = |is_key, naming: Option<SubjectNaming>| {
+        let is_decoded = asked.is_decoded;
+        naming.map(|naming| schemas.validator(ExpectedSchema { topic, is_key, naming, is_decoded }))
+    };
+    let (mut keys, mut values) = (validator(true, asked.key), validator(false, asked.value));
+    let mut found = ValidationResult::default();
+    for (index, record) in (0..).zip(records) {
+        let Ok(record) = record else { return Ok(ValidationResult::default()) };
+        let key = fault(keys.as_mut(), record.key.as_deref(), &record, KEY_HEADER);
+        let key = key.map(|fault| ("key", fault));
+        let either = key.or_else(|| {
+            let value = fault(values.as_mut(), record.value.as_deref(), &record, VALUE_HEADER);
+            value.map(|fault| ("value", fault))
+        });
+        let Some((what, fault)) = either else { continue };
+        let reason = match fault {
+            SchemaError::Unknown(reason) => {
+                found.may_change = true;
+                reason
+            }
+            SchemaError::Wrong(reason) => reason,
+        };
+        found.errors.push(RecordIndexError { index, message: format!("{what}: {reason}") });
+        if found.errors.len() >= ERRORS_MAX {
+            break;
+        }
+    }
+    Ok(found)
+}
+
+/// Validates a key or value. Null is always valid.
+fn fault(
+    validator: Option<&mut Validator<'_>>,
+    data: Option<&[u8]>,
+    record: &Record,
+    header: &[u8],
+) -> Option<SchemaError> {
+    let (validator, data) = (validator?, data?);
+    let mut headers = record.headers.iter().rev().filter(|known| known.key == header);
+    validator(data, headers.next().and_then(|header| header.value.as_deref())).err()
+}

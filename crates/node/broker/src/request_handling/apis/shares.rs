@@ -1,0 +1,84 @@
+//! Share group APIs: ShareFetch and ShareAcknowledge.
+
+mod acknowledgements;
+pub(crate) mod share_acknowledge;
+pub(crate) mod share_fetch;
+
+use crate::common::node_context::NodeContext;
+use crate::coordinators::shares::Shares;
+use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::network::context::RequestContext;
+use crate::request_handling::apis::records::leader_hint::LeaderHint;
+use keld_metadata::Feature;
+use keld_security::acl::{AclOperation, ResourceType};
+use keld_types::{ErrorCode, GroupId, MemberId, TopicIdPartition};
+use keld_wire::Str;
+use std::sync::Arc;
+
+const MEMBER_ID_LENGTH_MAX: usize = 36;
+
+/// State shared by the share group handlers.
+#[derive(Debug)]
+pub(crate) struct SharesApi {
+    pub(crate) node_context: Arc<NodeContext>,
+    pub(crate) partitions: Arc<PartitionTable>,
+    pub(crate) shares: Arc<Shares>,
+}
+
+impl SharesApi {
+    /// Releases the state of a closed connection.
+    pub(crate) fn closed(&self, connection_id: u64) {
+        self.shares.closed(connection_id);
+    }
+
+    /// Validates the group and member ids, and that share groups are enabled.
+    fn member(
+        &self,
+        group: Option<&Str>,
+        member: Option<&Str>,
+    ) -> Result<(GroupId, MemberId), ErrorCode> {
+        if self.node_context.image_now().features.level(Feature::SHARE_VERSION) < 1 {
+            return Err(ErrorCode::UNSUPPORTED_VERSION);
+        }
+        let member = member.filter(|id| (1..=MEMBER_ID_LENGTH_MAX).contains(&id.len()));
+        match (group, member) {
+            (Some(group), Some(member)) => {
+                Ok((GroupId::new(group.as_str()), MemberId::new(member.as_str())))
+            }
+            _missing => Err(ErrorCode::INVALID_REQUEST),
+        }
+    }
+
+    /// Whether the member may read a partition. Request authorization cannot check this, because a
+    /// session's partitions are not listed in each request. Unknown topics pass and fail later.
+    fn may_read(&self, context: &RequestContext, partition: TopicIdPartition) -> bool {
+        if context.access.is_none() {
+            return true;
+        }
+        let image = self.node_context.image();
+        let topic = image.topic_by_id(partition.topic_id);
+        topic.is_none_or(|topic| {
+            context.authorize(AclOperation::Read, ResourceType::Topic, topic.name.as_str())
+        })
+    }
+
+    /// The leader hint, for error codes that indicate a leader change.
+    fn hint(
+        &self,
+        context: &RequestContext,
+        partition: TopicIdPartition,
+        code: ErrorCode,
+    ) -> Option<LeaderHint> {
+        if !matches!(code, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH) {
+            return None;
+        }
+        let topic = self.node_context.image_now().topic_by_id(partition.topic_id)?.name.clone();
+        let index = partition.partition;
+        Some(LeaderHint::find(
+            &self.node_context,
+            &self.partitions,
+            &context.listener,
+            (&topic, index),
+        ))
+    }
+}

@@ -1,0 +1,147 @@
+//! Authorization of changes to cluster links (`keld.link.*`) and mirrors (`keld.mirror.*`).
+//!
+//! A link acts as the broker: it creates topics, truncates and writes logs, commits offsets and
+//! creates ACLs, and it reads the source with stored credentials. Controlling one therefore requires
+//! ALTER on the cluster, in addition to the permission that the request needs anyway. A principal
+//! with ALTER can already grant itself any ACL.
+
+use super::Permissions;
+use crate::network::context::RequestContext;
+use keld_config::{Scope, describe, redirected_credential};
+use keld_links::{is_link_option, sets_mark};
+use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
+use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
+use keld_types::ErrorCode;
+use keld_wire::messages::create_topics_request::CreatableTopic;
+use keld_wire::messages::{
+    AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
+    incremental_alter_configs_request,
+};
+use keld_wire::{ApiKey, Decode as _, Decoder};
+use std::collections::BTreeMap;
+
+/// The error code of every refusal here.
+pub(super) const DENIED: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+/// The DELETE operation of IncrementalAlterConfigs.
+const DELETE: i8 = 1;
+
+/// The change that a request makes to the options of one resource.
+pub(super) struct ConfigChange<'a> {
+    resource: ConfigResource,
+    /// The options that the request names; `None` deletes one.
+    options: BTreeMap<&'a str, Option<&'a str>>,
+    /// Whether the options that the request omits are removed, as in AlterConfigs.
+    replaces_all: bool,
+}
+
+impl<'a> From<&'a alter_configs_request::AlterConfigsResource> for ConfigChange<'a> {
+    fn from(asked: &'a alter_configs_request::AlterConfigsResource) -> Self {
+        let options = asked.configs.iter().map(|it| (&*it.name, it.value.as_deref()));
+        let resource = resource(asked.resource_type, &asked.resource_name);
+        Self { resource, options: options.collect(), replaces_all: true }
+    }
+}
+
+impl<'a> From<&'a incremental_alter_configs_request::AlterConfigsResource> for ConfigChange<'a> {
+    fn from(asked: &'a incremental_alter_configs_request::AlterConfigsResource) -> Self {
+        let configs = asked.configs.iter();
+        let options = configs
+            .map(|it| (&*it.name, it.value.as_deref().filter(|_| it.config_operation != DELETE)));
+        let resource = resource(asked.resource_type, &asked.resource_name);
+        Self { resource, options: options.collect(), replaces_all: false }
+    }
+}
+
+fn resource(resource_type: i8, name: &str) -> ConfigResource {
+    ConfigResource::new(ConfigResourceType::from_id(resource_type), name)
+}
+
+impl ConfigChange<'_> {
+    /// A link or mirror option that this change sets, alters or removes.
+    fn link_option<'a>(&'a self, stored: &'a ConfigMap) -> Option<&'a str> {
+        // AlterConfigs has to repeat the options that it keeps. A repeated secret still counts as a
+        // change, or the response would reveal whether a guess was right.
+        let is_repeated = |name: &str, value: Option<&str>| {
+            let is_secret = self.resource.resource_type == ConfigResourceType::Broker
+                && describe::is_secret(Scope::Broker, name);
+            self.replaces_all && !is_secret && stored.get(name).map(String::as_str) == value
+        };
+        let named = self.options.iter().filter(|(name, value)| !is_repeated(name, **value));
+        let stored_names = stored.keys().map(String::as_str);
+        let omitted = stored_names.filter(|it| self.replaces_all && !self.options.contains_key(it));
+        named.map(|(name, _)| *name).chain(omitted).find(|name| is_link_option(name))
+    }
+}
+
+/// Whether the sender may create, change and remove links and mirrors. Logs nothing.
+///
+/// Brokers maintain mirrors through the controller listener, where CLUSTER_ACTION is enough: there it
+/// already allows forwarding a request in the name of any principal.
+pub(crate) fn may_manage_links(context: &RequestContext) -> bool {
+    let has = |operation| context.permits(operation, ResourceType::Cluster, CLUSTER_NAME);
+    let is_from_node = context.is_controller_listener && !context.is_forwarded();
+    has(AclOperation::Alter) || (is_from_node && has(AclOperation::ClusterAction))
+}
+
+/// The reason why the sender may not make `change`, as far as links are concerned.
+pub(super) fn refusal(permissions: &Permissions<'_>, change: &ConfigChange<'_>) -> Option<String> {
+    let stored = permissions.image().config(&change.resource).cloned().unwrap_or_default();
+    let option = change.link_option(&stored)?;
+    if let Some(mut why) = missing_permission(permissions, option) {
+        if !change.options.contains_key(option) {
+            why.push_str(
+                " AlterConfigs removes the options it omits; use IncrementalAlterConfigs.",
+            );
+        }
+        return Some(why);
+    }
+    // ALTER controls this cluster, but does not reveal the link's credentials for the source.
+    if change.replaces_all || permissions.access.is_super_user() {
+        return None;
+    }
+    let credential = redirected_credential(&stored, &change.options)?;
+    Some(format!(
+        "The change would send the stored {credential} to another destination. Set it again in \
+         the same request."
+    ))
+}
+
+/// The reason why the sender may not create `topic` with its mirror options, if it has any.
+pub(super) fn creation_refusal(
+    permissions: &Permissions<'_>,
+    topic: &CreatableTopic,
+) -> Option<String> {
+    let mut configs = topic.configs.iter();
+    let mark = configs.find(|it| sets_mark(&it.name, it.value.as_deref().unwrap_or_default()))?;
+    missing_permission(permissions, &mark.name)
+}
+
+fn missing_permission(permissions: &Permissions<'_>, option: &str) -> Option<String> {
+    // The second check fails like the first, and records the denial in the log and the audit log.
+    let is_allowed =
+        may_manage_links(permissions.context) || permissions.cluster(AclOperation::Alter);
+    (!is_allowed).then(|| format!("Changing {option} requires ALTER on the cluster."))
+}
+
+/// Whether a broker must answer a config change itself instead of forwarding it, because the sender
+/// may not change links. Apache Kafka's controllers would store `keld.link.*` without that check.
+/// Leaves the request body in `input`.
+pub(crate) fn is_refused(context: &RequestContext, input: &mut Decoder) -> bool {
+    let Some(access) = &context.access else { return false };
+    let body = input.rest();
+    *input = Decoder::new(body.clone());
+    let (permissions, mut body) = (Permissions { context, access }, Decoder::new(body));
+    match context.api_key {
+        ApiKey::AlterConfigs => {
+            AlterConfigsRequest::decode(&mut body, context.version).is_ok_and(|asked| {
+                asked.resources.iter().any(|it| refusal(&permissions, &it.into()).is_some())
+            })
+        }
+        ApiKey::IncrementalAlterConfigs => {
+            IncrementalAlterConfigsRequest::decode(&mut body, context.version).is_ok_and(|asked| {
+                asked.resources.iter().any(|it| refusal(&permissions, &it.into()).is_some())
+            })
+        }
+        _other => false,
+    }
+}

@@ -1,0 +1,5 @@
+//! Authentication of connections, the ACL authorizer and the audit log.
+
+pub(crate) mod audit;
+pub(crate) mod authentication;
+pub(crate) mod authorizer;

@@ -1,0 +1,235 @@
+//! A node's audit log: event filtering, line format and destinations.
+
+use super::changes::is_change;
+use super::event::{Caller, Event};
+use super::queue::{AuditBatch, AuditDestination, AuditQueue};
+use crate::common::node_context::NodeContext;
+use bytes::Bytes;
+use keld_config::AuditConfig;
+use keld_env::Monotonic;
+use keld_security::acl::{Action, Refusal};
+use keld_security::certificate::date_of;
+use keld_types::Principal;
+use keld_wire::ApiKey;
+use serde_json::{Value, json};
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, Hash, RandomState};
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// Interval in which a repeated use or login is logged only once.
+const DEDUP_INTERVAL: Duration = Duration::from_secs(300);
+/// Maximum distinct events remembered for deduplication. The set is cleared when full.
+const SEEN_MAX: usize = 65_536;
+
+/// A node's audit log. It queues events for the writers of each destination.
+#[derive(Debug)]
+pub struct AuditLog {
+    pub(super) node_context: Arc<NodeContext>,
+    config: AuditConfig,
+    queues: Vec<AuditQueue>,
+    seen: RecentEvents,
+}
+
+/// Recently logged events, for deduplication.
+#[derive(Debug, Default)]
+struct RecentEvents {
+    hasher: RandomState,
+    /// The start of the interval, and the hashes of its events.
+    known: Mutex<(Monotonic, HashSet<u64>)>,
+}
+
+impl RecentEvents {
+    fn is_new(&self, what: impl Hash, now: Monotonic) -> bool {
+        let what = self.hasher.hash_one(what);
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let (since, known) = &mut *known;
+        if now.saturating_sub(*since) >= DEDUP_INTERVAL || known.len() >= SEEN_MAX {
+            known.clear();
+            *since = now;
+        }
+        known.insert(what)
+    }
+}
+
+impl AuditLog {
+    /// Returns `None` if auditing is not configured.
+    pub(crate) fn new(node_context: &Arc<NodeContext>) -> Option<Arc<Self>> {
+        let node = node_context.config();
+        let config = node.audit.clone()?;
+        // A controller-only node cannot write to a topic.
+        let to_topic = config.to_topic && node.roles.broker;
+        let places =
+            [(config.file.is_some(), AuditDestination::File), (to_topic, AuditDestination::Topic)];
+        let wanted = places.into_iter().filter(|(is_wanted, _)| *is_wanted);
+        let queues = wanted.map(|(_, place)| AuditQueue::new(place)).collect();
+        Some(Arc::new(Self {
+            node_context: Arc::clone(node_context),
+            config,
+            queues,
+            seen: RecentEvents::default(),
+        }))
+    }
+
+    /// Whether requests of this API are logged with their changes.
+    pub(crate) fn audits(&self, api: ApiKey) -> bool {
+        self.config.changes && is_change(api)
+    }
+
+    /// Whether allowed operations, such as reads and writes, are logged.
+    pub(crate) fn audits_uses(&self) -> bool {
+        self.config.uses
+    }
+
+    /// Records a denied operation.
+    pub(crate) fn refused(
+        &self,
+        who: &Caller<'_>,
+        action: Action<'_>,
+        reason: &Refusal,
+        repeated: u64,
+    ) {
+        // A denied mutation is logged from its response instead.
+        if !self.config.refusals || self.audits(who.api) {
+            return;
+        }
+        let reason = json!({
+            "allowed": false,
+            "reason": reason.to_string(),
+            "repeated": (repeated > 0).then_some(repeated),
+        });
+        self.record("refusal", [caller_fields(who), what(action), reason]);
+    }
+
+    /// Records an allowed operation.
+    pub(crate) fn used(&self, who: &Caller<'_>, action: Action<'_>) {
+        let Action { operation, resource_type, name } = action;
+        let key = (who.principal, who.host, operation, resource_type, name);
+        if !self.audits(who.api) && self.seen.is_new(key, self.node_context.env.clock.monotonic()) {
+            self.record("use", [caller_fields(who), what(action), json!({ "allowed": true })]);
+        }
+    }
+
+    /// Records a successful connection to a secured listener.
+    pub(crate) fn login_succeeded(&self, principal: &Principal, host: IpAddr, listener: &str) {
+        let now = self.node_context.env.clock.monotonic();
+        if self.config.logins && self.seen.is_new((principal, host, listener), now) {
+            let event = json!({
+                "principal": principal.to_string(), "host": host.to_string(), "listener": listener,
+                "allowed": true,
+            });
+            self.record("login", [event]);
+        }
+    }
+
+    /// Records a failed authentication. `repeated` counts the earlier ones that were suppressed.
+    pub(crate) fn login_failed(&self, host: IpAddr, listener: &str, reason: &str, repeated: u64) {
+        if self.config.logins {
+            let event = json!({
+                "host": host.to_string(), "listener": listener, "allowed": false, "reason": reason,
+                "repeated": (repeated > 0).then_some(repeated),
+            });
+            self.record("login", [event]);
+        }
+    }
+
+    /// Records the results of a mutation.
+    pub(crate) fn changed(&self, who: &Caller<'_>, client_id: &str, results: Vec<Event>) {
+        let client_id = json!({ "client_id": (!client_id.is_empty()).then_some(client_id) });
+        for result in results {
+            self.record("change", [caller_fields(who), client_id.clone(), result]);
+        }
+    }
+
+    fn record<const PARTS: usize>(&self, event: &str, parts: [Event; PARTS]) {
+        let line = Bytes::from(self.line(event, parts));
+        self.queues.iter().for_each(|queue| queue.push(&line));
+    }
+
+    fn line<const PARTS: usize>(&self, event: &str, parts: [Event; PARTS]) -> Vec<u8> {
+        let time = time(self.node_context.env.clock.wall_ms());
+        let head = json!({ "time": time, "node": self.node_context.config().node_id.get(), "event": event });
+        let mut line = serde_json::Map::new();
+        for part in std::iter::once(head).chain(parts) {
+            if let Value::Object(members) = part {
+                line.extend(members.into_iter().filter(|(_, value)| !value.is_null()));
+            }
+        }
+        Value::Object(line).to_string().into_bytes()
+    }
+
+    /// Waits for the next lines for a destination. Each is a JSON object without a newline. Calling
+    /// this again confirms that the previous batch was written or reported as lost.
+    pub async fn next(&self, place: AuditDestination) -> AuditBatch {
+        let Some(queue) = self.queues.iter().find(|queue| queue.place == place) else {
+            return std::future::pending().await;
+        };
+        let dropped = |count: u64| self.line("dropped", [json!({ "count": count })]).into();
+        queue.next(dropped).await
+    }
+
+    /// Reports lines of a batch that could not be written. `is_lost` selects them by index.
+    pub fn lose(
+        &self,
+        place: AuditDestination,
+        batch: &AuditBatch,
+        is_lost: impl Fn(usize) -> bool,
+    ) {
+        let queue = self.queues.iter().find(|queue| queue.place == place);
+        queue.into_iter().for_each(|queue| queue.lose(batch, &is_lost));
+    }
+
+    /// Completes when all recorded events have been written.
+    pub async fn settled(&self) {
+        for queue in &self.queues {
+            queue.settled().await;
+        }
+    }
+
+    /// For each destination: its name, the events recorded and the events dropped.
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64, u64)> {
+        self.queues.iter().map(AuditQueue::counts)
+    }
+}
+
+fn caller_fields(who: &Caller<'_>) -> Event {
+    json!({
+        "principal": who.principal.to_string(), "host": who.host.to_string(), "api": who.api.name(),
+    })
+}
+
+fn what(action: Action<'_>) -> Event {
+    let Action { operation, resource_type, name } = action;
+    json!({
+        "operation": operation.to_string(), "resource_type": resource_type.to_string(),
+        "resource": name,
+    })
+}
+
+/// Formats a timestamp as RFC 3339: `2026-12-24T07:00:00.250Z`.
+fn time(ms: i64) -> String {
+    let (year, month, day) = date_of(ms);
+    let of_day = ms.rem_euclid(86_400_000);
+    let (hour, minute) = (of_day / 3_600_000, of_day / 60_000 % 60);
+    let (second, ms) = (of_day / 1000 % 60, of_day % 1000);
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_those_of_rfc_3339() {
+        assert_eq!(time(0), "1970-01-01T00:00:00.000Z");
+        assert_eq!(time(951_825_599_999), "2000-02-29T11:59:59.999Z");
+    }
+
+    #[test]
+    fn the_same_is_new_again_after_a_while() {
+        let seen = RecentEvents::default();
+        let at = |what: &str, seconds| seen.is_new(what, Duration::from_secs(seconds));
+        assert_eq!([at("a", 1), at("a", 2), at("b", 2), at("a", 301)], [true, false, true, true]);
+    }
+}

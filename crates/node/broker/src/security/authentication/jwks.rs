@@ -1,0 +1,288 @@
+//! Validates OAuth tokens with the identity provider's public keys (JWKS), read from a file or
+//! fetched over HTTPS and refreshed.
+//!
+//! A token signed with an unknown key triggers a reload, rate-limited as configured.
+
+use crate::common::node_context::NodeContext;
+use keld_config::{ConnectionProtection, Properties, SslOptions, TokenOptions};
+use keld_env::{Env, Monotonic};
+use keld_security::jaas::Login;
+use keld_security::jwt::{JsonWebKeySet, JwtValidationConfig, TokenOwner};
+use keld_transport::https::Document;
+use keld_transport::tls::InvalidSecurityConfig;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio_util::sync::DropGuard;
+
+/// Maximum size of a key set.
+const KEYS_BYTES_MAX: u64 = 1 << 20;
+/// Minimum interval between reads of a key file.
+const FILE_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// Timeout of a request to the provider.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const ALLOWED: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+
+/// Validates tokens against the provider's current keys.
+pub(super) struct JwksValidator {
+    rules: JwtValidationConfig,
+    source: KeySource,
+    known: Arc<Mutex<LoadedKeys>>,
+}
+
+enum KeySource {
+    File(PathBuf),
+    /// `wanted` triggers a refresh. Dropping `_until` stops the refresh task.
+    Web {
+        wanted: Arc<Notify>,
+        _until: DropGuard,
+    },
+}
+
+/// The most recently loaded keys.
+#[derive(Default)]
+struct LoadedKeys {
+    content: Vec<u8>,
+    keys: JsonWebKeySet,
+    loaded_at: Monotonic,
+}
+
+/// Refreshes the keys periodically.
+struct JwksRefresher {
+    env: Env,
+    url: String,
+    document: Document,
+    known: Arc<Mutex<LoadedKeys>>,
+    wanted: Arc<Notify>,
+    interval: Duration,
+    backoff: Duration,
+    backoff_max: Duration,
+}
+
+impl JwksValidator {
+    /// Builds the validator from a listener's options. `login` may contain `ssl.*` options for the
+    /// connection to the provider. Blocks.
+    pub(super) fn new(
+        node_context: &NodeContext,
+        options: &TokenOptions,
+        login: Option<&Login>,
+    ) -> Result<Self, InvalidSecurityConfig> {
+        let (env, url) = (&node_context.env, checked(options)?);
+        let rules = JwtValidationConfig {
+            issuer: options.issuer.clone(),
+            audiences: options.audiences.clone(),
+            user_claim: options.user_claim.clone(),
+            groups_claim: options.groups_claim.clone(),
+            clock_skew_ms: i64::from(options.clock_skew_seconds) * 1000,
+        };
+        if let Some(file) = url.strip_prefix("file://").map(PathBuf::from) {
+            let known = read(env, &file).map_err(InvalidSecurityConfig)?;
+            return Ok(Self {
+                rules,
+                source: KeySource::File(file),
+                known: Arc::new(known.into()),
+            });
+        }
+        let named =
+            |error: InvalidSecurityConfig| InvalidSecurityConfig(format!("{URL}={url}: {error}"));
+        let bytes_max = usize::try_from(KEYS_BYTES_MAX).unwrap_or(usize::MAX);
+        let document = Document::new(env, url, &protection(login)?, bytes_max).map_err(named)?;
+        let (known, wanted) = (Arc::<Mutex<LoadedKeys>>::default(), Arc::<Notify>::default());
+        let time = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0).max(1));
+        let refresher = JwksRefresher {
+            env: env.clone(),
+            url: url.to_owned(),
+            document,
+            known: Arc::clone(&known),
+            wanted: Arc::clone(&wanted),
+            interval: time(options.refresh_ms),
+            backoff: time(options.backoff_ms),
+            backoff_max: time(options.backoff_max_ms.max(options.backoff_ms)),
+        };
+        let until = node_context.stop_token();
+        let stopped = until.clone();
+        let task = async move {
+            tokio::select! {
+                biased;
+                () = stopped.cancelled() => {}
+                () = refresher.run() => {}
+            }
+        };
+        env.spawn.spawn("provider's keys", Box::pin(task));
+        Ok(Self { rules, source: KeySource::Web { wanted, _until: until.drop_guard() }, known })
+    }
+
+    /// Validates a token and returns its owner. The error is meant for the log only.
+    pub(super) fn check(&self, env: &Env, token: &str) -> Result<TokenOwner, String> {
+        let now_ms = env.clock.wall_ms();
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = known.keys.check(token, &self.rules, now_ms);
+        if first.is_ok() {
+            return first;
+        }
+        let file = match &self.source {
+            KeySource::File(file) => file,
+            KeySource::Web { wanted, .. } => {
+                if known.keys.lacks_key_of(token) {
+                    wanted.notify_one();
+                }
+                return first;
+            }
+        };
+        let now = env.clock.monotonic();
+        if now.saturating_sub(known.loaded_at) < FILE_RELOAD_INTERVAL {
+            return first;
+        }
+        // The provider may have a new key.
+        known.loaded_at = now;
+        match read(env, file) {
+            Ok(read) if read.content != known.content => {
+                *known = read;
+                known.keys.check(token, &self.rules, now_ms)
+            }
+            Ok(_) => first,
+            Err(error) => {
+                tracing::error!(error, "the provider's keys stay as they were");
+                first
+            }
+        }
+    }
+}
+
+impl JwksRefresher {
+    async fn run(self) {
+        let clock = Arc::clone(&self.env.clock);
+        let mut backoff = self.backoff;
+        loop {
+            let pause = match self.refresh().await {
+                Ok(()) => {
+                    backoff = self.backoff;
+                    self.interval
+                }
+                Err(error) => {
+                    let url = &self.url;
+                    tracing::error!(url, error, "the provider's keys stay as they were");
+                    let pause = backoff;
+                    backoff = (backoff * 2).min(self.backoff_max);
+                    pause
+                }
+            };
+            let asked_at = clock.monotonic();
+            tokio::select! {
+                biased;
+                () = clock.sleep_until(asked_at + pause) => {}
+                // Rate-limit refreshes, however many tokens ask for one.
+                () = self.wanted.notified() => {
+                    clock.sleep_until(asked_at + pause.min(self.backoff_max)).await;
+                }
+            }
+        }
+    }
+
+    async fn refresh(&self) -> Result<(), String> {
+        let content =
+            self.document.get(REQUEST_TIMEOUT).await.map_err(|error| error.to_string())?;
+        let keys = JsonWebKeySet::parse(&String::from_utf8_lossy(&content))?;
+        let loaded_at = self.env.clock.monotonic();
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.content != content {
+            tracing::info!(url = self.url, "the provider's keys are new");
+        }
+        *known = LoadedKeys { content, keys, loaded_at };
+        Ok(())
+    }
+}
+
+/// Returns the JWKS URL after checking that it is allowed and that the expected issuer and audience
+/// are configured.
+fn checked(options: &TokenOptions) -> Result<&str, InvalidSecurityConfig> {
+    for (is_checked, name) in [
+        (options.issuer.is_some() || options.any_issuer, "issuer"),
+        (!options.audiences.is_empty() || options.any_audience, "audience"),
+    ] {
+        if !is_checked {
+            return Err(InvalidSecurityConfig(format!(
+                "sasl.oauthbearer.expected.{name} is not set: tokens that the provider made for \
+                 others would be accepted; if that is meant, set \
+                 sasl.oauthbearer.allow.unverified.{name}=true"
+            )));
+        }
+    }
+    let url = options.keys_url.as_deref().unwrap_or_default();
+    if url.starts_with("https://") {
+        if options.allowed_urls.iter().any(|allowed| allowed == url) {
+            return Ok(url);
+        }
+        return Err(InvalidSecurityConfig(format!(
+            "{URL}={url}: it is not allowed; add it to {ALLOWED}"
+        )));
+    }
+    if url.starts_with("file://") {
+        return Ok(url);
+    }
+    Err(InvalidSecurityConfig(format!(
+        "{URL}={url}: name the provider's keys, as https://issuer.invalid/keys, or a file with them, as \
+         file:///etc/keld/keys.json"
+    )))
+}
+
+/// The TLS options for the provider: from the JAAS configuration, or the system's CAs.
+fn protection(login: Option<&Login>) -> Result<SslOptions, InvalidSecurityConfig> {
+    let mut properties = Properties::default();
+    for (name, value) in login.into_iter().flat_map(Login::options) {
+        if name.starts_with("ssl.") {
+            properties.set(name, value);
+        }
+    }
+    let protection = ConnectionProtection::from_properties(&properties);
+    protection
+        .map(|protection| protection.ssl)
+        .map_err(|error| InvalidSecurityConfig(format!("oauthbearer.sasl.jaas.config: {error}")))
+}
+
+fn read(env: &Env, file: &Path) -> Result<LoadedKeys, String> {
+    let named = |error: String| format!("{URL}=file://{}: {error}", file.display());
+    let content =
+        env.disk.read_file(file, KEYS_BYTES_MAX).map_err(|error| named(error.to_string()))?;
+    let keys = JsonWebKeySet::parse(&String::from_utf8_lossy(&content)).map_err(named)?;
+    Ok(LoadedKeys { content, keys, loaded_at: env.clock.monotonic() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// CVE-2026-110985, CVE-2026-33557: unverified tokens or tokens for another audience.
+    /// CVE-2025-27817: URLs that are not allowed.
+    #[test]
+    fn without_keys_issuer_audience_and_an_allowed_url_there_are_no_tokens() {
+        let good = TokenOptions {
+            keys_url: Some("https://127.0.0.1:1/keys".to_owned()),
+            allowed_urls: vec!["https://127.0.0.1:1/keys".to_owned()],
+            issuer: Some("i".to_owned()),
+            audiences: vec!["a".to_owned()],
+            ..TokenOptions::default()
+        };
+        let refusal = |change: fn(&mut TokenOptions)| {
+            let mut options = good.clone();
+            change(&mut options);
+            checked(&options).err().map(|error| error.to_string()).unwrap_or_default()
+        };
+        assert_eq!(refusal(|_| ()), "");
+        type Change = fn(&mut TokenOptions);
+        let cases: [(Change, &str); 6] = [
+            (|it| it.keys_url = None, "name the provider's keys"),
+            (|it| it.keys_url = Some("http://127.0.0.1:1/keys".to_owned()), "as https://"),
+            (|it| it.keys_url = Some("https://127.0.0.1:1/other".to_owned()), ALLOWED),
+            (|it| it.allowed_urls.clear(), ALLOWED),
+            (|it| it.issuer = None, "expected.issuer is not set"),
+            (|it| it.audiences.clear(), "expected.audience is not set"),
+        ];
+        for (change, named) in cases {
+            let refused = refusal(change);
+            assert!(refused.contains(named), "{named}: {refused}");
+        }
+    }
+}

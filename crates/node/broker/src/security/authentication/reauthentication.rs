@@ -1,0 +1,125 @@
+//! SASL re-authentication (KIP-368): a client must authenticate again on its connection before the
+//! session expires, or the connection is closed.
+
+use super::credentials::ListenerCredentials;
+use super::sasl_handshake::{SaslAction, SaslServer, SaslSession};
+use crate::common::node_context::NodeContext;
+use bytes::{Buf as _, Bytes};
+use keld_env::Monotonic;
+use keld_net::{Answer, Outcome, RequestHandler, Session};
+use keld_wire::ApiKey;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+/// Minimum interval between re-authentications.
+const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// Serves a connection's requests while its SASL session is valid.
+pub(super) struct ReauthenticatingHandler {
+    node_context: Arc<NodeContext>,
+    inner: Arc<dyn RequestHandler>,
+    credentials: Arc<ListenerCredentials>,
+    state: Mutex<State>,
+}
+
+struct State {
+    login: SaslSession,
+    since: Monotonic,
+    /// Set during re-authentication.
+    handshake: Option<SaslServer>,
+    /// Re-authentication failed. The next request closes the connection.
+    is_refused: bool,
+}
+
+impl ReauthenticatingHandler {
+    pub(super) fn new(
+        node_context: Arc<NodeContext>,
+        inner: Arc<dyn RequestHandler>,
+        login: SaslSession,
+        credentials: &Arc<ListenerCredentials>,
+    ) -> Self {
+        let since = node_context.env.clock.monotonic();
+        let state = Mutex::new(State { login, since, handshake: None, is_refused: false });
+        Self { node_context, inner, credentials: Arc::clone(credentials), state }
+    }
+
+    /// Whether ordinary requests may be served.
+    fn serves(&self) -> bool {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.node_context.env.clock.monotonic();
+        state.handshake.is_none() && state.login.ends_at.is_none_or(|ends_at| now < ends_at)
+    }
+
+    /// Handles the frame if it belongs to a re-authentication.
+    fn renew(&self, session: &mut Session, frame: &Bytes) -> Option<Answer> {
+        let key = frame.first_chunk::<2>().map(|key| i16::from_be_bytes(*key))?;
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if state.is_refused {
+            return Some(Answer::Now(Outcome::Close));
+        }
+        let now = self.node_context.env.clock.monotonic();
+        if key == ApiKey::SaslHandshake.code() && state.handshake.is_none() {
+            if now.saturating_sub(state.since) < REAUTH_INTERVAL_MIN {
+                return None;
+            }
+            let handshake = SaslServer::again(Arc::clone(&self.credentials), state.login.clone());
+            state.handshake = Some(handshake);
+        }
+        let action = state.handshake.as_mut()?.take(frame.clone());
+        // Strip the length prefix, which the connection adds itself.
+        let reply = |mut answer: Bytes| {
+            answer.advance(4.min(answer.len()));
+            Answer::Now(Outcome::Reply(answer.into()))
+        };
+        Some(match action {
+            SaslAction::Answer(answer) => reply(answer),
+            SaslAction::Authenticated { answer, login } => {
+                tracing::debug!(user = login.user, "login renewed");
+                // The user is the same, but the groups may have changed.
+                session.principal = login.principal();
+                (state.login, state.since, state.handshake) = (login, now, None);
+                reply(answer)
+            }
+            SaslAction::Dispatch(_) => Answer::Now(Outcome::Close),
+            SaslAction::Denied { answer, reason } => {
+                tracing::warn!(user = state.login.user, reason, "a login was not renewed");
+                // The exchange stays open, so no further request is served.
+                state.is_refused = true;
+                answer.map_or(Answer::Now(Outcome::Close), reply)
+            }
+        })
+    }
+}
+
+impl RequestHandler for ReauthenticatingHandler {
+    fn handle(&self, session: &mut Session, frame: Bytes) -> Answer {
+        if let Some(answer) = self.renew(session, &frame) {
+            return answer;
+        }
+        if self.serves() {
+            return self.inner.handle(session, frame);
+        }
+        Answer::Now(Outcome::Close)
+    }
+
+    fn sent(&self, session: &Session, took: Duration) {
+        self.inner.sent(session, took);
+    }
+
+    fn closed(&self, session: &Session) {
+        self.inner.closed(session);
+    }
+
+    fn handle_produce(
+        &self,
+        session: &mut Session,
+        frames: &mut Vec<Bytes>,
+        answers: &mut Vec<Answer>,
+    ) {
+        if self.serves() {
+            return self.inner.handle_produce(session, frames, answers);
+        }
+        frames.clear();
+        answers.push(Answer::Now(Outcome::Close));
+    }
+}

@@ -1,0 +1,229 @@
+//! The authorizer: compiles the ACLs in the metadata and evaluates them for a request's principal.
+//!
+//! Without `authorizer.class.name` there is no [`Authorizer`] and requests carry no [`Access`].
+//! Every operation is then allowed without a lookup.
+
+use crate::common::log_rate_limit::LogRateLimiter;
+use crate::common::node_context::NodeContext;
+use crate::security::audit::{AuditLog, Caller};
+use arc_swap::ArcSwap;
+use keld_config::AuthorizationConfig;
+use keld_metadata::{ClusterImage, LoadedDelta};
+use keld_security::acl::{
+    Acl, AclOperation, Action, AuthorizerConfig, CLUSTER_NAME, CompiledAcls, ResolvedPrincipal,
+    ResourceType,
+};
+use keld_types::Principal;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The ACL operation that an API requires, and the resource type it applies to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RequiredAcl {
+    /// No permission is required.
+    Nothing,
+    /// On each topic of the request.
+    Topic(AclOperation),
+    /// On the transactional id of the request.
+    TransactionalId(AclOperation),
+    /// On each group of the request.
+    Group(AclOperation),
+    /// On the cluster.
+    Cluster(AclOperation),
+    /// By the type of each resource of the request.
+    Resource(AclOperation),
+}
+
+/// Keeps the compiled ACLs in sync with the metadata.
+#[derive(Debug)]
+pub(crate) struct Authorizer {
+    node_context: Arc<NodeContext>,
+    config: AuthorizerConfig,
+    /// Whether the node has caught up with the metadata log.
+    is_loaded: AtomicBool,
+    current: ArcSwap<Current>,
+    /// Serializes compilation, so that older ACLs never overwrite newer ones.
+    compiling: Mutex<()>,
+    refused: Arc<LogRateLimiter>,
+    audit: Option<Arc<AuditLog>>,
+}
+
+#[derive(Debug)]
+struct Current {
+    rules: CompiledAcls,
+    node_context: Arc<NodeContext>,
+    audit: Option<Arc<AuditLog>>,
+    /// Rate limit for logging denials, because clients retry immediately.
+    refused: Arc<LogRateLimiter>,
+}
+
+/// Authorization state of one request: its principal, the permission its API requires, and the ACLs
+/// in force when it arrived.
+#[derive(Clone, Debug)]
+pub(crate) struct Access {
+    current: Arc<Current>,
+    asker: ResolvedPrincipal,
+    required_acl: RequiredAcl,
+}
+
+impl Authorizer {
+    /// Returns `None` if authorization is not configured.
+    pub(crate) fn new(
+        node_context: &Arc<NodeContext>,
+        audit: Option<Arc<AuditLog>>,
+    ) -> Option<Arc<Self>> {
+        let config = node_context.config();
+        let AuthorizationConfig { super_users, allow_everyone_if_no_acl_found } =
+            config.authorization.as_ref()?;
+        let config = AuthorizerConfig {
+            super_users: super_users.iter().cloned().collect(),
+            allows_without_acl: *allow_everyone_if_no_acl_found,
+        };
+        let refused = Arc::<LogRateLimiter>::default();
+        let current = Current {
+            rules: CompiledAcls::not_loaded(&config),
+            node_context: Arc::clone(node_context),
+            audit: audit.clone(),
+            refused: Arc::clone(&refused),
+        };
+        Some(Arc::new(Self {
+            node_context: Arc::clone(node_context),
+            config,
+            is_loaded: AtomicBool::new(false),
+            current: ArcSwap::from_pointee(current),
+            compiling: Mutex::default(),
+            refused,
+            audit,
+        }))
+    }
+
+    /// Recompiles the ACLs if the newly published metadata image changed them.
+    pub(crate) fn follow(&self, loaded: &LoadedDelta) {
+        let is_same = Arc::ptr_eq(&loaded.before.acls, &loaded.after.acls);
+        if !is_same && self.is_loaded.load(Ordering::Acquire) {
+            self.compile();
+        }
+    }
+
+    /// Marks the metadata as caught up. From now on the ACLs decide.
+    pub(crate) fn mark_caught_up(&self) {
+        if !self.is_loaded.swap(true, Ordering::AcqRel) {
+            self.compile();
+        }
+    }
+
+    fn compile(&self) {
+        let _compiling = self.compiling.lock().unwrap_or_else(PoisonError::into_inner);
+        let image = self.node_context.image();
+        let acls: Vec<Acl> = image.acls.values().filter_map(Acl::from_record).collect();
+        if acls.len() < image.acls.len() {
+            let unknown = image.acls.len() - acls.len();
+            tracing::error!(
+                unknown,
+                "ACLs of a later release are not understood, and not followed"
+            );
+        }
+        self.current.store(Arc::new(Current {
+            rules: CompiledAcls::new(&self.config, &acls),
+            node_context: Arc::clone(&self.node_context),
+            audit: self.audit.clone(),
+            refused: Arc::clone(&self.refused),
+        }));
+    }
+
+    /// Captures the current ACLs for one request.
+    pub(crate) fn access(
+        &self,
+        principal: &Principal,
+        host: IpAddr,
+        required_acl: RequiredAcl,
+    ) -> Access {
+        let current = self.current.load_full();
+        let asker = current.rules.asker(principal, host);
+        Access { current, asker, required_acl }
+    }
+}
+
+impl Access {
+    /// Applies the same ACLs to the principal of a forwarded request.
+    pub(crate) fn of(
+        &self,
+        principal: &Principal,
+        host: IpAddr,
+        required_acl: RequiredAcl,
+    ) -> Self {
+        let asker = self.current.rules.asker(principal, host);
+        Self { current: Arc::clone(&self.current), asker, required_acl }
+    }
+
+    pub(crate) const fn required_acl(&self) -> RequiredAcl {
+        self.required_acl
+    }
+
+    /// The published metadata image.
+    pub(crate) fn image(&self) -> Arc<ClusterImage> {
+        self.current.node_context.image()
+    }
+
+    pub(crate) fn is_super_user(&self) -> bool {
+        self.asker.is_super_user()
+    }
+
+    /// The value of `auto.create.topics.enable`.
+    pub(crate) fn creates_topics(&self) -> bool {
+        self.current.node_context.config().topics.auto_create_topics_enable
+    }
+
+    /// Whether the principal may perform `action` from `host`.
+    pub(crate) fn allows(&self, host: IpAddr, action: Action<'_>) -> bool {
+        self.current.rules.allow(&self.asker, host, action)
+    }
+
+    /// Whether the principal may perform `operation` on at least one resource of the type.
+    pub(crate) fn allows_any(
+        &self,
+        host: IpAddr,
+        operation: AclOperation,
+        resource_type: ResourceType,
+    ) -> bool {
+        self.current.rules.allow_any(&self.asker, host, operation, resource_type)
+    }
+
+    /// The principal's authorized operations on a resource, as the bit field used in responses.
+    pub(crate) fn operations(&self, host: IpAddr, resource_type: ResourceType, name: &str) -> i32 {
+        self.current.rules.operations(&self.asker, host, resource_type, name)
+    }
+
+    /// Whether allowed operations are audited too.
+    pub(crate) fn audits_uses(&self) -> bool {
+        self.current.audit.as_ref().is_some_and(|audit| audit.audits_uses())
+    }
+
+    /// Records an allowed operation in the audit log.
+    pub(crate) fn audit_use(&self, who: &Caller<'_>, action: Action<'_>) {
+        self.current.audit.iter().for_each(|audit| audit.used(who, action));
+    }
+
+    /// Logs and audits a denial, rate-limited.
+    pub(crate) fn log_denial(&self, who: &Caller<'_>, action: Action<'_>) {
+        let Action { operation, resource_type, name } = action;
+        let Caller { principal, host, api } = *who;
+        let what = format!("{principal} {host} {operation} {resource_type} {name}");
+        let now = self.current.node_context.env.clock.monotonic();
+        let Some(suppressed) = self.current.refused.should_log(what, now) else { return };
+        let reason = self.current.rules.refusal(&self.asker, host, action);
+        if let Some(audit) = &self.current.audit {
+            audit.refused(who, action, &reason, suppressed);
+        }
+        let (api, repeated) = (api.name(), (suppressed > 0).then_some(suppressed));
+        tracing::info!(
+            %principal, %host, %operation, %resource_type, name, api, %reason, repeated, "not allowed"
+        );
+    }
+}
+
+/// An action on the cluster resource.
+pub(crate) const fn on_cluster(operation: AclOperation) -> Action<'static> {
+    Action { operation, resource_type: ResourceType::Cluster, name: CLUSTER_NAME }
+}
