@@ -221,8 +221,9 @@ impl Server {
                 return;
             }
             tokio::select! {
-                () = closed => {}
+                biased;
                 () = &mut timer => break,
+                () = closed => {}
             }
         }
         self.shared.phases.enter(Phase::Aborting);

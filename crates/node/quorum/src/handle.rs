@@ -167,6 +167,7 @@ impl QuorumHandle {
         }
         let is_led = |known: &ActiveController| matches!(known, ActiveController::Remote { .. });
         tokio::select! {
+            biased;
             _ = controllers.wait_for(is_led) => {}
             () = env.clock.sleep_until(env.clock.monotonic() + timeout) => {
                 tracing::info!("no other node took the quorum over in time");

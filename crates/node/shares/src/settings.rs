@@ -1,5 +1,6 @@
 //! A share group's delivery settings.
 
+use keld_types::Backoff;
 use std::time::Duration;
 
 /// Upper limit of the exponential redelivery backoff.
@@ -33,8 +34,8 @@ impl DeliverySettings {
         if deliveries < 1 || self.retry_pause.is_zero() {
             return Duration::ZERO;
         }
-        let doublings = u32::try_from(deliveries - 1).unwrap_or(0).min(20);
-        let pause = self.retry_pause.saturating_mul(1 << doublings);
-        now + pause.min(RETRY_BACKOFF_MAX.max(self.retry_pause))
+        let doublings = u32::try_from(deliveries - 1).unwrap_or(0);
+        let backoff = Backoff::new(self.retry_pause, RETRY_BACKOFF_MAX.max(self.retry_pause));
+        now + backoff.delay_after(doublings)
     }
 }

@@ -19,7 +19,7 @@ use keld_controller::{BrokerRef, Command};
 use keld_env::{Address, Env};
 use keld_metadata::LoadedDelta;
 use keld_quorum::{ActiveController, QuorumHandle};
-use keld_types::{BrokerEpoch, BrokerId};
+use keld_types::{Backoff, BrokerEpoch, BrokerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -222,7 +222,7 @@ impl Liveness {
             tokio::select! {
                 biased;
                 () = self.node_context.stopped() => return,
-                () = clock.sleep_until(clock.monotonic() + pause) => {}
+                () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
         }
         tracing::info!(%id, "a broker cannot be reached from here; only its session tells of it");
@@ -247,7 +247,7 @@ impl Liveness {
     ) {
         let clock = Arc::clone(&self.node_context.env.clock);
         self.quorum.submit(Command::BrokerDisconnected(broker)).await;
-        let (mut refusals, mut pause) = (0, PROBE_BACKOFF_MIN);
+        let (mut refusals, mut backoff) = (0, Backoff::new(PROBE_BACKOFF_MIN, PROBE_BACKOFF_MAX));
         for _ in 0..PROBES_MAX {
             let probed = match self.reached(broker) {
                 Some(address) => probe(&self.node_context.env, &address).await,
@@ -268,7 +268,6 @@ impl Liveness {
                 () = self.node_context.stopped() => return,
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
-            pause = (pause * 2).min(PROBE_BACKOFF_MAX);
         }
     }
 }

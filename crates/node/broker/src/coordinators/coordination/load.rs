@@ -12,7 +12,7 @@ use super::shard::Shard;
 use keld_coordinator::{CoordinatorMachine, CoordinatorRecord};
 use keld_record::{ControlRecord, EndTxnMarker, RecordBatch, stored_batches};
 use keld_replication::{PartitionError, ReadFrom, ReadRequest, Waiting};
-use keld_types::{Offset, ProducerId};
+use keld_types::{Backoff, Offset, ProducerId};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -46,21 +46,19 @@ impl LoadError {
 /// How many logs are read at the same time.
 const LOADERS_MAX: usize = 4;
 
-/// The initial backoff. It doubles after each failure.
-const RETRY_MIN: Duration = Duration::from_millis(100);
-/// The maximum backoff, and so the retry interval for a damaged log.
-const RETRY_MAX: Duration = Duration::from_secs(30);
+/// The backoff between attempts. Its maximum is the retry interval for a damaged log.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
 /// Begins to load shards.
 pub(super) fn start<M: CoordinatorMachine>(common: &Arc<Common<M>>, to_load: Vec<Arc<Shard<M>>>) {
-    start_after(common, to_load, Duration::ZERO);
+    start_after(common, to_load, 0);
 }
 
-/// Starts loading. `pause` is the backoff that preceded this attempt.
+/// Starts loading. `failures` counts the earlier attempts.
 fn start_after<M: CoordinatorMachine>(
     common: &Arc<Common<M>>,
     to_load: Vec<Arc<Shard<M>>>,
-    pause: Duration,
+    failures: u32,
 ) {
     let loaders = to_load.len().min(LOADERS_MAX);
     let queue = Arc::new(Mutex::new(to_load));
@@ -71,7 +69,7 @@ fn start_after<M: CoordinatorMachine>(
             loop {
                 let next = queue.lock().unwrap_or_else(PoisonError::into_inner).pop();
                 let Some(shard) = next else { return };
-                load_one(&common, &shard, pause);
+                load_one(&common, &shard, failures);
             }
         };
         // The work runs whether or not its completion is waited for.
@@ -79,11 +77,7 @@ fn start_after<M: CoordinatorMachine>(
     }
 }
 
-fn load_one<M: CoordinatorMachine>(
-    common: &Arc<Common<M>>,
-    shard: &Arc<Shard<M>>,
-    paused: Duration,
-) {
+fn load_one<M: CoordinatorMachine>(common: &Arc<Common<M>>, shard: &Arc<Shard<M>>, failures: u32) {
     let partition = shard.partition().topic_partition();
     let began = common.env.clock.monotonic();
     match load(common, shard) {
@@ -96,7 +90,7 @@ fn load_one<M: CoordinatorMachine>(
             if skipped > 0 {
                 tracing::warn!(%partition, skipped, "coordinator loaded, but for records not understood");
             }
-            if paused.is_zero() {
+            if failures == 0 {
                 tracing::debug!(%partition, took_ms, "coordinator loaded");
             } else {
                 tracing::info!(%partition, took_ms, "coordinator loaded after all");
@@ -107,17 +101,17 @@ fn load_one<M: CoordinatorMachine>(
             shard.cannot_load();
         }
         Err(error) => {
-            if paused.is_zero() {
+            if failures == 0 {
                 tracing::error!(%partition, %error, "coordinator cannot be loaded yet; trying again");
             }
-            let pause = (paused * 2).clamp(RETRY_MIN, RETRY_MAX);
+            let pause = RETRY_BACKOFF.delay_after(failures);
             let (common, shard) = (Arc::clone(common), Arc::clone(shard));
             let spawn = Arc::clone(&common.env.spawn);
             let again = async move {
                 let clock = &common.env.clock;
                 clock.sleep_until(clock.monotonic() + pause).await;
                 if shard.is_loading() {
-                    start_after(&common, vec![shard], pause);
+                    start_after(&common, vec![shard], failures.saturating_add(1));
                 }
             };
             spawn.spawn("load coordinator again", Box::pin(again));

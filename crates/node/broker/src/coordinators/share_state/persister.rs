@@ -11,7 +11,7 @@ use crate::common::node_context::NodeContext;
 use crate::controller_client::{SHARE_STATE_TOPIC, TopicCreator};
 use futures_util::future::join_all;
 use keld_coordinator::{SharePartition, ShareStateResult};
-use keld_types::{BrokerId, ErrorCode, GroupId, TopicIdPartition, TopicName};
+use keld_types::{Backoff, BrokerId, ErrorCode, GroupId, TopicIdPartition, TopicName};
 use keld_wire::Str;
 use keld_wire::messages::{
     DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, InitializeShareGroupStateRequest,
@@ -97,7 +97,7 @@ impl Persister {
         let deadline = clock.monotonic() + self.brokers.timeout();
         let mut answers: Vec<Option<ShareStateResult>> = vec![None; asked.len()];
         let mut open: Vec<usize> = (0..asked.len()).collect();
-        let mut pause = RETRY_MIN;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         while !open.is_empty() {
             let found = self.ask_once::<R>(&group, &asked, &open).await;
             for (place, answer) in found {
@@ -107,6 +107,7 @@ impl Persister {
                 let code = answers[*place].as_ref().map_or(ErrorCode::NONE, |it| it.error_code);
                 self.is_retriable(code, asked[*place].0)
             });
+            let pause = backoff.next_delay();
             if clock.monotonic() + pause > deadline {
                 break;
             }
@@ -117,10 +118,10 @@ impl Persister {
                     () = clock.sleep_until(clock.monotonic() + pause) => {}
                 }
             }
-            pause = (pause * 2).min(RETRY_MAX);
         }
-        let nobody = || ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
-        let answers = answers.into_iter().map(|answer| answer.unwrap_or_else(nobody));
+        let unanswered =
+            || ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
+        let answers = answers.into_iter().map(|answer| answer.unwrap_or_else(unanswered));
         R::respond(asked.into_iter().map(|(id, _)| id).zip(answers).collect())
     }
 

@@ -16,8 +16,8 @@ use keld_record::{BatchBuilder, BatchProducer, Compression, Header, Record, Reco
 use keld_replication::{Partition, ReadFrom, ReadRequest};
 use keld_shares::{DeadLetter, DeadLetterCause};
 use keld_types::{
-    BrokerId, ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerEpoch, ProducerId,
-    TopicId, TopicName,
+    Backoff, BrokerId, ErrorCode, IsolationLevel, Offset, PartitionIndex, ProducerEpoch,
+    ProducerId, TopicId, TopicName,
 };
 use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use keld_wire::messages::{InitProducerIdRequest, ProduceRequest};
@@ -155,7 +155,8 @@ impl Writer<'_> {
     ) -> Result<i64, String> {
         // Put back only on success: after a failure the next sequence number is unknown.
         let mut session = kept.take();
-        let (mut attempt, mut pause) = (1, RETRY_MIN);
+        // `TRIES_MAX` bounds the delay.
+        let (mut attempt, mut backoff) = (1, Backoff::new(RETRY_MIN, Duration::MAX));
         loop {
             let mut code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
             if let Some(target) = self.target(to)? {
@@ -182,9 +183,9 @@ impl Writer<'_> {
             tokio::select! {
                 biased;
                 () = self.node_context.stopped() => return Err("the node stops".to_owned()),
-                () = clock.sleep_until(clock.monotonic() + pause) => {}
+                () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
-            (attempt, pause) = (attempt + 1, pause * 2);
+            attempt += 1;
         }
     }
 

@@ -28,7 +28,7 @@ use keld_shares::{
     Acknowledged, AcquireRequest, Acquired, Batch, DeadLetter, RecordConstraints, Refused,
     SessionEnd, SharePartition, Write, WriteTicket,
 };
-use keld_types::{ErrorCode, MemberId};
+use keld_types::{Backoff, ErrorCode, MemberId};
 use keld_wire::{Records, RecordsPart};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -196,7 +196,8 @@ impl LoadedSharePartition {
 
     /// Loads the state, retrying until it succeeds or fails permanently.
     async fn load(self: Arc<Self>) {
-        let (mut pause, clock) = (RELOAD_MIN, Arc::clone(&self.common.node_context.env.clock));
+        let clock = Arc::clone(&self.common.node_context.env.clock);
+        let mut backoff = Backoff::new(RELOAD_MIN, RELOAD_MAX);
         loop {
             let loaded = match persister_client::read(&self.common.persister, &self.key).await {
                 Ok(kept) => self.begin(kept).await,
@@ -228,9 +229,8 @@ impl LoadedSharePartition {
             tokio::select! {
                 biased;
                 () = self.common.node_context.stopped() => return,
-                () = clock.sleep_until(clock.monotonic() + pause) => {}
+                () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
-            pause = (pause * 2).min(RELOAD_MAX);
         }
     }
 

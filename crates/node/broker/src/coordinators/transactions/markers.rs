@@ -14,7 +14,7 @@ use keld_coordinator::Reply as GroupReply;
 use keld_env::BoxFuture;
 use keld_metadata::ClusterImage;
 use keld_replication::TransactionMarker;
-use keld_types::{BrokerId, ErrorCode, InjectedBug, TopicPartition};
+use keld_types::{Backoff, BrokerId, ErrorCode, InjectedBug, TopicPartition};
 use keld_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -110,7 +110,7 @@ impl Markers {
         let clock = &self.node_context.env.clock;
         let mut published = self.node_context.watch_published();
         let mut left: BTreeSet<TopicPartition> = partitions.into_iter().collect();
-        let (mut tries, mut pause) = (0, RETRY_MIN);
+        let (mut tries, mut backoff) = (0, Backoff::new(RETRY_MIN, RETRY_MAX));
         loop {
             published.borrow_and_update();
             let by_leader = by_leader(&self.node_context.image(), &mut left);
@@ -150,9 +150,8 @@ impl Markers {
                 biased;
                 () = self.node_context.stopped() => return false,
                 _ = published.changed() => {}
-                () = clock.sleep_until(clock.monotonic() + pause) => {}
+                () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
-            pause = (pause * 2).min(RETRY_MAX);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Syncs the committed offsets of a classic, consumer or streams group.
 
-use super::mirrors::History;
+use super::mirrors::MirrorOrigin;
 use super::offsets::{mirror_ends, takeover_offset};
 use super::pass::{PENDING, Pass, Visit, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
@@ -82,7 +82,7 @@ fn decide(
         let owner = |stored| Owner::of(stored, mirror.marks.epoch_min, mirror.history);
         let takeover = inputs.takeovers.get(at).cloned().unwrap_or(Ok(None));
         let source = match (at_source(at), &takeover) {
-            _ if mirror.history == History::Pending => Err(format!("{}: {PENDING}", at.topic)),
+            _ if mirror.history == MirrorOrigin::Pending => Err(format!("{}: {PENDING}", at.topic)),
             (Some(Ok(found)), _) => Ok(Some(found.offset)),
             (Some(Err(error)), _) => Err(format!(
                 "cannot read its offset on {at} at the source ({error}): check the link user's ACLs"

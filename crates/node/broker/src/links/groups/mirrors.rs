@@ -15,7 +15,7 @@ const EPOCH_BLOCK: i32 = 1_000_000;
 
 /// Whether clients could write to a topic before it became a mirror.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum History {
+pub(super) enum MirrorOrigin {
     /// The link created the topic.
     AlwaysMirror,
     /// The source is a former mirror, as after a failback to the former primary. The source wrote its
@@ -32,7 +32,7 @@ pub(super) enum History {
 pub(super) struct Mirror {
     pub(super) id: TopicId,
     pub(super) marks: Marks,
-    pub(super) history: History,
+    pub(super) history: MirrorOrigin,
     /// The source's topic when the pass began.
     pub(super) source: TopicMetadata,
 }
@@ -115,16 +115,16 @@ impl Mirrors {
 
 /// A new mirror starts at the first epoch of this cluster above the source's. A topic that follows
 /// its old source again starts above its own last epoch instead.
-fn history(mirror_epoch: LeaderEpoch, source_epoch: LeaderEpoch, cluster: &str) -> History {
+fn history(mirror_epoch: LeaderEpoch, source_epoch: LeaderEpoch, cluster: &str) -> MirrorOrigin {
     if mirror_epoch <= source_epoch || mirror_epoch.get() <= 0 {
-        History::Pending
+        MirrorOrigin::Pending
     } else if mirror_epoch != epoch_above(source_epoch, cluster) {
-        History::Resumed
+        MirrorOrigin::Resumed
     } else if has_epochs_of_mirrors(source_epoch) {
         let takeover = LeaderEpoch::new(source_epoch.get() / EPOCH_BLOCK * EPOCH_BLOCK);
-        History::Reversed { takeover }
+        MirrorOrigin::Reversed { takeover }
     } else {
-        History::AlwaysMirror
+        MirrorOrigin::AlwaysMirror
     }
 }
 
@@ -136,10 +136,10 @@ mod tests {
     fn epochs_tell_a_new_mirror_from_a_failback() {
         let epoch = LeaderEpoch::new;
         let west = epoch_above(epoch(7), "west");
-        assert_eq!(history(west, epoch(9), "west"), History::AlwaysMirror);
-        assert_eq!(history(epoch(west.get() + 1), epoch(9), "west"), History::Resumed);
-        assert_eq!(history(epoch(0), west, "home"), History::Pending);
-        let reversed = History::Reversed { takeover: epoch(EPOCH_BLOCK) };
+        assert_eq!(history(west, epoch(9), "west"), MirrorOrigin::AlwaysMirror);
+        assert_eq!(history(epoch(west.get() + 1), epoch(9), "west"), MirrorOrigin::Resumed);
+        assert_eq!(history(epoch(0), west, "home"), MirrorOrigin::Pending);
+        let reversed = MirrorOrigin::Reversed { takeover: epoch(EPOCH_BLOCK) };
         assert_eq!(history(epoch_above(west, "home"), west, "home"), reversed);
     }
 }

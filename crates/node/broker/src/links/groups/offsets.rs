@@ -1,6 +1,6 @@
 //! The log positions that bound a group's offsets on a mirror.
 
-use super::mirrors::History;
+use super::mirrors::MirrorOrigin;
 use super::pass::Pass;
 use crate::links::shared::Shared;
 use futures_util::future::join_all;
@@ -85,7 +85,7 @@ pub(super) async fn takeover_offset(
     at: &TopicPartition,
 ) -> Result<Option<Offset>, String> {
     let Some(mirror) = pass.mirrors.topics.get(&at.topic) else { return Ok(None) };
-    let History::Reversed { takeover } = mirror.history else { return Ok(None) };
+    let MirrorOrigin::Reversed { takeover } = mirror.history else { return Ok(None) };
     let Some(there) = mirror.source.partitions.iter().find(|it| it.index == at.partition) else {
         return Ok(None);
     };

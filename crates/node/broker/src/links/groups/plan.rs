@@ -3,7 +3,7 @@
 //! Invariant: once a client has committed on any of the link's mirrors, the group has moved. The link
 //! then only adds missing positions and replaces those left over from before a failback.
 
-use super::mirrors::History;
+use super::mirrors::MirrorOrigin;
 use keld_coordinator::{OffsetOrigin, StoredOffset};
 use keld_links::GroupProblem;
 use keld_types::{InjectedBug, LeaderEpoch, Offset, TopicPartition};
@@ -24,15 +24,18 @@ pub(super) enum Owner {
 
 impl Owner {
     /// The owner of a committed offset on a mirror with this `keld.mirror.epoch`.
-    pub(super) fn of(stored: &StoredOffset, mirror_epoch: LeaderEpoch, history: History) -> Self {
+    pub(super) fn of(
+        stored: &StoredOffset,
+        mirror_epoch: LeaderEpoch,
+        history: MirrorOrigin,
+    ) -> Self {
         match (stored.origin, history) {
             (OffsetOrigin::Copied, _) => Self::Link,
             (OffsetOrigin::OnMirror(epoch), _) if epoch == mirror_epoch => Self::Client,
-            (OffsetOrigin::OnMirror(_), _) | (OffsetOrigin::Unmarked, History::AlwaysMirror) => {
-                Self::Unknown
-            }
+            (OffsetOrigin::OnMirror(_), _)
+            | (OffsetOrigin::Unmarked, MirrorOrigin::AlwaysMirror) => Self::Unknown,
             // The group has read records that the source wrote after the failover.
-            (OffsetOrigin::Unmarked, History::Reversed { takeover })
+            (OffsetOrigin::Unmarked, MirrorOrigin::Reversed { takeover })
                 if stored.leader_epoch >= takeover =>
             {
                 Self::Unknown
@@ -215,9 +218,9 @@ mod tests {
                 StoredOffset { offset, leader_epoch, metadata, commit_timestamp_ms: 0, origin };
             Owner::of(&stored, epoch(2_000_000), history)
         };
-        let reversed = History::Reversed { takeover: epoch(1_000_000) };
-        assert_eq!(owner(OffsetOrigin::Unmarked, 3, History::AlwaysMirror), Owner::Unknown);
-        assert_eq!(owner(OffsetOrigin::Unmarked, 3, History::Resumed), Owner::Stale);
+        let reversed = MirrorOrigin::Reversed { takeover: epoch(1_000_000) };
+        assert_eq!(owner(OffsetOrigin::Unmarked, 3, MirrorOrigin::AlwaysMirror), Owner::Unknown);
+        assert_eq!(owner(OffsetOrigin::Unmarked, 3, MirrorOrigin::Resumed), Owner::Stale);
         assert_eq!(owner(OffsetOrigin::Unmarked, 3, reversed), Owner::Stale);
         assert_eq!(owner(OffsetOrigin::Unmarked, 1_000_003, reversed), Owner::Unknown);
         assert_eq!(owner(OffsetOrigin::OnMirror(epoch(2_000_000)), 3, reversed), Owner::Client);

@@ -6,7 +6,7 @@
 //! A start offset is advanced by WriteShareGroupState with the epochs that were just read. That
 //! write never moves backwards, and is fenced if a consumer has fetched meanwhile.
 
-use super::mirrors::{History, Mirror};
+use super::mirrors::{Mirror, MirrorOrigin};
 use super::offsets::{mirror_ends, takeover_offset};
 use super::pass::{PENDING, Pass, Visit, source_problem, write_problem};
 use super::plan::{Owner, Position, plan};
@@ -136,10 +136,10 @@ fn has_fetched(pass: &Pass<'_>, at: &TopicPartition, state: &ShareStateResult) -
 
 fn owner(mirror: &Mirror, state: &ShareStateResult) -> Owner {
     match mirror.history {
-        History::Pending => Owner::Stale,
+        MirrorOrigin::Pending => Owner::Stale,
         _ if state.leader_epoch >= mirror.marks.epoch_min.get() => Owner::Client,
-        History::AlwaysMirror => Owner::Link,
-        History::Reversed { .. } | History::Resumed => Owner::Stale,
+        MirrorOrigin::AlwaysMirror => Owner::Link,
+        MirrorOrigin::Reversed { .. } | MirrorOrigin::Resumed => Owner::Stale,
     }
 }
 
@@ -156,7 +156,7 @@ async fn positions(
         let Some(mirror) = pass.mirrors.topics.get(&at.topic) else { continue };
         let here = states.get(&at).map(|state| (state.start_offset, owner(mirror, state)));
         let mut start = match source.get(&at) {
-            _ if mirror.history == History::Pending => Err(format!("{}: {PENDING}", at.topic)),
+            _ if mirror.history == MirrorOrigin::Pending => Err(format!("{}: {PENDING}", at.topic)),
             Some(Ok(start)) => Ok(*start),
             Some(Err(error)) => Err(format!(
                 "cannot read its start offset on {at} at the source ({error}): check the share \

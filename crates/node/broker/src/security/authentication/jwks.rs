@@ -10,6 +10,7 @@ use keld_security::jaas::Login;
 use keld_security::jwt::{JsonWebKeySet, JwtValidationConfig, TokenOwner};
 use keld_transport::https::Document;
 use keld_transport::tls::InvalidSecurityConfig;
+use keld_types::Backoff;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -154,19 +155,17 @@ impl JwksValidator {
 impl JwksRefresher {
     async fn run(self) {
         let clock = Arc::clone(&self.env.clock);
-        let mut backoff = self.backoff;
+        let mut backoff = Backoff::new(self.backoff, self.backoff_max);
         loop {
             let pause = match self.refresh().await {
                 Ok(()) => {
-                    backoff = self.backoff;
+                    backoff.reset();
                     self.interval
                 }
                 Err(error) => {
                     let url = &self.url;
                     tracing::error!(url, error, "the provider's keys stay as they were");
-                    let pause = backoff;
-                    backoff = (backoff * 2).min(self.backoff_max);
-                    pause
+                    backoff.next_delay()
                 }
             };
             let asked_at = clock.monotonic();

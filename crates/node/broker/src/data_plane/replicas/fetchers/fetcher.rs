@@ -16,7 +16,7 @@ use keld_replication::{
     Allowance, Fetched, FollowerPosition, Partition, PartitionError, Truncated,
 };
 use keld_transport::{Peer, PeerError};
-use keld_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
+use keld_types::{Backoff, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use keld_wire::messages::fetch_response::PartitionData;
 use keld_wire::messages::{FetchRequest, FetchResponse};
 use std::collections::{BTreeMap, BTreeSet};
@@ -181,7 +181,7 @@ impl Task {
     fn backoff(&self, failures: u32) -> Duration {
         let backoff = self.node_context.config().replication.replica_fetch_backoff_ms;
         let longest = Duration::from_millis(u64::try_from(backoff).unwrap_or(0));
-        BACKOFF_FIRST.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(longest)
+        Backoff::new(BACKOFF_FIRST, longest).delay_after(failures)
     }
 
     /// Sends one request or waits once. Returns `false` on shutdown.
