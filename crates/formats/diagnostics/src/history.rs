@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use serde::{Deserialize, Serialize};
+
 use crate::query::Subject;
 
 /// The length of one sample, in milliseconds.
@@ -17,7 +19,7 @@ const MINUTES_RETAINED: usize = 24 * 60;
 const STEPS: f64 = 6.0;
 
 /// The per-minute values of one metric, oldest first.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MetricSeries {
     /// The metric name.
     pub figure: String,

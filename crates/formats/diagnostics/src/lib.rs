@@ -1,5 +1,6 @@
-//! Node diagnostics beyond the Kafka protocol: the queries, a compact 24-hour metric history, the
-//! slowest requests of the last hour and OTLP encoding. See `docs/design/diagnostics.md`.
+//! Node diagnostics beyond the Kafka protocol: the queries and their responses, a compact 24-hour
+//! metric history, the slowest requests of the last hour and OTLP encoding. See
+//! `docs/design/diagnostics.md`.
 //!
 //! The crate is sans-IO. The broker samples the data and serves the queries, and `keld why`
 //! interprets the results.
@@ -7,8 +8,13 @@
 mod history;
 pub mod otlp;
 mod query;
+mod response;
 mod slow;
 
 pub use history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
 pub use query::{DiagnosticsQuery, Subject};
+pub use response::{
+    ClientProfile, DiagnosticsResponse, DiskProfile, LatencyMillis, PartitionProfile, Profile,
+    QuotaProfile, SlowRequest, TopicSize,
+};
 pub use slow::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog, TOPICS_MAX};

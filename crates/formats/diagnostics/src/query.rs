@@ -1,5 +1,5 @@
 //! Diagnostics queries, encoded as the names of hidden broker configs that DescribeConfigs returns
-//! only on request. Each line of a response is a JSON object.
+//! only on request. `response.rs` has the responses.
 
 use std::fmt;
 

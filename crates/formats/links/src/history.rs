@@ -16,12 +16,6 @@ pub fn history_option(link: &str, topic: &str) -> String {
     format!("keld.link.{link}.history.{topic}")
 }
 
-/// The link and the topic that a [`history_option`] names.
-pub fn parse_history_option(option: &str) -> Option<(&str, &str)> {
-    let (link, rest) = option.strip_prefix("keld.link.")?.split_once('.')?;
-    Some((link, rest.strip_prefix("history.")?))
-}
-
 /// How a local partition relates to the source's partition of the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum History {
@@ -105,7 +99,5 @@ mod tests {
         assert_eq!(topic(2, &[History::Disjoint, History::Shared]), History::Shared);
         assert_eq!(topic(2, &[History::Compatible, History::Disjoint]), History::Disjoint);
         assert!(matches!(topic(2, &[History::Shared]), History::Unknown(_)));
-        let option = history_option("west", "a.history.status");
-        assert_eq!(parse_history_option(&option), Some(("west", "a.history.status")));
     }
 }

@@ -11,6 +11,7 @@ mod marks;
 mod name_filter;
 mod progress;
 mod promotion;
+mod query;
 mod report;
 mod status;
 mod topics;
@@ -20,7 +21,7 @@ pub use confirmation::{
 };
 pub use digest::{Digest, DigestQuery, DigestedBatch, RangeChecksum};
 pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
-pub use history::{History, history_option, parse_history_option};
+pub use history::{History, history_option};
 pub use marks::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_cluster_internal,
     is_link_option, sets_mark, validate_marks,
@@ -28,9 +29,9 @@ pub use marks::{
 pub use name_filter::NameFilter;
 pub use progress::{Confirmation, Progress};
 pub use promotion::{Blocker, Promotion};
+pub use query::{LinkQuery, LinkResponse};
 pub use report::{
-    GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem, link_of_status,
-    status_option,
+    GroupProblem, LinkState, PartitionReport, ProblemKind, Report, TopicProblem, status_option,
 };
 pub use status::{FailoverTimes, Lag, LinkStatus, seconds};
 pub use topics::{LocalTopic, MirrorSelection, Plan, SkipReason, SourceTopic, Step, plan};

@@ -24,11 +24,6 @@ pub fn status_option(link: &str) -> String {
     format!("keld.link.{link}.status")
 }
 
-/// The link that a [`status_option`] names.
-pub fn link_of_status(option: &str) -> Option<&str> {
-    option.strip_prefix("keld.link.")?.strip_suffix(".status")
-}
-
 /// The state of a link on one broker, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LinkState {

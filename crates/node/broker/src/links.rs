@@ -31,7 +31,9 @@ use crate::coordinators::transactions::abort_orphans;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_config::{LinkConfig, links_of};
 use keld_env::Monotonic;
-use keld_links::{DigestQuery, MIRROR_LINK, Marks, Report, has_epochs_of_mirrors, own_epochs};
+use keld_links::{
+    LinkQuery, LinkResponse, MIRROR_LINK, Marks, Report, has_epochs_of_mirrors, own_epochs,
+};
 use keld_metadata::{ClusterImage, ConfigResource, ConfigResourceType, LoadedDelta};
 use keld_types::{TopicName, TopicPartition};
 use link::Link;
@@ -211,21 +213,21 @@ impl Links {
         Some(report)
     }
 
-    /// Compares the partitions of `topic` that this broker leads with the source of `link`.
-    pub(crate) async fn history(&self, link: &str, topic: &TopicName) -> Vec<String> {
-        let Some(link) = self.state().links.get(link).cloned() else { return Vec::new() };
-        history::of_topic(&self.shared, &link, topic).await
-    }
-
-    /// The digest of this broker's replica of a partition; empty if it has no replica.
-    pub(crate) async fn digest(&self, query: DigestQuery) -> Vec<String> {
-        let TopicPartition { topic, partition } = &query.partition;
-        let Some(held) = self.shared.partitions.partition(topic.as_str(), *partition) else {
-            return Vec::new();
-        };
-        let work = move || digest::digest(&held, &query);
-        let digest = self.shared.node_context.env.block("digest", work).await;
-        digest.map_or_else(Vec::new, |digest| digest.lines())
+    /// Runs a query. Returns `None` if this broker lacks the link or the replica.
+    pub(crate) async fn query(&self, query: LinkQuery) -> Option<LinkResponse> {
+        match query {
+            LinkQuery::Status { link } => self.report(&link).map(LinkResponse::Status),
+            LinkQuery::History { link, topic } => {
+                let link = self.state().links.get(&link).cloned()?;
+                Some(LinkResponse::History(history::of_topic(&self.shared, &link, &topic).await))
+            }
+            LinkQuery::Digest(query) => {
+                let TopicPartition { topic, partition } = &query.partition;
+                let replica = self.shared.partitions.partition(topic.as_str(), *partition)?;
+                let work = move || digest::digest(&replica, &query);
+                self.shared.node_context.env.block("digest", work).await.map(LinkResponse::Digest)
+            }
+        }
     }
 
     /// The topics that were promoted or failed over since this process started.

@@ -23,14 +23,18 @@ use std::sync::Arc;
 /// Partitions that are compared at the same time. Each holds two batches in memory.
 pub(super) const CONCURRENCY: usize = 32;
 
-/// Compares the partitions of `topic` that this broker leads with the link's source, and returns a
-/// [`History::line`] for each. Changes nothing.
-pub(super) async fn of_topic(shared: &Shared, link: &Link, topic: &TopicName) -> Vec<String> {
-    let Some(local) = shared.partitions.topic(topic.as_str()) else { return Vec::new() };
+/// Compares the partitions of `topic` that this broker leads with the link's source, and returns the
+/// verdicts by partition index. Changes nothing.
+pub(super) async fn of_topic(
+    shared: &Shared,
+    link: &Link,
+    topic: &TopicName,
+) -> BTreeMap<i32, History> {
+    let Some(local) = shared.partitions.topic(topic.as_str()) else { return BTreeMap::new() };
     let led = local.partitions.values().filter(|it| matches!(it.role(), Role::Leader(_)));
     let led: Vec<Arc<Partition>> = led.cloned().collect();
     if led.is_empty() {
-        return Vec::new();
+        return BTreeMap::new();
     }
     let source = source_topic(shared, link, topic).await;
     let source = &source;
@@ -51,7 +55,7 @@ pub(super) async fn of_topic(shared: &Shared, link: &Link, topic: &TopicName) ->
             }
             Err(verdict) => verdict,
         };
-        verdict.line(index.get())
+        (index.get(), verdict)
     });
     verdicts.buffered(CONCURRENCY).collect().await
 }

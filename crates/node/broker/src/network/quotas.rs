@@ -12,8 +12,8 @@ mod usage;
 
 use crate::common::node_context::NodeContext;
 use arc_swap::ArcSwap;
-pub(crate) use client_sampling::SampledRequest;
 use client_sampling::{MeteringState, Sampler};
+pub(crate) use client_sampling::{SampleKey, SampleTotals, SampledRequest};
 use keld_config::{QuotaConfig, QuotaWindow};
 use keld_diagnostics::Subject;
 use keld_env::Monotonic;

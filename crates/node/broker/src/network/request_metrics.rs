@@ -9,14 +9,13 @@ mod wait_times;
 
 use crate::common::node_context::NodeContext;
 use crate::network::context::RequestContext;
-use keld_diagnostics::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog};
+use keld_diagnostics::{LatencyBreakdown, Request, SLOW_MIN, SlowRequest, SlowRequestLog};
 use keld_env::Monotonic;
 use keld_types::{TopicId, Uuid};
 use keld_wire::{ApiKey, Response};
 pub(crate) use latency::{BUCKETS, Latency};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
-use serde_json::{Map, json};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -299,10 +298,10 @@ impl RequestMetrics {
         }
     }
 
-    /// The slowest requests of the last hour, each a JSON object.
-    pub(crate) fn slowest(&self) -> Vec<String> {
+    /// The slowest requests of the last hour.
+    pub(crate) fn slowest(&self) -> Vec<SlowRequest> {
         self.sweep();
-        locked(&self.slowest).all().map(to_json).collect()
+        locked(&self.slowest).all().map(SlowRequest::from).collect()
     }
 
     /// The topics named in a response.
@@ -364,16 +363,4 @@ impl RequestMetrics {
 /// Milliseconds, rounded to three decimals.
 fn ms(time: Duration) -> f64 {
     (time.as_secs_f64() * 1e6).round() / 1e3
-}
-
-fn to_json(request: &Request) -> String {
-    let Request { id: _, at_ms, api, client, user, host, topics, spent } = request;
-    let parts = spent.parts().into_iter().filter(|(_, time)| !time.is_zero());
-    let parts: Map<_, _> = parts.map(|(name, time)| (name.to_owned(), json!(ms(time)))).collect();
-    let took = spent.made() + spent.quota + spent.sent;
-    json!({
-        "at_ms": at_ms, "api": api, "client": client, "user": user, "host": host, "topics": topics,
-        "took_ms": ms(took), "spent_ms": parts,
-    })
-    .to_string()
 }

@@ -14,11 +14,12 @@ use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
 use crate::network::listeners::Listeners;
 use crate::network::quotas::Quotas;
 use crate::network::request_metrics::RequestMetrics;
-use keld_diagnostics::{DiagnosticsQuery, MINUTE_MS, MetricHistory, MetricSeries};
+use keld_diagnostics::{
+    DiagnosticsQuery, DiagnosticsResponse, MINUTE_MS, MetricHistory, TopicSize,
+};
 use keld_env::Monotonic;
 use keld_replication::GroupCommitters;
 use keld_types::{Offset, TopicId};
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
@@ -77,25 +78,29 @@ impl Diagnostics {
         }
     }
 
-    /// Returns one JSON object per line.
-    pub(crate) async fn answer(self: Arc<Self>, question: DiagnosticsQuery) -> Vec<String> {
-        match question {
+    /// Runs a query. Returns `None` if its blocking task failed.
+    pub(crate) async fn query(
+        self: &Arc<Self>,
+        query: DiagnosticsQuery,
+    ) -> Option<DiagnosticsResponse> {
+        Some(match query {
             DiagnosticsQuery::Sizes => {
-                let (this, env) = (Arc::clone(&self), self.parts.node_context.env.clone());
-                env.block("sizes of topics", move || this.sizes()).await.unwrap_or_default()
+                let (this, env) = (Arc::clone(self), &self.parts.node_context.env);
+                DiagnosticsResponse::Sizes(env.block("topic sizes", move || this.sizes()).await?)
             }
-            DiagnosticsQuery::Slow => self.parts.request_metrics.slowest(),
-            DiagnosticsQuery::MetricSeries(about) => {
+            DiagnosticsQuery::Slow => {
+                DiagnosticsResponse::Slow(self.parts.request_metrics.slowest())
+            }
+            DiagnosticsQuery::MetricSeries(subject) => {
                 self.sample().await;
-                let days = locked(&self.days).of(&about, self.minute());
-                days.iter().map(to_json).collect()
+                DiagnosticsResponse::MetricSeries(locked(&self.days).of(&subject, self.minute()))
             }
             DiagnosticsQuery::Watch { subject, ms } => {
                 // The semaphore is never closed.
-                let _turn = self.watches.acquire().await.ok();
-                self.watch(subject, ms).await
+                let _permit = self.watches.acquire().await.ok();
+                DiagnosticsResponse::Watch(self.watch(subject, ms).await)
             }
-        }
+        })
     }
 
     /// Minutes since 1970.
@@ -103,37 +108,26 @@ impl Diagnostics {
         self.parts.node_context.env.clock.wall_ms() / MINUTE_MS
     }
 
-    /// The number of topics with local replicas, then one line per topic. Offsets cover the
-    /// partitions led here, and bytes cover all local replicas.
-    fn sizes(&self) -> Vec<String> {
-        let topics = self.parts.partitions.topics();
-        let line = |topic: &Arc<TopicEntry>| {
+    /// The size of every topic that has a local replica.
+    fn sizes(&self) -> Vec<TopicSize> {
+        let size = |topic: &Arc<TopicEntry>| {
             let (mut led, mut records, mut written, mut bytes) = (0, 0, 0, 0);
             for partition in topic.partitions.values() {
                 match partition.glance() {
-                    Some(glance) => {
+                    Some(stats) => {
                         led += 1;
-                        records += glance.high_watermark - glance.log_start;
-                        written += glance.high_watermark.get();
-                        bytes += glance.bytes;
+                        records += stats.high_watermark - stats.log_start;
+                        written += stats.high_watermark.get();
+                        bytes += stats.bytes;
                     }
                     None => bytes += partition.size_bytes(),
                 }
             }
-            json!({
-                "topic": topic.name.as_str(), "led": led, "records": records.max(0),
-                "written": written.max(0), "bytes": bytes,
-            })
-            .to_string()
+            let topic = topic.name.as_str().to_owned();
+            TopicSize { topic, led, records: records.max(0), written: written.max(0), bytes }
         };
-        let count = json!({ "topics": topics.len() }).to_string();
-        std::iter::once(count).chain(topics.iter().map(line)).collect()
+        self.parts.partitions.topics().iter().map(size).collect()
     }
-}
-
-fn to_json(day: &MetricSeries) -> String {
-    let MetricSeries { figure, first, values } = day;
-    json!({ "figure": figure, "first": first, "values": values }).to_string()
 }
 
 /// The offset, unless it is unknown.

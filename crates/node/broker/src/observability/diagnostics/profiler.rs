@@ -2,11 +2,12 @@
 //! counts how often a request was waiting, and for what.
 
 use super::Diagnostics;
-use crate::network::quotas::QuotaOwner;
-use keld_diagnostics::Subject;
+use crate::network::quotas::{QuotaOwner, QuotaStats, SampleKey, SampleTotals};
+use keld_diagnostics::{
+    ClientProfile, DiskProfile, PartitionProfile, Profile, QuotaProfile, Subject,
+};
 use keld_replication::{Partition, PartitionStats};
 use keld_types::BrokerId;
-use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,28 +25,28 @@ const QUOTA_RATIO_MIN: f64 = 0.5;
 
 /// The samples of one partition.
 #[derive(Debug)]
-struct PartitionProfile {
+struct PartitionSamples {
     partition: Arc<Partition>,
     first: PartitionStats,
     last: PartitionStats,
-    looks: u32,
+    samples: u32,
     awaited: u32,
     disk: u32,
     replicas: BTreeMap<BrokerId, u32>,
 }
 
-impl PartitionProfile {
+impl PartitionSamples {
     fn new(partition: &Arc<Partition>) -> Option<Self> {
         let first = partition.glance()?;
         let last = first.clone();
         let partition = Arc::clone(partition);
-        let (looks, awaited, disk, replicas) = (0, 0, 0, BTreeMap::new());
-        Some(Self { partition, first, last, looks, awaited, disk, replicas })
+        let (samples, awaited, disk, replicas) = (0, 0, 0, BTreeMap::new());
+        Some(Self { partition, first, last, samples, awaited, disk, replicas })
     }
 
     fn sample(&mut self) {
         let Some(glance) = self.partition.glance() else { return };
-        self.looks += 1;
+        self.samples += 1;
         if let Some(awaited) = &glance.awaited {
             self.awaited += 1;
             self.disk += u32::from(awaited.is_disk);
@@ -56,34 +57,32 @@ impl PartitionProfile {
         self.last = glance;
     }
 
-    fn to_json(&self) -> Value {
-        let Self { first, last, looks, awaited, disk, replicas, .. } = self;
-        let replicas = replicas.iter().map(|(id, looks)| (id.to_string(), json!(looks)));
-        let behind = last.out_of_sync.iter().map(|(id, ms)| (id.to_string(), json!(ms)));
-        json!({
-            "partition": self.partition.topic_partition().partition.get(),
-            "written": last.log_end - first.log_end,
-            "end": last.log_end.get(),
-            "committed": last.high_watermark.get(),
-            "stable": last.last_stable.get(),
-            "looks": looks,
-            "awaited": awaited,
-            "disk": disk,
-            "replicas": replicas.collect::<Map<_, _>>(),
-            "out_of_sync": behind.collect::<Map<_, _>>(),
-        })
+    fn profile(&self) -> PartitionProfile {
+        let Self { first, last, .. } = self;
+        PartitionProfile {
+            partition: self.partition.topic_partition().partition.get(),
+            written: last.log_end - first.log_end,
+            end: last.log_end.get(),
+            committed: last.high_watermark.get(),
+            stable: last.last_stable.get(),
+            samples: self.samples,
+            awaited: self.awaited,
+            disk: self.disk,
+            replicas: self.replicas.iter().map(|(id, samples)| (id.get(), *samples)).collect(),
+            out_of_sync: last.out_of_sync.iter().map(|(id, ms)| (id.get(), *ms)).collect(),
+        }
     }
 }
 
 impl Diagnostics {
-    /// Samples for `ms` milliseconds and returns one JSON object per line.
-    pub(super) async fn watch(&self, about: Subject, ms: u32) -> Vec<String> {
+    /// Samples for `ms` milliseconds.
+    pub(super) async fn watch(&self, about: Subject, ms: u32) -> Profile {
         let clock = &self.parts.node_context.env.clock;
-        let mut profiles: Vec<PartitionProfile> = match &about {
+        let mut profiles: Vec<PartitionSamples> = match &about {
             Subject::Topic(name) => {
                 let topic = self.parts.partitions.topic(name);
                 let partitions = topic.iter().flat_map(|topic| topic.partitions.values());
-                partitions.take(PARTITIONS_MAX).filter_map(PartitionProfile::new).collect()
+                partitions.take(PARTITIONS_MAX).filter_map(PartitionSamples::new).collect()
             }
             Subject::Cluster | Subject::Group(_) | Subject::Client(_) => Vec::new(),
         };
@@ -91,52 +90,60 @@ impl Diagnostics {
         let began = clock.monotonic();
         let until = began + Duration::from_millis(ms.min(PROFILE_MS_MAX).into());
         loop {
-            profiles.iter_mut().for_each(PartitionProfile::sample);
+            profiles.iter_mut().for_each(PartitionSamples::sample);
             let now = clock.monotonic();
             if now >= until || self.parts.node_context.is_stopping() {
                 break;
             }
             clock.sleep_until(until.min(now + PROFILE_INTERVAL)).await;
         }
-        let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let mut lines = vec![json!({ "watched_ms": ms(clock.monotonic() - began) })];
-        lines.extend(profiles.iter().map(PartitionProfile::to_json));
-        for (kind, sum) in sampling.sampler.seen() {
-            lines.push(json!({
-                "client": kind.client,
-                "user": kind.user,
-                "host": kind.host,
-                "api": kind.api,
-                "topic": kind.topic.as_ref().map(|topic| topic.as_str()),
-                "requests": sum.requests,
-                "bytes": sum.bytes,
-                "took_ms": ms(sum.took),
-                "longest_ms": ms(sum.longest),
-                "paused_ms": ms(sum.paused),
-                "quota": sum.pause.quota,
-                "limit": sum.pause.limit,
-            }));
-        }
+        let watched_ms = millis(clock.monotonic() - began);
+        let clients = sampling.sampler.seen().into_iter().map(client_profile).collect();
         drop(sampling);
-        for (directory, round) in self.parts.committers.rounds() {
-            let round_us = u64::try_from(round.as_micros()).unwrap_or(u64::MAX);
-            lines.push(json!({ "disk": directory.display().to_string(), "round_us": round_us }));
-        }
+        let disks =
+            self.parts.committers.rounds().into_iter().map(|(directory, round)| DiskProfile {
+                disk: directory.display().to_string(),
+                round_us: u64::try_from(round.as_micros()).unwrap_or(u64::MAX),
+            });
         let quotas = self.parts.quotas.stats().into_iter();
-        for figure in quotas.filter(|figure| figure.used_ratio >= QUOTA_RATIO_MIN) {
-            let (user, client) = match &figure.owner {
-                QuotaOwner::Client(user, client) => (&**user, &**client),
-                QuotaOwner::Topic(_) | QuotaOwner::Address(_) => ("", ""),
-            };
-            let topic = match &figure.owner {
-                QuotaOwner::Topic(topic) => Some(topic),
-                QuotaOwner::Client(..) | QuotaOwner::Address(_) => None,
-            };
-            lines.push(json!({
-                "quota": figure.quota, "user": user, "of_client": client, "of_topic": topic,
-                "limit": figure.limit, "percent": (figure.used_ratio * 100.0).round(),
-            }));
+        let quotas = quotas.filter(|stats| stats.used_ratio >= QUOTA_RATIO_MIN);
+        Profile {
+            watched_ms,
+            partitions: profiles.iter().map(PartitionSamples::profile).collect(),
+            clients,
+            disks: disks.collect(),
+            quotas: quotas.map(quota_profile).collect(),
         }
-        lines.iter().map(Value::to_string).collect()
     }
+}
+
+fn client_profile((key, totals): (SampleKey, SampleTotals)) -> ClientProfile {
+    ClientProfile {
+        client: key.client,
+        user: key.user,
+        host: key.host,
+        api: key.api.to_owned(),
+        topic: key.topic.map(|topic| topic.as_str().to_owned()),
+        requests: totals.requests,
+        bytes: totals.bytes,
+        took_ms: millis(totals.took),
+        longest_ms: millis(totals.longest),
+        throttled_ms: millis(totals.paused),
+        quota: totals.pause.quota.to_owned(),
+        limit: totals.pause.limit,
+    }
+}
+
+fn quota_profile(stats: QuotaStats) -> QuotaProfile {
+    let (user, client, topic) = match stats.owner {
+        QuotaOwner::Client(user, client) => (user.into(), client.into(), None),
+        QuotaOwner::Topic(topic) => (String::new(), String::new(), Some(topic.into())),
+        QuotaOwner::Address(_) => (String::new(), String::new(), None),
+    };
+    let percent = (stats.used_ratio * 100.0).round();
+    QuotaProfile { quota: stats.quota.to_owned(), user, client, topic, limit: stats.limit, percent }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -5,8 +5,8 @@ use crate::common::error_codes::INVALID_REQUEST;
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_config::describe::{self, ConfigEntry};
-use keld_diagnostics::DiagnosticsQuery;
-use keld_links::{DigestQuery, link_of_status, parse_history_option};
+use keld_diagnostics::{DiagnosticsQuery, DiagnosticsResponse};
+use keld_links::{LinkQuery, LinkResponse};
 use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
 use keld_types::{ErrorCode, TopicName};
 use keld_wire::Str;
@@ -25,20 +25,15 @@ pub(crate) fn handle(
     _context: &RequestContext,
     request: DescribeConfigsRequest,
 ) -> Reply {
-    if let Some(query) = digest_query(api, &request) {
-        return digest(Arc::clone(api), query, request);
-    }
-    if let Some(name) = own_name(api, &request)
-        && let Some((link, topic)) = parse_history_option(name)
-    {
-        let (name, link, topic) = (name.to_owned(), link.to_owned(), TopicName::new(topic));
-        let api = Arc::clone(api);
-        return Reply::later(async move {
-            respond(&request, lines(&name, api.links.history(&link, &topic).await.into_iter()))
-        });
-    }
-    if let Some(question) = own_name(api, &request).and_then(DiagnosticsQuery::parse) {
-        return diagnostics(Arc::clone(api), question, request);
+    if let Some(name) = own_name(api, &request) {
+        // A status is ready at once, and may be asked for next to other resources.
+        match LinkQuery::parse(name) {
+            None | Some(LinkQuery::Status { .. }) => {}
+            Some(query) => return link_query(Arc::clone(api), query, request),
+        }
+        if let Some(query) = DiagnosticsQuery::parse(name) {
+            return diagnostics_query(Arc::clone(api), query, request);
+        }
     }
     let unexpected = request.resources.iter().find(|resource| {
         matches!(
@@ -60,24 +55,25 @@ pub(crate) fn handle(
     DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() }.into()
 }
 
-/// Computes a log digest. The response waits until the range has been read.
-fn digest(api: Arc<AdminApi>, query: DigestQuery, request: DescribeConfigsRequest) -> Reply {
+/// Runs a link query, which may read a log or call the link's source.
+fn link_query(api: Arc<AdminApi>, query: LinkQuery, request: DescribeConfigsRequest) -> Reply {
     Reply::later(async move {
         let name = query.to_string();
-        respond(&request, lines(&name, api.links.digest(query).await.into_iter()))
+        let response = api.links.query(query).await;
+        respond(&request, entries(&name, response.iter().flat_map(LinkResponse::lines)))
     })
 }
 
 /// Runs a diagnostics query, which may sample for a duration that the client chooses.
-fn diagnostics(
+fn diagnostics_query(
     api: Arc<AdminApi>,
-    question: DiagnosticsQuery,
+    query: DiagnosticsQuery,
     request: DescribeConfigsRequest,
 ) -> Reply {
     Reply::later(async move {
-        let name = question.to_string();
-        let told = Arc::clone(&api.diagnostics).answer(question).await;
-        respond(&request, lines(&name, told.into_iter()))
+        let name = query.to_string();
+        let response = api.diagnostics.query(query).await;
+        respond(&request, entries(&name, response.iter().flat_map(DiagnosticsResponse::lines)))
     })
 }
 
@@ -148,13 +144,8 @@ fn describe_resource(
 /// The status of a cluster link, if it is the only key requested.
 fn link_report(api: &AdminApi, resource: &DescribeConfigsResource) -> Option<Vec<ConfigEntry>> {
     let [name] = resource.configuration_keys.as_deref()? else { return None };
-    let report = api.links.report(link_of_status(name)?)?;
-    Some(lines(name, report.into_iter().map(|line| line.to_string())))
-}
-
-/// Parses the request as a digest query for a local replica, if it is one.
-fn digest_query(api: &AdminApi, request: &DescribeConfigsRequest) -> Option<DigestQuery> {
-    DigestQuery::parse(own_name(api, request)?)
+    let LinkQuery::Status { link } = LinkQuery::parse(name)? else { return None };
+    Some(entries(name, LinkResponse::Status(api.links.report(&link)?).lines().into_iter()))
 }
 
 /// The config key, if the request asks for exactly one key of this broker.
@@ -167,7 +158,7 @@ fn own_name<'a>(api: &AdminApi, request: &'a DescribeConfigsRequest) -> Option<&
 }
 
 /// Returns one config entry named `name` per line.
-fn lines(name: &str, lines: impl Iterator<Item = String>) -> Vec<ConfigEntry> {
+fn entries(name: &str, lines: impl Iterator<Item = String>) -> Vec<ConfigEntry> {
     let entry = |line: String| ConfigEntry {
         name: name.to_owned(),
         value: Some(line),

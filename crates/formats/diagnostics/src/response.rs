@@ -1,0 +1,353 @@
+//! The responses to diagnostics queries. Each line is one JSON object, sent as the value of one
+//! config entry.
+//!
+//! Lines carry no type tag, so readers recognize them by their fields and skip the others. The field
+//! names are a released format.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::history::MetricSeries;
+use crate::query::DiagnosticsQuery;
+use crate::slow::Request;
+
+/// One node's response to the [`DiagnosticsQuery`] of the same name.
+#[derive(Clone, PartialEq, Debug)]
+pub enum DiagnosticsResponse {
+    /// Every topic that has a replica on the node.
+    Sizes(Vec<TopicSize>),
+    /// The slowest requests of the last hour, grouped by API.
+    Slow(Vec<SlowRequest>),
+    /// One series per metric of the subject.
+    MetricSeries(Vec<MetricSeries>),
+    /// The samples taken during the watch.
+    Watch(Profile),
+}
+
+/// The size of a topic on one node.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct TopicSize {
+    /// The topic name.
+    pub topic: String,
+    /// The number of partitions that the node leads.
+    pub led: u32,
+    /// The offsets between the log start and the high watermark of those partitions.
+    pub records: i64,
+    /// The sum of their high watermarks.
+    pub written: i64,
+    /// The size of all replicas on the node, including followers.
+    pub bytes: u64,
+}
+
+/// A slow request with its client.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct SlowRequest {
+    /// The arrival time, in Unix milliseconds.
+    pub at_ms: i64,
+    /// The API name.
+    pub api: String,
+    /// The client ID.
+    pub client: String,
+    /// The authenticated user.
+    pub user: String,
+    /// The client's IP address.
+    pub host: IpAddr,
+    /// The topics in the response.
+    pub topics: Vec<String>,
+    /// The total latency, including throttling and sending.
+    pub took_ms: f64,
+    /// The latency by phase.
+    pub spent_ms: LatencyMillis,
+}
+
+/// A [`LatencyBreakdown`](crate::LatencyBreakdown) in milliseconds. A phase that took no time is
+/// `None`.
+#[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub struct LatencyMillis {
+    /// Queued behind earlier responses on the same connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub queue: Option<f64>,
+    /// Processing on the node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handled: Option<f64>,
+    /// Waiting for the node's disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<f64>,
+    /// Waiting for other replicas.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<f64>,
+    /// Waiting for other components, such as the controller.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub others: Option<f64>,
+    /// Waiting for new records or for group members.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data: Option<f64>,
+    /// Throttled by a quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<f64>,
+    /// Until the client had read the response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sent: Option<f64>,
+}
+
+/// The results of a watch on one node.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Profile {
+    /// The actual sampling duration.
+    pub watched_ms: u64,
+    /// The watched topic's partitions that the node leads.
+    pub partitions: Vec<PartitionProfile>,
+    /// The subject's requests, by client, API and topic.
+    pub clients: Vec<ClientProfile>,
+    /// The node's log directories.
+    pub disks: Vec<DiskProfile>,
+    /// The quotas that are at least half used.
+    pub quotas: Vec<QuotaProfile>,
+}
+
+/// The samples of one partition.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct PartitionProfile {
+    /// The partition index.
+    pub partition: i32,
+    /// The records appended during the watch.
+    pub written: i64,
+    /// The log end offset at the last sample.
+    pub end: i64,
+    /// The high watermark at the last sample.
+    pub committed: i64,
+    /// The last stable offset at the last sample.
+    pub stable: i64,
+    /// The number of samples.
+    #[serde(rename = "looks")]
+    pub samples: u32,
+    /// The samples in which an append was waiting to be committed.
+    pub awaited: u32,
+    /// The samples in which it was waiting for the leader's disk.
+    pub disk: u32,
+    /// The samples in which it was waiting for a follower, by broker ID.
+    pub replicas: BTreeMap<i32, u32>,
+    /// The milliseconds since each out-of-sync replica was last caught up, if known, by broker ID.
+    pub out_of_sync: BTreeMap<i32, Option<i64>>,
+}
+
+/// The totals of one client's requests to one API and topic.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ClientProfile {
+    /// The client ID.
+    pub client: String,
+    /// The authenticated user.
+    pub user: String,
+    /// The client's IP address.
+    pub host: IpAddr,
+    /// The API name.
+    pub api: String,
+    /// The topic, if the requests named one.
+    pub topic: Option<String>,
+    /// The number of requests.
+    pub requests: u64,
+    /// The record bytes written or read.
+    pub bytes: u64,
+    /// The total latency.
+    pub took_ms: u64,
+    /// The highest latency.
+    pub longest_ms: u64,
+    /// The total throttle time.
+    #[serde(rename = "paused_ms")]
+    pub throttled_ms: u64,
+    /// The quota that caused the longest throttle; empty if there was none.
+    pub quota: String,
+    /// That quota's limit.
+    pub limit: u64,
+}
+
+/// The sync latency of one log directory.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DiskProfile {
+    /// The directory's path.
+    pub disk: String,
+    /// The duration of a group commit round, in microseconds.
+    pub round_us: u64,
+}
+
+/// The usage of one quota.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct QuotaProfile {
+    /// Kafka's name of the quota, or the name of the topic option.
+    pub quota: String,
+    /// The user; empty if the quota is not per user.
+    pub user: String,
+    /// The client ID; empty if the quota is not per client.
+    #[serde(rename = "of_client")]
+    pub client: String,
+    /// The topic, for a topic quota.
+    #[serde(rename = "of_topic")]
+    pub topic: Option<String>,
+    /// The limit, in the quota's unit.
+    pub limit: f64,
+    /// The usage as a percentage of the limit. May exceed 100.
+    pub percent: f64,
+}
+
+/// The first line of [`DiagnosticsResponse::Sizes`].
+#[derive(Serialize, Deserialize)]
+struct SizesHeader {
+    topics: usize,
+}
+
+/// The first line of [`DiagnosticsResponse::Watch`].
+#[derive(Serialize, Deserialize)]
+struct ProfileHeader {
+    watched_ms: u64,
+}
+
+impl DiagnosticsResponse {
+    /// Encodes the response.
+    pub fn lines(&self) -> Vec<String> {
+        match self {
+            Self::Sizes(topics) => {
+                [encode(&[SizesHeader { topics: topics.len() }]), encode(topics)].concat()
+            }
+            Self::Slow(requests) => encode(requests),
+            Self::MetricSeries(series) => encode(series),
+            Self::Watch(Profile { watched_ms, partitions, clients, disks, quotas }) => {
+                let header = encode(&[ProfileHeader { watched_ms: *watched_ms }]);
+                [header, encode(partitions), encode(clients), encode(disks), encode(quotas)]
+                    .concat()
+            }
+        }
+    }
+
+    /// Decodes the response to `query`.
+    ///
+    /// An Apache Kafka broker sends no lines. That gives `None` for sizes and watches, and cannot be
+    /// told from an empty list for the other queries.
+    pub fn parse(query: &DiagnosticsQuery, lines: &[String]) -> Option<Self> {
+        Some(match query {
+            DiagnosticsQuery::Sizes => {
+                serde_json::from_str::<SizesHeader>(lines.first()?).ok()?;
+                Self::Sizes(decode(lines))
+            }
+            DiagnosticsQuery::Slow => Self::Slow(decode(lines)),
+            DiagnosticsQuery::MetricSeries(_) => Self::MetricSeries(decode(lines)),
+            DiagnosticsQuery::Watch { .. } => Self::Watch(Profile {
+                watched_ms: serde_json::from_str::<ProfileHeader>(lines.first()?).ok()?.watched_ms,
+                partitions: decode(lines),
+                clients: decode(lines),
+                disks: decode(lines),
+                quotas: decode(lines),
+            }),
+        })
+    }
+}
+
+impl From<&Request> for SlowRequest {
+    fn from(request: &Request) -> Self {
+        let Request { id: _, at_ms, api, client, user, host, topics, spent } = request.clone();
+        let millis = |time: Duration| (time.as_secs_f64() * 1e6).round() / 1e3;
+        let phase = |time: Duration| (!time.is_zero()).then(|| millis(time));
+        Self {
+            at_ms,
+            api: api.to_owned(),
+            client,
+            user,
+            host,
+            topics,
+            took_ms: millis(spent.made() + spent.quota + spent.sent),
+            spent_ms: LatencyMillis {
+                queue: phase(spent.queue),
+                handled: phase(spent.handled),
+                disk: phase(spent.disk),
+                replicas: phase(spent.replicas),
+                others: phase(spent.others),
+                data: phase(spent.data),
+                quota: phase(spent.quota),
+                sent: phase(spent.sent),
+            },
+        }
+    }
+}
+
+fn encode<T: Serialize>(items: &[T]) -> Vec<String> {
+    let line = |item| serde_json::to_string(item).expect("map keys are integers or strings");
+    items.iter().map(line).collect()
+}
+
+/// Decodes the lines that have the fields of `T`.
+fn decode<T: DeserializeOwned>(lines: &[String]) -> Vec<T> {
+    lines.iter().filter_map(|line| serde_json::from_str(line).ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::slow::LatencyBreakdown;
+
+    /// Checks that a released query name and its response lines are read and written unchanged.
+    fn round_trip(name: &str, released: &[&str]) -> DiagnosticsResponse {
+        let query = DiagnosticsQuery::parse(name).expect("a query");
+        assert_eq!(query.to_string(), name);
+        let mut lines: Vec<String> = released.iter().map(|line| (*line).to_owned()).collect();
+        lines.push(r#"{"from_a_later_version":1}"#.to_owned());
+        let response = DiagnosticsResponse::parse(&query, &lines).expect("a response");
+        assert_eq!(response.lines(), released);
+        response
+    }
+
+    #[test]
+    fn released_queries_and_responses_keep_their_bytes() {
+        round_trip(
+            "keld.figures.sizes",
+            &[
+                r#"{"topics":1}"#,
+                r#"{"topic":"orders","led":2,"records":5,"written":7,"bytes":900}"#,
+            ],
+        );
+        round_trip(
+            "keld.figures.day.group.billing",
+            &[r#"{"figure":"lag","first":29000000,"values":[0,3]}"#],
+        );
+        round_trip(
+            "keld.figures.watch.2000.topic.orders",
+            &[
+                r#"{"watched_ms":2001}"#,
+                r#"{"partition":0,"written":4,"end":9,"committed":8,"stable":7,"looks":100,"awaited":60,"disk":5,"replicas":{"2":55,"10":1},"out_of_sync":{"3":null,"4":1200}}"#,
+                r#"{"client":"loader","user":"anna","host":"10.0.0.1","api":"Produce","topic":"orders","requests":4,"bytes":800,"took_ms":30,"longest_ms":20,"paused_ms":500,"quota":"producer_byte_rate","limit":1024}"#,
+                r#"{"disk":"/data","round_us":350}"#,
+                r#"{"quota":"producer_byte_rate","user":"anna","of_client":"","of_topic":null,"limit":1024.0,"percent":150.0}"#,
+            ],
+        );
+    }
+
+    #[test]
+    fn a_slow_request_lists_only_the_phases_that_took_time() {
+        let request = Request {
+            id: (1, Duration::ZERO),
+            at_ms: 5,
+            api: "Produce",
+            client: "loader".to_owned(),
+            user: "anna".to_owned(),
+            host: IpAddr::from([10, 0, 0, 1]),
+            topics: vec!["orders".to_owned()],
+            spent: LatencyBreakdown {
+                disk: Duration::from_micros(3_250),
+                quota: Duration::from_millis(10),
+                ..LatencyBreakdown::default()
+            },
+        };
+        let line = r#"{"at_ms":5,"api":"Produce","client":"loader","user":"anna","host":"10.0.0.1","topics":["orders"],"took_ms":13.25,"spent_ms":{"disk":3.25,"quota":10.0}}"#;
+        let expected = DiagnosticsResponse::Slow(vec![SlowRequest::from(&request)]);
+        assert_eq!(round_trip("keld.figures.slow", &[line]), expected);
+    }
+
+    #[test]
+    fn no_lines_are_not_a_node_without_topics() {
+        assert_eq!(DiagnosticsResponse::parse(&DiagnosticsQuery::Sizes, &[]), None);
+        let empty = round_trip("keld.figures.sizes", &[r#"{"topics":0}"#]);
+        assert_eq!(empty, DiagnosticsResponse::Sizes(Vec::new()));
+    }
+}
