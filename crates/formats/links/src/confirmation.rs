@@ -78,7 +78,7 @@ impl fmt::Display for Unconfirmed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoAnswer(id) => {
-                write!(f, "source broker {id} does not answer, so the end offset is not confirmed")
+                write!(f, "source broker {id} does not respond, so the end offset is not confirmed")
             }
             Self::OtherTopic(id) => {
                 write!(f, "source broker {id} does not know the mirrored topic")

@@ -61,7 +61,7 @@ impl History {
     /// The verdict for a topic with `partitions` partitions. One conflict decides it; otherwise one
     /// shared record shows that the topics are related.
     pub fn of_topic(partitions: i32, verdicts: &BTreeMap<i32, Self>) -> Self {
-        let unreported = Self::Unknown("its leader in this cluster does not answer".to_owned());
+        let unreported = Self::Unknown("its leader in this cluster does not respond".to_owned());
         let rank = |verdict: &Self| match verdict {
             Self::Conflict(_) => 0,
             Self::Unknown(_) => 1,

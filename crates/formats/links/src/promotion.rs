@@ -162,7 +162,7 @@ impl Promotion {
         blockers.extend(match status.state {
             LinkState::Active => None,
             LinkState::Paused => Some("it is paused; resume it".to_owned()),
-            LinkState::Connecting => Some("the source has not answered yet".to_owned()),
+            LinkState::Connecting => Some("the source has not responded yet".to_owned()),
             LinkState::Failed => Some(status.problem.clone()),
         });
         for (id, reason) in &status.silent_brokers {

@@ -142,7 +142,7 @@ impl LinkStatus {
         for (topic, count) in partition_counts {
             let partitions = status.mirrors.entry(topic.clone()).or_default();
             for index in 0..count {
-                let problem = "its leader in this cluster does not answer";
+                let problem = "its leader in this cluster does not respond";
                 partitions
                     .entry(index)
                     .or_insert_with(|| PartitionReport::unknown(&topic, index, problem));

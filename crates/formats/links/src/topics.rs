@@ -96,7 +96,7 @@ impl From<&SkipReason> for TopicProblem {
             SkipReason::OtherLink(link) => (ProblemKind::Skipped, format!("a mirror of link {link}")),
             SkipReason::Recreated => (
                 ProblemKind::Failed,
-                "deleted and created anew at the source; delete the mirror to follow the new topic, \
+                "deleted and recreated at the source; delete the mirror to follow the new topic, \
                  or fail it over to keep the old records"
                     .to_owned(),
             ),

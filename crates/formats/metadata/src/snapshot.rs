@@ -114,7 +114,7 @@ pub enum SnapshotReadError {
     #[error("snapshot does not end with a footer record")]
     NoFooter,
     /// Data follows the footer, or the header is repeated.
-    #[error("snapshot has records where none belong")]
+    #[error("snapshot has a second header, or records after its footer")]
     OutOfPlace,
 }
 

@@ -76,7 +76,7 @@ fn promote_names_a_topic_that_cannot_complete_and_changes_nothing() {
     wait_for(&true, || problem().contains("delete the mirror to follow the new topic"));
 
     let waited = refused(&mirror, "link promote west --timeout 1");
-    assert!(waited.contains("waiting for topic orders: deleted and created anew"), "{waited}");
+    assert!(waited.contains("waiting for topic orders: deleted and recreated"), "{waited}");
     assert_eq!(link_json(&mirror, "describe west")["topics"][0]["partitions"], 1);
     assert_eq!(setting(&mirror, "retention.ms"), "604800000", "not the new topic's");
 }

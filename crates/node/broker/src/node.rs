@@ -67,7 +67,7 @@ pub enum StartError {
     #[error(transparent)]
     Quorum(#[from] QuorumError),
     /// A component panicked during startup.
-    #[error("the node failed while it started: {0}")]
+    #[error("the node failed to start: {0}")]
     Failed(&'static str),
 }
 
@@ -290,7 +290,7 @@ impl Node {
             reason = own => reason,
             reason = quorum => reason,
         };
-        reason.unwrap_or_else(|| "a part of the node ended".to_owned())
+        reason.unwrap_or_else(|| "a component of the node stopped unexpectedly".to_owned())
     }
 
     /// The listeners with the ports the system chose.

@@ -85,7 +85,7 @@ fn decode(content: &[u8], mut entry: impl FnMut(&str) -> Option<()>) -> Result<(
     if version != "0" {
         return Err(format!("unknown version `{version}`"));
     }
-    let expected = lines.next().ok_or("no count of entries")?.trim();
+    let expected = lines.next().ok_or("missing entry count")?.trim();
     let expected: usize = expected.parse().map_err(|_| format!("bad count `{expected}`"))?;
     let mut found = 0;
     for line in lines.filter(|line| !line.trim().is_empty()) {
@@ -93,7 +93,7 @@ fn decode(content: &[u8], mut entry: impl FnMut(&str) -> Option<()>) -> Result<(
         found += 1;
     }
     if found != expected {
-        return Err(format!("{found} entries, the file says {expected}"));
+        return Err(format!("found {found} entries, expected {expected}"));
     }
     Ok(())
 }

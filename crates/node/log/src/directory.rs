@@ -42,7 +42,7 @@ pub struct PartitionDirectory {
 pub struct OpenLog {
     /// The partition.
     pub partition: TopicPartition,
-    /// Which of the partition's directories to open, such as the current or the future replica.
+    /// The kind of partition directory to open, such as the current or the future replica.
     pub kind: DirectoryKind,
     /// The topic's id, if it is known.
     pub topic_id: Option<TopicId>,
@@ -402,7 +402,7 @@ impl LogDirectory {
         match self.shared.replace_file(&self.path().join(file_names::MANIFEST), &bytes) {
             Ok(()) => Ok(Some(manifest::fingerprint(&bytes))),
             Err(LogError::NoSpace { path }) => {
-                tracing::warn!(path = %path.display(), "disk full: no manifest");
+                tracing::warn!(path = %path.display(), "disk full: cannot write the shutdown manifest");
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -437,7 +437,7 @@ fn trusted_manifest(shared: &DirectoryState, mark: &[u8]) -> Result<Manifest, Lo
     };
     let sealed = found.filter(|bytes| manifest::fingerprint(bytes) == fingerprint);
     let Some(mut manifest) = sealed.and_then(|bytes| manifest::decode(&bytes)) else {
-        tracing::warn!(path = %path.display(), "not the manifest of the last stop: not believed");
+        tracing::warn!(path = %path.display(), "ignoring a manifest that does not match the last shutdown");
         return Ok(Manifest::new());
     };
     let entries = shared
@@ -477,7 +477,7 @@ fn read_offsets(shared: &DirectoryState, name: &str) -> Result<PartitionOffsets,
         return Ok(PartitionOffsets::new());
     };
     Ok(checkpoint::decode_offsets(&content).unwrap_or_else(|reason| {
-        tracing::warn!(path = %path.display(), reason, "ignoring a broken checkpoint");
+        tracing::warn!(path = %path.display(), reason, "ignoring a corrupt checkpoint");
         PartitionOffsets::new()
     }))
 }

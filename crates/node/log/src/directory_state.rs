@@ -270,7 +270,7 @@ impl DirectoryState {
         if error.is_fatal() {
             tracing::error!(
                 dir = %self.path.display(), path = %path.display(), %error,
-                "log directory goes offline"
+                "taking the log directory offline"
             );
             self.go_offline();
         }
@@ -300,7 +300,8 @@ impl DirectoryState {
         if logged_files.len() < LOGGED_FILES_MAX && logged_files.insert(path.clone()) {
             tracing::error!(
                 path = %path.display(), error = %source,
-                "cannot {action} a file of a partition: was it removed, or its owner changed?"
+                "cannot {action} a partition's file; check that it exists and that its owner is \
+                 correct"
             );
         }
         LogError::Unusable { action, path, source }

@@ -39,8 +39,8 @@ pub enum LogError {
     /// The append was rejected to reserve the remaining disk space for metadata. The log is
     /// unchanged and works again once space is available.
     #[error(
-        "log directory {} has {usable_bytes} bytes left: {missing_bytes} more are needed before \
-         records are taken", path.display()
+        "log directory {} has {usable_bytes} bytes left: free {missing_bytes} more to resume \
+         writes", path.display()
     )]
     Full {
         /// The log directory.
@@ -52,7 +52,7 @@ pub enum LogError {
     },
     /// The process is out of file descriptors. The log is unchanged and works again once one is
     /// available.
-    #[error("no descriptor left to {action} {}", path.display())]
+    #[error("cannot {action} {}: too many open files", path.display())]
     NoDescriptor {
         /// The operation that failed.
         action: &'static str,
@@ -104,7 +104,7 @@ pub enum LogError {
     },
     /// Durable data in the log is corrupt. The bytes are kept, but the range is not served and
     /// appends are rejected until an operator or replication repairs it.
-    #[error("{partition} is damaged from offset {from} to {to}: the records there are not served")]
+    #[error("{partition} is corrupt from offset {from} to {to}: those records are not served")]
     Damaged {
         /// The partition.
         partition: TopicPartition,

@@ -66,7 +66,7 @@ impl FreeSpace {
             if !self.is_full.swap(true, Ordering::Relaxed) && !was_refused {
                 tracing::error!(
                     dir = %dir.display(), usable_bytes, missing_bytes, reserve,
-                    "log directory is full: records are refused until there is space again"
+                    "log directory is full: writes are rejected until space is freed"
                 );
             }
             return Err(SpaceShortage { usable_bytes, missing_bytes });
@@ -87,7 +87,7 @@ impl FreeSpace {
         if refused == 0 && !self.is_full.load(Ordering::Relaxed) {
             tracing::error!(
                 dir = %dir.display(), missing_bytes,
-                "no space left in log directory: records are refused until there is"
+                "no space left in log directory: writes are rejected until space is freed"
             );
         }
     }
@@ -111,7 +111,7 @@ impl FreeSpace {
 }
 
 fn note_space(dir: &Path) {
-    tracing::info!(dir = %dir.display(), "log directory has space again: records are taken");
+    tracing::info!(dir = %dir.display(), "log directory has free space again: writes resume");
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl MetaProperties {
             "0" => broker.ok_or("broker.id was not found")?,
             _ => return Err(format!("unknown meta.properties version number {version}")),
         };
-        let number = node.parse().map_err(|_| format!("node id `{node}` is no number"))?;
+        let number = node.parse().map_err(|_| format!("node id `{node}` is not a number"))?;
         let directory_id = directory
             .map(|id| id.parse::<Uuid>().map(DirectoryId::new))
             .transpose()

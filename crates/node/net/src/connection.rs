@@ -243,7 +243,9 @@ impl Connection {
             return Poll::Ready(EndReason::Aborted);
         }
         if self.account.should_release() && self.must_close_for_memory() {
-            return Poll::Ready(EndReason::Closed("too slow, and its memory is needed"));
+            return Poll::Ready(EndReason::Closed(
+                "the client is too slow and request memory is exhausted",
+            ));
         }
         let polled = self.turn(context);
         let counts = std::mem::take(&mut self.counts);
@@ -502,7 +504,9 @@ impl Connection {
     /// Polls the idle timer and enforces the idle and receive timeouts.
     fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<EndReason> {
         if self.quiet.as_ref().is_some_and(IdleEntry::must_end) {
-            return Poll::Ready(EndReason::Closed("quiet, and its descriptor is needed"));
+            return Poll::Ready(EndReason::Closed(
+                "idle, and file descriptors are nearly exhausted",
+            ));
         }
         while self.idle_timer.poll_unpin(context).is_ready() {
             let now = self.clock.monotonic();
@@ -513,14 +517,14 @@ impl Connection {
             let receive_deadline = self.receive_deadline(now);
             if now >= receive_deadline {
                 self.stats.late_requests.fetch_add(1, Ordering::Relaxed);
-                return Poll::Ready(EndReason::Closed("its request takes too long to arrive"));
+                return Poll::Ready(EndReason::Closed("timed out receiving a request"));
             }
             let quiet = self.last_activity + BUFFER_RELEASE_DELAY;
             if now >= quiet && !self.is_buffer_released {
                 if self.charged_output_bytes > 0 && self.account.is_overdrawn() {
                     self.stats.gave_way.fetch_add(1, Ordering::Relaxed);
                     return Poll::Ready(EndReason::Closed(
-                        "it takes no answers, and memory is short",
+                        "the client does not read its responses and request memory is exhausted",
                     ));
                 }
                 self.receive.release();

@@ -43,7 +43,11 @@ impl DescriptorReserve {
         if used < self.max - reserve {
             if self.is_short.load(Ordering::Relaxed) && self.is_short.swap(false, Ordering::Relaxed)
             {
-                tracing::info!(used, max = self.max, "there are descriptors for connections again");
+                tracing::info!(
+                    used,
+                    max = self.max,
+                    "file descriptors are available again; accepting connections"
+                );
             }
             return Availability::Enough;
         }
@@ -60,8 +64,9 @@ impl DescriptorReserve {
         if !self.is_short.swap(true, Ordering::Relaxed) {
             tracing::error!(
                 max = self.max,
-                "nearly all descriptors are in use: quiet connections are closed and new ones \
-                 refused; raise the limit of open files (ulimit -n, LimitNOFILE) or look who connects"
+                "file descriptors are nearly exhausted: closing idle connections and rejecting \
+                 new ones; raise the open file limit (ulimit -n, LimitNOFILE) or check for a \
+                 connection leak"
             );
         }
     }

@@ -67,7 +67,10 @@ impl SendQueue {
     /// and closes the connection.
     pub(crate) fn push(&mut self, frame: Frame) -> io::Result<()> {
         let length = i32::try_from(frame.length()).map_err(|_| {
-            io::Error::other(format!("an answer of {} bytes fits no frame", frame.length()))
+            io::Error::other(format!(
+                "a response of {} bytes exceeds the maximum frame size",
+                frame.length()
+            ))
         })?;
         self.parts.push_back(Part::Bytes(Bytes::copy_from_slice(&length.to_be_bytes())));
         self.bytes += 4 + frame.length();

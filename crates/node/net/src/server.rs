@@ -343,7 +343,7 @@ impl Shared {
         let limits = self.limits();
         if let Err(error) = stream.tune(&limits.tuning_of(name)) {
             // Serve the connection with the OS defaults.
-            tracing::warn!(listener = %name, %peer, %error, "connection is not tuned");
+            tracing::warn!(listener = %name, %peer, %error, "cannot set socket options");
         }
         let connection_id = self.next_connection.fetch_add(1, Ordering::Relaxed);
         let session = Session {
@@ -409,7 +409,7 @@ impl Shared {
             over.await;
             drop(stream);
         };
-        self.env.spawn.spawn("kept out", Box::pin(waiting));
+        self.env.spawn.spawn("throttled connection", Box::pin(waiting));
     }
 
     /// Takes a handshake slot, evicting the oldest handshake if all are taken. Returns `None` if
@@ -453,12 +453,12 @@ impl Shared {
             biased;
             () = self.stopping.cancelled() => None,
             () = must_end => {
-                tracing::debug!(%peer, %listener, "connection closed: others need its place");
+                tracing::debug!(%peer, %listener, "connection closed: too many pending handshakes");
                 None
             }
             entered = gate.enter(PendingConnection { stream, session, handler, receive, account }) => entered,
             () = deadline => {
-                tracing::debug!(%peer, %listener, "connection closed: its handshake takes too long");
+                tracing::debug!(%peer, %listener, "connection closed: handshake timed out");
                 None
             }
         };
@@ -502,7 +502,7 @@ impl Shared {
         let limit = self.limits().connections_max_of(ip);
         if !self.by_ip.add(&ip, limit) {
             self.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
-            tracing::info!(%ip, limit, "rejected connection: the address has as many as it may");
+            tracing::info!(%ip, limit, "rejected connection: the IP address has reached its connection limit");
             return None;
         }
         self.stats.open_connections.fetch_add(1, Ordering::SeqCst);
@@ -538,7 +538,7 @@ impl ConnectionPermit {
         let limit = self.shared.limits().connections_per_principal_max;
         if !self.shared.by_principal.add(principal, limit) {
             self.shared.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
-            tracing::info!(%principal, limit, "rejected connection: the user has as many as he may");
+            tracing::info!(%principal, limit, "rejected connection: the user has reached its connection limit");
             return false;
         }
         self.principal = Some(principal.clone());

@@ -54,7 +54,7 @@ impl Core {
             let fits = decision.records.iter().try_for_each(|known| after.replay(&known.record));
             let unknown = Reply::Refused(ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR));
             if let Err(error) = fits {
-                tracing::error!(%error, "a decision does not fit the metadata; refused");
+                tracing::error!(%error, "rejected a controller decision whose records do not apply to the metadata");
                 replies.push((next, sender, unknown));
                 continue;
             }
@@ -177,7 +177,7 @@ impl Core {
         };
         let known = KnownVoters { kraft_version: version, record: Some(record), in_log: true };
         self.voters.note(place.base_offset, known);
-        tracing::info!(version, "the quorum's voters are in its log now");
+        tracing::info!(version, "the voter set is now stored in the metadata log");
         Ok(EncodedBatch { bytes, summary, pending: PendingBatch { records: Vec::new(), last } })
     }
 

@@ -259,7 +259,7 @@ impl Core {
             if !error.is_no_space() {
                 return Err(error);
             }
-            tracing::warn!(%error, "no space for a metadata snapshot; it is tried again later");
+            tracing::warn!(%error, "disk full: cannot write a metadata snapshot; retrying later");
             self.snapshots.at_ms = now_ms;
         }
         self.settle(now_ms)?;

@@ -44,7 +44,7 @@ impl Publication {
     pub fn release(self) {
         for (sender, reply) in self.released {
             if sender.send(reply).is_err() {
-                tracing::debug!("whoever asked for a metadata change is gone");
+                tracing::debug!("the requester of a metadata change has disconnected");
             }
         }
     }
@@ -140,7 +140,7 @@ impl Driver {
         let close = move || {
             let now_ms = env.clock.wall_ms();
             if let Err(error) = lock(&core).close(now_ms) {
-                tracing::error!(%error, "the metadata log cannot be closed cleanly");
+                tracing::error!(%error, "cannot close the metadata log cleanly");
             }
         };
         self.env.spawn.blocking("quorum-close", Box::new(close)).await;
@@ -228,7 +228,7 @@ impl Driver {
             });
             drop(core);
             if sender.send(result).is_err() {
-                tracing::debug!("nobody waits for the turn");
+                tracing::debug!("the quorum driver stopped before its turn finished");
             }
         };
         self.env.spawn.blocking("quorum-turn", Box::new(work)).await;
@@ -241,10 +241,10 @@ impl Driver {
                 if self.publish(publication).await {
                     return true;
                 }
-                "the publisher ended".to_owned()
+                "the metadata publisher stopped".to_owned()
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "a turn was not finished".to_owned(),
+            Err(_) => "a turn of the quorum driver did not finish".to_owned(),
         };
         tracing::error!(error = %failure, "the metadata quorum failed; the node must stop");
         self.handle.shared.failure.send_replace(Some(failure));
@@ -286,10 +286,10 @@ impl Driver {
                         answered.map_err(|error| (error.to_string(), error.is_refused()))
                     }
                     () = clock.sleep_until(timeout) => {
-                        Err(("it does not answer".to_owned(), false))
+                        Err(("the request timed out".to_owned(), false))
                     }
                 },
-                None => Err(("nobody knows where it is".to_owned(), false)),
+                None => Err(("its address is unknown".to_owned(), false)),
             };
             let event = match answered {
                 Ok(exchanged) => Event::Responded {
@@ -299,7 +299,7 @@ impl Driver {
                     located: exchanged.located,
                 },
                 Err((reason, is_refused)) => {
-                    tracing::debug!(to = to.get(), reason, "a node of the quorum does not answer");
+                    tracing::debug!(to = to.get(), reason, "a quorum node does not respond");
                     Event::Failed { to, request_id, is_refused }
                 }
             };
@@ -311,7 +311,8 @@ impl Driver {
 }
 
 fn foreign_cluster(peer: &Peer, own: &ClientContext) -> ApiError {
-    let why = format!("{} is not of cluster {}, as this node is", peer.address(), own.cluster_id);
+    let why =
+        format!("{} does not belong to this node's cluster {}", peer.address(), own.cluster_id);
     ApiError::new(ErrorCode::INCONSISTENT_CLUSTER_ID, why)
 }
 

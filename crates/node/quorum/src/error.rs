@@ -75,7 +75,9 @@ pub enum QuorumError {
         end: Offset,
     },
     /// A range in the middle of the log is corrupt.
-    #[error("the metadata log is damaged from offset {from} to {to}; it must not be cut silently")]
+    #[error(
+        "the metadata log is corrupt from offset {from} to {to}; it is not truncated automatically"
+    )]
     Damaged {
         /// First corrupt offset.
         from: Offset,
@@ -83,7 +85,7 @@ pub enum QuorumError {
         to: Offset,
     },
     /// Loading was cancelled because the node is stopping.
-    #[error("the node stops while its metadata is loaded")]
+    #[error("the node stopped while loading its metadata")]
     Stopped,
     /// Neither voters nor other bootstrap servers are known.
     #[error(

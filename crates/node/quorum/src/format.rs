@@ -107,7 +107,7 @@ fn verify(
     if meta.node_id != config.node_id {
         return Err(StorageError::refused(format!(
             "node.id is {} in the configuration, but {} belongs to node {found}: set \
-             node.id={found} if the data is this node's, or name empty directories in log.dirs for \
+             node.id={found} if the data is this node's, or use empty directories in log.dirs for \
              a new node",
             config.node_id,
             file.display(),

@@ -62,7 +62,7 @@ impl Shared {
             return;
         }
         if let Some(error) = &refusal {
-            tracing::error!(%error, "the quorum does not let this node in");
+            tracing::error!(%error, "the quorum rejects this node");
         }
         self.refusal.store(refusal.map(Arc::new));
     }
@@ -170,7 +170,7 @@ impl QuorumHandle {
             biased;
             _ = controllers.wait_for(is_led) => {}
             () = env.clock.sleep_until(env.clock.monotonic() + timeout) => {
-                tracing::info!("no other node took the quorum over in time");
+                tracing::info!("timed out waiting for another node to become the quorum leader");
             }
         }
     }
@@ -180,7 +180,7 @@ impl QuorumHandle {
         self.shared.stop.cancel();
         let mut stopped = self.shared.stopped.subscribe();
         if stopped.wait_for(|stopped| *stopped).await.is_err() {
-            tracing::debug!("the quorum is gone already");
+            tracing::debug!("the quorum has already stopped");
         }
     }
 
@@ -195,7 +195,7 @@ impl QuorumHandle {
                     refuse(ErrorCode::NOT_CONTROLLER, "the controller has stopped")
                 }),
                 Err(mpsc::error::TrySendError::Full(_)) => {
-                    refuse(ErrorCode::REQUEST_TIMED_OUT, "the controller has too much to do")
+                    refuse(ErrorCode::REQUEST_TIMED_OUT, "the controller's request queue is full")
                 }
                 Err(mpsc::error::TrySendError::Closed(_)) => {
                     refuse(ErrorCode::NOT_CONTROLLER, "the controller has stopped")

@@ -114,7 +114,7 @@ fn newest_usable(
         match files.read(id) {
             Ok(snapshot) => return Ok(Some(StoredSnapshot { id, snapshot })),
             Err(error) => {
-                tracing::error!(snapshot = %id, %error, "snapshot is damaged; trying an older one");
+                tracing::error!(snapshot = %id, %error, "metadata snapshot is corrupt; trying an older one");
                 damage.get_or_insert(error);
             }
         }
@@ -177,7 +177,7 @@ fn replay(
         if next == before {
             return Err(QuorumError::Batch {
                 offset: next,
-                reason: format!("the log ends at {end}, but nothing can be read here"),
+                reason: format!("the log ends at {end}, but this offset cannot be read"),
             });
         }
     }

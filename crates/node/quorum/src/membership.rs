@@ -47,7 +47,7 @@ impl Core {
             reply.send(Err(refusal)).ok();
             return Ok(());
         }
-        tracing::info!(?change, offset = base_offset.get(), "the quorum's voters change");
+        tracing::info!(?change, offset = base_offset.get(), "changing the quorum's voters");
         let known = KnownVoters { kraft_version, record: Some(record), in_log: true };
         self.voters.note(base_offset, known.clone());
         self.note_voters(base_offset, &known, now_ms)?;
@@ -65,7 +65,7 @@ impl Core {
         if self.raft.high_watermark().is_some_and(|known| known > offset) {
             reply.send(Ok(())).ok();
         } else if self.raft.epoch_start().is_none() {
-            let text = "This node does not lead the quorum any more.";
+            let text = "This node is no longer the quorum leader.";
             reply.send(Err(ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, text))).ok();
         } else {
             self.voter_change = Some((offset, reply));

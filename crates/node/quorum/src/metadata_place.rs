@@ -35,7 +35,7 @@ pub enum MisplacedMetadata {
     /// `metadata.log.dir` has no metadata log, but another directory does.
     #[error(
         "no metadata log is in metadata.log.dir={}, but there is one in {}; set \
-         metadata.log.dir={} to go on with it (nothing was changed)",
+         metadata.log.dir={} to use it (nothing was changed)",
         named.display(), found.display(), found.display()
     )]
     Elsewhere {
@@ -46,8 +46,8 @@ pub enum MisplacedMetadata {
     },
     /// Several directories have a metadata log, and it is unclear which one to use.
     #[error(
-        "there are metadata logs in {} and in {}; set metadata.log.dir to the one that is right, \
-         most likely {} (nothing was changed)",
+        "there are metadata logs in {} and in {}; set metadata.log.dir to the correct one, most \
+         likely {} (nothing was changed)",
         first.display(), other.display(), other.display()
     )]
     Several {
@@ -58,8 +58,8 @@ pub enum MisplacedMetadata {
     },
     /// There are partitions on disk but no metadata log.
     #[error(
-        "no metadata log is in {dirs}, but there are partitions, as {}: an empty cluster would not \
-         know them. Mount the disk that is missing, or set metadata.log.dir to the directory that \
+        "no metadata log is in {dirs}, but there are partitions such as {}, which a new cluster \
+         would not serve. Mount the missing disk, or set metadata.log.dir to the directory that \
          has `{NAME}` (nothing was changed)",
         partition.display()
     )]
@@ -96,7 +96,7 @@ pub fn locate(
         (false, [found]) if !is_named => {
             tracing::warn!(
                 found = %found.display(), first = %own.display(),
-                "the metadata log is not in the first of log.dirs; it is used where it is"
+                "the metadata log is not in the first of log.dirs; using its current location"
             );
             Ok((*found).clone())
         }

@@ -94,7 +94,7 @@ impl Core {
             match read {
                 Ok(batch) => self.incoming.batches.push(batch),
                 Err(error) => {
-                    tracing::error!(%error, "the leader's metadata records are damaged; refused");
+                    tracing::error!(%error, "rejected corrupt metadata records from the leader");
                     break;
                 }
             }
@@ -133,7 +133,7 @@ impl Core {
     }
 
     pub(crate) fn truncate(&mut self, end: Offset, now_ms: i64) -> Result<(), QuorumError> {
-        tracing::info!(end = end.get(), "cutting what the leader's metadata log does not have");
+        tracing::info!(end = end.get(), "truncating the metadata log to match the leader");
         self.log.truncate_to(end, now_ms)?;
         while self.pending.pop_back_if(|batch| batch.last.offset >= end).is_some() {}
         self.voters.truncate(end);
@@ -146,7 +146,7 @@ impl Core {
         let leader_address = self.leader_address();
         let log_start = self.log.log_start_offset();
         if reply.send(ServedResponse { response, bytes, leader_address, log_start }).is_err() {
-            tracing::debug!("the node that asked the quorum is gone");
+            tracing::debug!("the node that sent a quorum request has disconnected");
         }
     }
 
@@ -245,7 +245,7 @@ impl Core {
         self.snapshots.last = Some(id);
         self.snapshots.bytes_since = 0;
         self.snapshots.at_ms = now_ms;
-        tracing::info!(snapshot = %id, "took the leader's metadata snapshot");
+        tracing::info!(snapshot = %id, "installed the leader's metadata snapshot");
         let known = KnownVoters {
             kraft_version: stored.header.kraft_version,
             record: stored.header.voters,

@@ -73,7 +73,7 @@ pub(crate) enum RpcError {
     #[error(transparent)]
     Peer(#[from] PeerError),
     /// The node belongs to another cluster or cannot serve the request.
-    #[error("{api} is refused with {code}")]
+    #[error("{api} failed with {code}")]
     Refused {
         /// The API name.
         api: &'static str,
@@ -81,7 +81,7 @@ pub(crate) enum RpcError {
         code: ErrorCode,
     },
     /// The response does not contain exactly one partition.
-    #[error("{api} answer is not about the metadata log")]
+    #[error("{api} response lacks the metadata partition")]
     Shape {
         /// The API name.
         api: &'static str,

@@ -133,7 +133,7 @@ impl SnapshotFiles {
         let stored = match snapshot::read(&Bytes::from(content)) {
             Ok(stored) => stored,
             Err(error) => {
-                tracing::error!(snapshot = %id, %error, "the leader's snapshot is damaged; refused");
+                tracing::error!(snapshot = %id, %error, "rejected a corrupt metadata snapshot from the leader");
                 self.remove_partial()?;
                 return Ok(None);
             }

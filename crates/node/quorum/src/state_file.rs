@@ -93,11 +93,11 @@ fn decode(content: &[u8]) -> Result<ElectionState, String> {
             .get(name)
             .and_then(Value::as_i64)
             .and_then(|number| i32::try_from(number).ok())
-            .ok_or_else(|| format!("{name} is missing or no 32-bit number"))
+            .ok_or_else(|| format!("{name} is missing or is not a 32-bit integer"))
     };
     let version = number("data_version")?;
     if !(0..=1).contains(&version) {
-        return Err(format!("data_version {version} is not within 0 and 1"));
+        return Err(format!("data_version {version} is not 0 or 1"));
     }
     let id = |number: i32| (number >= 0).then(|| BrokerId::new(number));
     let directory = match value.get("votedDirectoryId").and_then(Value::as_str) {
@@ -144,9 +144,9 @@ mod tests {
         let newer = r#"{"leaderId":1,"leaderEpoch":1,"votedId":1,"data_version":2}"#;
         for (text, reason) in [
             ("", "the file is empty"),
-            ("{}", "data_version is missing or no 32-bit number"),
-            ("[1]", "data_version is missing or no 32-bit number"),
-            (newer, "data_version 2 is not within 0 and 1"),
+            ("{}", "data_version is missing or is not a 32-bit integer"),
+            ("[1]", "data_version is missing or is not a 32-bit integer"),
+            (newer, "data_version 2 is not 0 or 1"),
         ] {
             assert_eq!(decode(text.as_bytes()), Err(reason.to_owned()), "{text}");
         }

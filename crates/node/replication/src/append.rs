@@ -411,7 +411,7 @@ impl State {
 }
 
 impl Committed {
-    /// What the append last waited for. Valid once the future has completed.
+    /// The cause of the append's last wait. Valid once the future has completed.
     pub fn bottleneck(&self) -> CommitBottleneck {
         match self.slot.as_ref().map(|slot| slot.synced_at()) {
             None => CommitBottleneck::Nobody,

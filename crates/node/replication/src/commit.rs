@@ -153,7 +153,7 @@ impl GroupCommitters {
         }
         let volume = self.env.disk.volume(dir);
         let volume = volume.inspect_err(|error| {
-            tracing::debug!(dir = %dir.display(), %error, "volume cannot be synced as a whole");
+            tracing::debug!(dir = %dir.display(), %error, "cannot sync the whole volume; syncing each file instead");
         });
         let committer = Arc::new(Committer {
             env: self.env.clone(),

@@ -17,7 +17,7 @@ pub enum PartitionError {
         broker: BrokerId,
     },
     /// The request's leader epoch is older than this broker's. FENCED_LEADER_EPOCH.
-    #[error("leader epoch {found} of {partition} is fenced: it is {current} here")]
+    #[error("leader epoch {found} of {partition} is fenced: the current epoch is {current}")]
     FencedLeaderEpoch {
         /// The partition.
         partition: TopicPartition,
@@ -27,7 +27,10 @@ pub enum PartitionError {
         current: LeaderEpoch,
     },
     /// The request's leader epoch is newer than this broker's. UNKNOWN_LEADER_EPOCH.
-    #[error("leader epoch {found} of {partition} is not known here yet: it is {current}")]
+    #[error(
+        "leader epoch {found} of {partition} is not known to this broker yet: its epoch is \
+         {current}"
+    )]
     UnknownLeaderEpoch {
         /// The partition.
         partition: TopicPartition,
@@ -64,7 +67,8 @@ pub enum PartitionError {
     },
     /// Too few replicas were in sync when the append was committed. NOT_ENOUGH_REPLICAS_AFTER_APPEND.
     #[error(
-        "Partition {partition} took the records, but its ISR of {size} is insufficient to satisfy the min.isr requirement of {min}"
+        "Partition {partition} appended the records, but its ISR of {size} is insufficient to \
+         satisfy the min.isr requirement of {min}"
     )]
     NotEnoughReplicasAfterAppend {
         /// The partition.
@@ -93,7 +97,8 @@ pub enum PartitionError {
     },
     /// A follower fetched with a stale broker epoch. NOT_LEADER_OR_FOLLOWER.
     #[error(
-        "Received stale fetch state update for {partition}: broker {replica} fetches with epoch {found}, which is not the one it is registered with"
+        "Received stale fetch state update for {partition}: broker {replica} fetches with epoch \
+         {found}, which is not its registered epoch"
     )]
     StaleReplica {
         /// The partition.
@@ -104,7 +109,7 @@ pub enum PartitionError {
         found: BrokerEpoch,
     },
     /// The leader's response is inconsistent and was rejected.
-    #[error("the answer of the leader of {partition} is refused: {reason}")]
+    #[error("invalid response from the leader of {partition}: {reason}")]
     RefusedAnswer {
         /// The partition.
         partition: TopicPartition,
@@ -143,7 +148,8 @@ pub enum PartitionError {
     },
     /// The topic is a read-only mirror of another cluster's topic. POLICY_VIOLATION.
     #[error(
-        "Partition {partition} is a mirror: its records come by link {link}, and it takes none of its own until `keld link failover {link}`"
+        "Partition {partition} is a read-only mirror of link {link}; run `keld link failover \
+         {link}` to make it writable"
     )]
     Mirror {
         /// The partition.

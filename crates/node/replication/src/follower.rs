@@ -107,7 +107,7 @@ impl Partition {
         if fetched.log_start > asked.fetch_offset {
             // The leader would have returned OFFSET_OUT_OF_RANGE.
             return Err(state.refused(format!(
-                "a log that begins at {} has nothing at {}",
+                "its log starts at {}, after the fetch offset {}",
                 fetched.log_start, asked.fetch_offset
             )));
         }
@@ -125,7 +125,7 @@ impl Partition {
         state.note_failure();
         let bytes = appended?.bytes;
         if bytes == 0 && !fetched.records.is_empty() {
-            let reason = format!("no batch of epoch {} or before in it", asked.leader_epoch);
+            let reason = format!("it has no batch of epoch {} or earlier", asked.leader_epoch);
             return Err(state.refused(reason));
         }
         if has_moved && !state.waiters.is_empty() {
@@ -175,7 +175,7 @@ impl Partition {
             return Ok(None);
         }
         if leader_start < Offset::ZERO || leader_end < leader_start {
-            let reason = format!("its log is said to be [{leader_start}, {leader_end})");
+            let reason = format!("invalid offset range [{leader_start}, {leader_end})");
             return Err(state.refused(reason));
         }
         let now_ms = self.env.clock.wall_ms();
@@ -286,7 +286,8 @@ impl State {
             && last_fetched_epoch.is_some_and(|last| epoch <= last);
         if !is_possible {
             return Err(self.refused(format!(
-                "it diverges at epoch {epoch}, offset {end_offset}, after {last_fetched_epoch:?} was named"
+                "diverging epoch {epoch} at offset {end_offset} is impossible for last fetched \
+                 epoch {last_fetched_epoch:?}"
             )));
         }
         let Some(log) = &self.log else { return Ok(None) };
@@ -320,7 +321,7 @@ impl State {
         if is_below_high_watermark {
             tracing::error!(
                 %partition, %target, %high_watermark, log_end = %log.log_end_offset(),
-                "records that were committed are cut: there was an unclean election"
+                "truncating committed records after an unclean leader election"
             );
         }
         let cut = if is_full {

@@ -187,7 +187,7 @@ impl Partition {
             Err(code) => {
                 tracing::info!(
                     partition = %self.topic_partition(), ?code, isr = ?change.isr,
-                    "the controller did not change the ISR"
+                    "the controller rejected the ISR change"
                 );
                 match IsrErrorAction::of(code) {
                     IsrErrorAction::Revert => state.followers.pending = None,

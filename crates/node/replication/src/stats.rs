@@ -22,7 +22,7 @@ pub struct PartitionStats {
     pub last_stable: Offset,
     /// Size of the log in bytes.
     pub bytes: u64,
-    /// What pending appends are waiting for, or `None` if none is waiting.
+    /// The disk and replicas that pending appends wait for, or `None` if none is waiting.
     pub awaited: Option<Awaited>,
     /// The out-of-sync replicas, each with the milliseconds since it was last caught up, if known.
     pub out_of_sync: Vec<(BrokerId, Option<i64>)>,

@@ -49,7 +49,7 @@ struct Sample {
     bytes: u64,
 }
 
-/// Which partitions of a topic are throttled on this node
+/// The partitions of a topic that are throttled on this node
 /// (`leader.replication.throttled.replicas`, `follower.replication.throttled.replicas`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum ThrottledPartitions {

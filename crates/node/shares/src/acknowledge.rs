@@ -80,7 +80,7 @@ impl Acknowledged<'_> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
     /// The member does not hold the record's lock, or has already acknowledged it.
-    #[error("record {0} is not with this member")]
+    #[error("record {0} is not acquired by this member")]
     NotAcquired(Offset),
     /// The record has never been delivered.
     #[error("record {0} was not delivered")]

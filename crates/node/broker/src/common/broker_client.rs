@@ -62,7 +62,7 @@ impl BrokerClient {
         tokio::select! {
             biased;
             answer = peer.call(request, self.timeout() + RESPONSE_GRACE) => answer.map_err(|error| {
-                tracing::debug!(broker = %id, %error, "not answered");
+                tracing::debug!(broker = %id, %error, "no response");
                 ErrorCode::NETWORK_EXCEPTION
             }),
             () = self.node_context.stopped() => Err(ErrorCode::NETWORK_EXCEPTION),

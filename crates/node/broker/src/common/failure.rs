@@ -11,7 +11,7 @@ pub(crate) struct Failure {
 impl Failure {
     /// Reports a fatal error. Only the first reason is kept.
     pub(crate) fn fail(&self, reason: String) {
-        tracing::error!(reason, "the node cannot go on");
+        tracing::error!(reason, "fatal error; the node is stopping");
         self.reason.send_if_modified(|held| {
             let is_first = held.is_none();
             held.get_or_insert(reason);

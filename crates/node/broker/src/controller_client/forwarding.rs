@@ -63,7 +63,7 @@ impl ControllerClient {
                 envelope
             }
             Err(error) => {
-                tracing::error!(%error, "a request cannot be forwarded");
+                tracing::error!(%error, "cannot forward a request to the controller");
                 return otherwise();
             }
         };
@@ -112,12 +112,12 @@ async fn send(
             // Closing the connection makes the client negotiate API versions again.
             (ErrorCode::UNSUPPORTED_VERSION, _) => Attempt::Accepted(Forwarded::Refused),
             (code, _) => {
-                tracing::warn!(%code, "the controller does not take a forwarded request");
+                tracing::warn!(%code, "the controller rejected a forwarded request");
                 Attempt::Accepted(Forwarded::NotAccepted)
             }
         },
         Err(error) => {
-            tracing::debug!(%error, "the controller cannot be asked");
+            tracing::debug!(%error, "cannot reach the controller");
             Attempt::NotAccepted(Forwarded::NotAccepted)
         }
     }

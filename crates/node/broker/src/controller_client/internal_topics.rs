@@ -118,7 +118,7 @@ impl TopicCreator {
             names.iter().for_each(|topic| this.end(topic));
             let topics = names.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
             match refused {
-                None => tracing::info!(topics, "created because it was asked for"),
+                None => tracing::info!(topics, "topics created automatically"),
                 Some((error, message)) => {
                     if this.should_log(format!("{topics} {message}")) {
                         tracing::warn!(topics, %error, message, "auto topic creation failed");

@@ -48,7 +48,7 @@ impl ProducerIds {
         let command = Command::AllocateProducerIds(self.controller.broker_ref());
         match self.controller.decide(command).await {
             Reply::ProducerIds(block) => self.block.put(block),
-            reply => tracing::warn!(?reply, "no producer ids from the controller"),
+            reply => tracing::warn!(?reply, "cannot allocate producer ids from the controller"),
         }
         self.block.take().ok_or(busy)
     }

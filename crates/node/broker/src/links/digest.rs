@@ -59,7 +59,7 @@ fn look(partition: &Partition, to: Offset, digest: &mut Digest) -> Result<bool, 
         });
     }
     if digest.next == before && found.length > 0 {
-        return Err("there is no whole batch".to_owned());
+        return Err("incomplete batch".to_owned());
     }
     Ok(found.has_more)
 }

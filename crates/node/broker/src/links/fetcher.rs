@@ -230,7 +230,7 @@ impl Fetcher {
             match listed.await.map(|mut listed| listed.remove(&name)) {
                 Ok(Some(Ok(found))) => *bound = found.offset,
                 Ok(Some(Err(error))) => return self.fail(fetch, &error.to_string()),
-                Ok(None) => return self.fail(fetch, "the source lists no offsets"),
+                Ok(None) => return self.fail(fetch, "the source returned no offsets"),
                 Err(error) => return self.fail(fetch, &error.to_string()),
             }
         }

@@ -284,7 +284,7 @@ impl Link {
         known.flatten().unwrap_or_else(|| {
             let name = partition.topic_partition();
             let reason = self.inactive_reason();
-            let reason = reason.as_deref().unwrap_or("the source has not answered yet");
+            let reason = reason.as_deref().unwrap_or("the source has not responded yet");
             PartitionReport {
                 end: partition.offsets().map(|offsets| offsets.high_watermark.get()),
                 ..PartitionReport::unknown(name.topic.as_str(), name.partition.get(), reason)

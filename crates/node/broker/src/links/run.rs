@@ -130,7 +130,7 @@ fn target(
     // The id is recorded together with the raised leader epochs; nothing is truncated before that.
     let recorded = marks.source_id.ok_or(STARTING)?;
     if recorded != topic.id && ![recorded, topic.id].contains(&TopicId::ZERO) {
-        return Err("the topic was deleted and created anew at the source".to_owned());
+        return Err("the topic was deleted and recreated at the source".to_owned());
     }
     let there = topic.partitions.iter().find(|there| there.index == name.partition);
     let leader = source::leader_of(topic, there.ok_or("the source has no such partition")?)?;

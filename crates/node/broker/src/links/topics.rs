@@ -140,7 +140,7 @@ impl Pass<'_> {
             };
             if !config.prefix.is_empty() && entries.iter().any(is_mirror) {
                 // With a link in each direction, each cluster would mirror the other's mirrors forever.
-                let message = "a mirror itself, which a link with a prefix leaves out".to_owned();
+                let message = "already a mirror, which a link with a prefix skips".to_owned();
                 let problem = TopicProblem { kind: ProblemKind::Skipped, message };
                 self.problems.insert(name.clone(), problem);
                 continue;

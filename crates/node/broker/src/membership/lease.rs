@@ -78,7 +78,7 @@ impl LeaseKeeper {
     /// Records that the image and all partitions reflect everything committed at `as_of`.
     pub(crate) fn mark_caught_up(&self, as_of: Monotonic) {
         if self.lease.complete(as_of) {
-            tracing::info!("the metadata is complete again: this broker serves what it leads");
+            tracing::info!("metadata is current again; this broker resumes leading its partitions");
         }
     }
 }
@@ -92,8 +92,8 @@ fn note_pause(pause: Option<Duration>) {
     if let Some(pause) = pause {
         tracing::warn!(
             ?pause,
-            "this process stood still and its session may have ended: it leads nothing until its \
-             metadata is complete"
+            "this process was paused and its broker session may have expired; it leads no \
+             partitions until its metadata is current"
         );
     }
 }

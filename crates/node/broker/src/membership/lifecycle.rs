@@ -200,7 +200,7 @@ impl Lifecycle {
                 let record = self.registration.controller();
                 let reply = self.parts.controller.decide(Command::RegisterController(record)).await;
                 if let Reply::Refused(error) = reply {
-                    tracing::warn!(%error, "this controller is not registered");
+                    tracing::warn!(%error, "cannot register this controller; retrying");
                 }
             }
             tokio::select! {
@@ -286,9 +286,10 @@ impl Lifecycle {
         let image = self.node_context.image();
         match image.broker(id) {
             Some(known) if known.incarnation_id != self.node_context.incarnation_id => {
-                self.parts
-                    .failure
-                    .fail(format!("another process is registered as broker {id} now"));
+                self.parts.failure.fail(format!(
+                    "another process has registered as broker {id}; give each node its own \
+                         node.id"
+                ));
                 false
             }
             // The metadata that explains the stale epoch has not arrived yet.
@@ -298,7 +299,7 @@ impl Lifecycle {
                 true
             }
             None => {
-                tracing::warn!("the cluster has forgotten this broker: it registers again");
+                tracing::warn!("this broker's registration was removed; registering again");
                 self.register_broker().await
             }
         }
@@ -430,11 +431,11 @@ impl Lifecycle {
                 HeartbeatResult::Answered(answer)
             }
             Reply::Refused(error) if error.code == ErrorCode::STALE_BROKER_EPOCH => {
-                tracing::warn!(%error, "the controller does not know this broker any more");
+                tracing::warn!(%error, "the controller has no registration for this broker");
                 HeartbeatResult::Stale
             }
             reply => {
-                tracing::debug!(?reply, "heartbeat not answered");
+                tracing::debug!(?reply, "no response to the broker heartbeat");
                 HeartbeatResult::Failed
             }
         }
@@ -466,7 +467,7 @@ impl Lifecycle {
                 return;
             }
             if clock.monotonic() >= deadline {
-                tracing::warn!("the controller did not let this broker go in time");
+                tracing::warn!("controlled shutdown timed out; stopping anyway");
                 self.set(BrokerState::Gone);
                 return;
             }

@@ -225,7 +225,8 @@ impl Liveness {
                 () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
         }
-        tracing::info!(%id, "a broker cannot be reached from here; only its session tells of it");
+        tracing::info!(%id, "cannot probe a broker from this controller; only its session timeout detects a \
+             failure");
     }
 
     /// An unfenced broker's inter-broker endpoint, or else its first one.
@@ -259,7 +260,7 @@ impl Liveness {
             }
             refusals = if probed == ProbeResult::Refused { refusals + 1 } else { 0 };
             if refusals == REFUSALS {
-                tracing::info!(id = %broker.id, epoch = %broker.epoch, "nobody is where a broker was");
+                tracing::info!(id = %broker.id, epoch = %broker.epoch, "a broker's address refuses connections; fencing the broker");
                 self.quorum.submit(Command::BrokerGone(broker)).await;
                 return;
             }

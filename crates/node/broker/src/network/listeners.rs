@@ -99,7 +99,10 @@ impl Listeners {
             Ok(authenticators) => authenticators
                 .into_iter()
                 .for_each(|(name, authenticator)| server.set_gate(&name, authenticator)),
-            Err(error) => tracing::error!(%error, "listeners stay as they were"),
+            Err(error) => {
+                tracing::error!(%error, "cannot reload the listeners' security settings; the previous settings stay in \
+                 effect")
+            }
         }
     }
 

@@ -219,7 +219,7 @@ fn with_header(context: &RequestContext, body: Bytes) -> Outcome {
         }
         Err(error) => {
             let api = context.api_key.name();
-            tracing::error!(api, version, %error, "header cannot be encoded; closing connection");
+            tracing::error!(api, version, %error, "cannot encode the response header; closing connection");
             Outcome::Close
         }
     }
@@ -232,7 +232,7 @@ fn encode(context: &RequestContext, response: &Response, ranges: &[FileRange]) -
         Ok(frame) => Outcome::Reply(frame),
         Err(error) => {
             let (api, version) = (context.api_key.name(), context.response_version());
-            tracing::error!(api, version, %error, "answer cannot be encoded; closing connection");
+            tracing::error!(api, version, %error, "cannot encode the response; closing connection");
             Outcome::Close
         }
     }

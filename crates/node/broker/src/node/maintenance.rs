@@ -154,7 +154,7 @@ impl Maintenance {
         self.for_each_partition(|partition| {
             if let Err(error) = partition.write_epoch() {
                 let partition = partition.topic_partition();
-                tracing::error!(%partition, %error, "leader epoch cannot be taken");
+                tracing::error!(%partition, %error, "cannot write the leader epoch");
             }
         });
     }
@@ -197,7 +197,7 @@ impl Maintenance {
         if let Some(removal) = look.removal
             && let Err(error) = removal.run().and_then(|()| removal.remove_due(now_ms))
         {
-            tracing::error!(partition = %name, %error, "old segments cannot be removed");
+            tracing::error!(partition = %name, %error, "cannot remove old segments");
         }
         if look.is_flush_due {
             partition.start_flush();

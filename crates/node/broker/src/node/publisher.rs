@@ -425,7 +425,9 @@ impl Publisher {
                 self.parts.listeners.configure();
                 self.parts.request_metrics.configure();
             }
-            Err(error) => tracing::warn!(%error, "dynamic broker options not taken"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot apply the dynamic broker options; the previous values stay in effect")
+            }
         }
     }
 }
@@ -466,7 +468,7 @@ fn apply_registration(
     let applied = partition.apply(registration);
     if let Err(error) = partition.write_epoch() {
         let partition = partition.topic_partition();
-        tracing::error!(%partition, %error, "leader epoch cannot be taken");
+        tracing::error!(%partition, %error, "cannot assign the leader epoch");
     }
     Some((Arc::clone(partition), applied))
 }

@@ -153,10 +153,10 @@ impl Metrics {
         let mut registry = Registry::with_prefix("keld");
         let (gauges, counters) = (Gauges::default(), Counters::default());
         let requests = counters.requests.clone();
-        registry.register("requests", "Requests answered, by API", requests);
+        registry.register("requests", "Completed requests, by API", requests);
         registry.register_with_unit(
             "request",
-            "Time from a request's last byte to its answer, waiting included, by API",
+            "Request latency from the last request byte to the response, including waits, by API",
             Unit::Seconds,
             times.seconds.clone(),
         );
@@ -216,49 +216,61 @@ impl Gauges {
             registry.register(name, help, gauge.clone());
         };
         plain("connections", "Open client connections", &self.connections);
-        plain("handshakes", "Connections in their TLS handshake or login", &self.handshakes);
+        plain("handshakes", "Connections in the TLS or SASL handshake", &self.handshakes);
         plain(
             "request_memory_bytes",
-            "Memory of requests and of answers that nobody takes, beyond 16 KiB a connection",
+            "Memory used by requests and unsent responses, beyond 16 KiB per connection",
             &self.request_memory,
         );
-        plain("request_memory_max_bytes", "The most that may be", &self.request_memory_max);
-        plain("topics", "Topics of the cluster", &self.topics);
+        plain(
+            "request_memory_max_bytes",
+            "Limit of the memory for requests and unsent responses",
+            &self.request_memory_max,
+        );
+        plain("topics", "Topics in the cluster", &self.topics);
         plain("partitions", "Partitions with a replica on this node", &self.partitions);
         plain("leaders", "Partitions this node leads", &self.leaders);
         plain(
             "offline_partitions",
-            "Partitions of this node whose log cannot be used",
+            "Partitions on this node whose log is offline",
             &self.offline_partitions,
         );
         plain(
             "under_replicated_partitions",
-            "Partitions this node leads that have replicas out of sync",
+            "Partitions this node leads that have out-of-sync replicas",
             &self.under_replicated_partitions,
         );
-        plain("metadata_offset", "Last metadata record applied", &self.metadata_offset);
+        plain(
+            "metadata_offset",
+            "Offset of the last applied metadata record",
+            &self.metadata_offset,
+        );
         let mut directory = |name: &str, help: &str, family: &Family<DirectoryLabel, Gauge>| {
             registry.register(name, help, family.clone());
         };
-        directory("directory_online", "1 while a log directory is usable", &self.directory_online);
+        directory(
+            "directory_online",
+            "1 if the log directory is online, otherwise 0",
+            &self.directory_online,
+        );
         directory(
             "directory_total_bytes",
-            "Size of the volume of a log directory",
+            "Size of the log directory's volume",
             &self.directory_total,
         );
         directory(
             "directory_usable_bytes",
-            "Bytes left on the volume of a log directory",
+            "Free bytes on the log directory's volume",
             &self.directory_usable,
         );
         registry.register(
             "throttled_replication_bytes_per_second",
-            "Rate at which throttled replicas are copied, over the window of the quota",
+            "Throughput of throttled replication, averaged over the quota window",
             self.throttle_rate.clone(),
         );
         registry.register(
             "throttled_replication_limit_bytes_per_second",
-            "Rate at which they may be copied; absent while there is no limit",
+            "Limit of throttled replication; absent if there is no limit",
             self.throttle_limit.clone(),
         );
         registry.register(
@@ -268,7 +280,7 @@ impl Gauges {
         );
         registry.register(
             "transactions",
-            "Transactional ids that this node coordinates, by the state of their transaction",
+            "Transactional ids that this node coordinates, by transaction state",
             self.transactions.clone(),
         );
         self.quotas.register(registry);
@@ -330,12 +342,12 @@ impl Counters {
         plain("connections_refused", "Connections refused by a limit", &self.refused);
         plain(
             "handshakes_refused",
-            "Connections that ended in TLS or a login",
+            "Connections that failed the TLS or SASL handshake",
             &self.refused_handshakes,
         );
         plain(
             "connections_given_way",
-            "Connections closed for being slow where memory for requests was short",
+            "Slow connections closed to free request memory",
             &self.gave_way,
         );
         plain(
@@ -343,28 +355,32 @@ impl Counters {
             "Connections closed because a request took too long to arrive",
             &self.late_requests,
         );
-        plain("received_bytes", "Bytes of requests", &self.received);
-        plain("sent_bytes", "Bytes of answers", &self.sent);
+        plain("received_bytes", "Request bytes received", &self.received);
+        plain("sent_bytes", "Response bytes sent", &self.sent);
         plain("client_metrics_pushes", "Pushes of client metrics (KIP-714)", &self.pushes);
-        plain("client_metrics_bytes", "Bytes of those pushes", &self.push_bytes);
+        plain(
+            "client_metrics_bytes",
+            "Bytes of client metrics received (KIP-714)",
+            &self.push_bytes,
+        );
         plain(
             "unclean_truncations",
-            "Times that a follower cut records that it held for committed",
+            "Times a follower truncated committed records",
             &self.unclean_truncations,
         );
         registry.register(
             "throttled_replication_bytes",
-            "Bytes of throttled replicas that were copied",
+            "Bytes copied by throttled replication",
             self.throttled_bytes.clone(),
         );
         registry.register(
             "audit_events",
-            "Events for the audit log, by the place that it is written to",
+            "Audit events, by destination",
             self.audit_events.clone(),
         );
         registry.register(
             "audit_dropped",
-            "Events that this place lacks, because it was too slow or could not be written to",
+            "Audit events dropped because the destination was too slow or not writable",
             self.audit_dropped.clone(),
         );
     }

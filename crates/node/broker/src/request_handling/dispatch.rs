@@ -145,7 +145,7 @@ impl Dispatch {
             let repeated = (suppressed > 0).then_some(suppressed);
             tracing::warn!(
                 %peer, %listener, client_id, software, %error, advice, repeated,
-                "request cannot be answered; closing connection"
+                "cannot handle the request; closing connection"
             );
         }
         Answer::Now(Outcome::Close)

@@ -112,7 +112,7 @@ impl ListenerAuthenticator {
         let Some(der) = stream.peer_certificate() else { return Ok(None) };
         let certificate = Certificate::parse(der);
         let certificate = certificate
-            .ok_or_else(|| AuthError::Rejected("its certificate cannot be read".to_owned()))?;
+            .ok_or_else(|| AuthError::Rejected("cannot parse the client certificate".to_owned()))?;
         let name = certificate.subject();
         let user = self.mapping.apply(&name).ok_or_else(|| {
             AuthError::Rejected(format!("No rules apply to {name}, rules {}", self.mapping.text()))
@@ -145,7 +145,7 @@ impl ListenerAuthenticator {
                     };
                     let Outcome::Reply(answer) = outcome else {
                         return Err(AuthError::Rejected(
-                            "its ApiVersions cannot be answered".to_owned(),
+                            "cannot respond to the client's ApiVersions request".to_owned(),
                         ));
                     };
                     let answer = answer.into_bytes().unwrap_or_default();
@@ -188,7 +188,7 @@ impl ListenerAuthenticator {
             AuthError::Rejected(reason) => reason,
             AuthError::Failed(error) if Refused::of(&error).is_some() => error.to_string(),
             AuthError::Failed(error) => {
-                return tracing::debug!(%peer, %listener, %error, "connection ended in its handshake");
+                return tracing::debug!(%peer, %listener, %error, "connection closed during the handshake");
             }
         };
         let now = self.node_context.env.clock.monotonic();
@@ -198,7 +198,7 @@ impl ListenerAuthenticator {
                 audit.login_failed(peer.ip().to_canonical(), listener, &reason, suppressed);
             }
             let repeated = (suppressed > 0).then_some(suppressed);
-            tracing::warn!(%peer, %listener, reason, repeated, "a client did not get in");
+            tracing::warn!(%peer, %listener, reason, repeated, "authentication failed");
         }
     }
 }
@@ -251,7 +251,8 @@ async fn next_frame(
             Ok(Some(frame)) => return Ok(frame),
             Ok(None) => {}
             Err(error) => {
-                let text = "it speaks another protocol than the listener, TLS perhaps";
+                let text = "the client's protocol does not match the listener; check its \
+                     security.protocol";
                 return Err(AuthError::Rejected(format!("{error}: {text}")));
             }
         }

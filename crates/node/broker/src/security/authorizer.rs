@@ -121,7 +121,7 @@ impl Authorizer {
             let unknown = image.acls.len() - acls.len();
             tracing::error!(
                 unknown,
-                "ACLs of a later release are not understood, and not followed"
+                "ignoring ACLs that this release does not recognize; upgrade this node"
             );
         }
         self.current.store(Arc::new(Current {
@@ -218,7 +218,7 @@ impl Access {
         }
         let (api, repeated) = (api.name(), (suppressed > 0).then_some(suppressed));
         tracing::info!(
-            %principal, %host, %operation, %resource_type, name, api, %reason, repeated, "not allowed"
+            %principal, %host, %operation, %resource_type, name, api, %reason, repeated, "authorization denied"
         );
     }
 }

@@ -153,7 +153,7 @@ fn no_empty_cluster_begins_beside_partitions() {
     disk.rename(&dir("/m"), &dir("/away")).unwrap();
     format_new(&disk, "/m", 1);
     let why = refusal(&disk, &["/a", "/b"], &apart);
-    assert!(why.contains("Mount the disk that is missing"), "{why}");
+    assert!(why.contains("Mount the missing disk"), "{why}");
     let why = refusal(&disk, &["/a", "/b"], &[]);
     assert!(why.contains("set metadata.log.dir"), "{why}");
     disk.remove_dir_all(&dir("/m")).unwrap();

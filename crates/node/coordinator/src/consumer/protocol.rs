@@ -42,7 +42,7 @@ pub(super) fn read_assignment(
     if !BUILT_IN_ASSIGNORS.contains(&assignor)
         && assignment.user_data.is_some_and(|data| !data.is_empty())
     {
-        return Err("an assignor's own data".to_owned());
+        return Err("the assignment has user data of a custom assignor".to_owned());
     }
     let topics = assignment.assigned_partitions.iter();
     Ok(by_id(topics.map(|topic| (&topic.topic, &topic.partitions[..])), cluster))

@@ -230,7 +230,7 @@ impl GroupContext<'_> {
         for (pattern, topics) in wanted.into_iter().zip(match_topics(expressions, self.cluster)) {
             let Some(topics) = topics else {
                 if *pattern == after.pattern && before.pattern != after.pattern {
-                    return Err(invalid(pattern, "matching it takes too long"));
+                    return Err(invalid(pattern, "it is too expensive to match"));
                 }
                 continue;
             };

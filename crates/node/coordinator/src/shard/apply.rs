@@ -59,7 +59,7 @@ impl GroupShard {
         self.skipped_records += 1;
         // A newer release's log may have many of these, so log only the first.
         if self.skipped_records == 1 {
-            warn!(offset = offset.get(), reason, "coordinator record not understood, left alone");
+            warn!(offset = offset.get(), reason, "skipping an unrecognized coordinator record");
         }
     }
 

@@ -28,7 +28,7 @@ impl Deliveries {
         for batch in batches {
             let (first, last) = (batch.first_offset.get(), batch.last_offset.get());
             let end = last.checked_add(1).filter(|_| first >= 0 && first <= last);
-            let end = end.ok_or_else(|| format!("offsets {first} to {last} are no batch"))?;
+            let end = end.ok_or_else(|| format!("invalid offset range {first} to {last}"))?;
             let delivery = Delivery { count: batch.delivery_count, state: batch.delivery_state };
             deliveries.put(first, end, delivery);
         }

@@ -321,7 +321,7 @@ impl ShareStateShard {
                 // A newer release's log may have many of these, so log only the first.
                 if self.skipped_records == 1 {
                     let offset = offset.get();
-                    warn!(offset, reason, "share state record not understood, left alone");
+                    warn!(offset, reason, "skipping an unrecognized share state record");
                 }
             }
         }

@@ -217,7 +217,7 @@ impl<'a> Resolver<'a> {
         group: &stored::CopartitionGroup,
         decided: &mut Counts<'a>,
     ) -> Result<(), ResolveError> {
-        let out_of_range = || invalid("A copartition group names a topic that is not there.");
+        let out_of_range = || invalid("A copartition group refers to a topic that does not exist.");
         let at = |place: i16| usize::try_from(place).ok();
         let mut given: Counts<'_> = Counts::new();
         for place in &group.source_topics {

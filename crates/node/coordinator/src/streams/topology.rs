@@ -60,7 +60,7 @@ pub(super) fn to_stored(told: &told::Topology) -> Result<Topology, GroupError> {
     subtopologies.sort_by(|a, b| a.subtopology_id.as_str().cmp(b.subtopology_id.as_str()));
     let ids: BTreeSet<&str> = subtopologies.iter().map(|it| &*it.subtopology_id).collect();
     if ids.len() < subtopologies.len() {
-        return Err(invalid("Two subtopologies have one id."));
+        return Err(invalid("Two subtopologies have the same id."));
     }
     Ok(Topology { epoch: told.epoch, subtopologies, ..Topology::default() })
 }

@@ -425,7 +425,7 @@ impl TransactionShard {
                 // A newer release's log may have many of these, so log only the first.
                 if self.skipped_records == 1 {
                     let offset = offset.get();
-                    warn!(offset, reason, "transaction record not understood, left alone");
+                    warn!(offset, reason, "skipping an unrecognized transaction record");
                 }
             }
         }

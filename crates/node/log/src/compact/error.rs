@@ -7,7 +7,7 @@ use keld_types::TopicPartition;
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
     /// The log was truncated, deleted, moved or closed, or compaction was disabled for it.
-    #[error("the compaction of {partition} was given up")]
+    #[error("the compaction of {partition} was aborted")]
     Aborted {
         /// The partition.
         partition: TopicPartition,

@@ -112,7 +112,7 @@ impl BatchReader {
         };
         let fits = self.cursor.size(&header) as u64 <= left;
         if !fits || header.last_offset_delta < 0 || header.record_count < 0 {
-            return Err(plan.corrupt(spot, "impossible batch"));
+            return Err(plan.corrupt(spot, "invalid batch"));
         }
         Ok(Some(header))
     }
@@ -126,7 +126,11 @@ impl BatchReader {
     ) -> Result<&[u8], CompactError> {
         let spot = self.spot(source);
         let batch = self.cursor.bytes(plan, source, header.size())?;
-        if batch.len() == header.size() { Ok(batch) } else { Err(plan.corrupt(spot, "cut off")) }
+        if batch.len() == header.size() {
+            Ok(batch)
+        } else {
+            Err(plan.corrupt(spot, "truncated batch"))
+        }
     }
 
     /// Returns the decompressed records of the current batch.
@@ -252,7 +256,7 @@ impl Cursor {
         let batch = self.bytes(plan, source, header.size())?;
         let covered = batch.get(CRC_START..).unwrap_or_default();
         if batch.len() != header.size() || keld_record::crc32c(covered) != header.crc {
-            return Err(plan.corrupt(spot, "the checksum is wrong"));
+            return Err(plan.corrupt(spot, "checksum mismatch"));
         }
         let codec =
             header.compression().ok_or_else(|| plan.corrupt(spot, "unknown compression"))?;

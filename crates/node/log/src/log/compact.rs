@@ -144,7 +144,8 @@ impl PartitionLog {
                 if offset > self.log_end {
                     tracing::warn!(
                         partition = %self.partition, %offset, log_end = %self.log_end,
-                        "compacted up to beyond the log's end: starting again from its start"
+                        "the cleaner checkpoint is beyond the log end; compacting from the log \
+                         start"
                     );
                 }
                 self.shared.cleaned.set(&self.partition, start);

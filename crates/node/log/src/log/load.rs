@@ -67,7 +67,8 @@ impl PartitionLog {
             if setup.recovery_point > Offset::ZERO {
                 tracing::error!(
                     partition = %setup.partition, recovery_point = %setup.recovery_point,
-                    "the partition's directory is gone, though it was checkpointed: starting empty"
+                    "the directory of a checkpointed partition is missing; starting with an empty \
+                     log"
                 );
             }
             // The checkpoints refer to an earlier directory of the same name.
@@ -191,7 +192,7 @@ impl PartitionLog {
                 SegmentFile::OffsetIndex | SegmentFile::TimeIndex | SegmentFile::TxnIndex => {
                     if !logs.contains(&offset) {
                         let path = kind.path(&self.dir, offset);
-                        tracing::warn!(path = %path.display(), "removing an index without its log");
+                        tracing::warn!(path = %path.display(), "removing an orphaned index file");
                         self.shared.remove_if_there(&path)?;
                         self.names.inside.made += 1;
                     }
@@ -307,7 +308,7 @@ impl PartitionLog {
         match decoded {
             Ok(entries) => self.epochs = LeaderEpochCache::from_entries(&entries),
             Err(reason) => {
-                tracing::warn!(path = %path.display(), reason, "building the epoch cache anew");
+                tracing::warn!(path = %path.display(), reason, "rebuilding the leader epoch cache");
             }
         }
         Ok(())
@@ -445,7 +446,8 @@ impl PartitionLog {
             let start = self.log_start;
             tracing::warn!(
                 partition = %self.partition, log_end = %self.log_end, log_start = %start,
-                "the log ends before its start: starting anew there"
+                "the log end offset is below the log start offset; restarting the log at its \
+                 start offset"
             );
             return self.restart_at(start, now_ms);
         }

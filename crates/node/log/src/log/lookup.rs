@@ -189,7 +189,7 @@ impl PartitionLog {
         }
         tracing::warn!(
             partition = %self.partition, base_offset = %base,
-            "offset index does not agree with the log; building it anew"
+            "offset index does not match the log; rebuilding it"
         );
         self.rebuild_indexes(base)?;
         let entry = self.search_offsets(base, below)?;

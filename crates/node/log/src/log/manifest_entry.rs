@@ -133,8 +133,9 @@ impl PartitionLog {
             return Ok(());
         }
         self.origin.is_suspect = true;
-        let reason = format!("the file has {found} bytes, the last clean stop left {expected}");
-        tracing::error!(path = %path.display(), reason, "a segment was changed from outside");
+        let reason =
+            format!("the file has {found} bytes, but had {expected} at the last clean shutdown");
+        tracing::error!(path = %path.display(), reason, "a segment file was modified outside Keld");
         Err(LogError::Corrupt { path, position: found.min(expected), reason })
     }
 }

@@ -148,7 +148,7 @@ impl PartitionLog {
                 Ok(Some(file))
             }
             Err(LogError::NoSpace { path }) => {
-                tracing::warn!(path = %path.display(), "disk full: no producer snapshot");
+                tracing::warn!(path = %path.display(), "disk full: cannot write the producer snapshot");
                 self.shared.remove_if_there(&path)?;
                 Ok(None)
             }
@@ -186,7 +186,7 @@ impl PartitionLog {
             let path = SegmentFile::Snapshot.path(&self.dir, offset);
             let decoded = match self.shared.read_small(&path, producers::BYTES_MAX) {
                 Ok(Some(bytes)) => producers::decode(&bytes),
-                Ok(None) => Err("the file is gone".to_owned()),
+                Ok(None) => Err("the file is missing".to_owned()),
                 Err(LogError::InvalidFile { reason, .. }) => Err(reason),
                 Err(error) if error.is_unusable() => Err(error.to_string()),
                 Err(error) => return Err(error),
@@ -198,7 +198,7 @@ impl PartitionLog {
                     return Ok(offset);
                 }
                 Err(reason) => {
-                    tracing::warn!(path = %path.display(), reason, "dropping a broken snapshot");
+                    tracing::warn!(path = %path.display(), reason, "deleting a corrupt producer snapshot");
                     self.remove_snapshots(|other| other == offset)?;
                 }
             }

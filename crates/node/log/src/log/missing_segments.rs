@@ -42,8 +42,8 @@ impl PartitionLog {
         if let (Some(first), Some(last)) = (self.damaged.first(), self.damaged.last()) {
             let (from, to, dir) = (first.from, last.to, self.dir.display());
             return Some(format!(
-                "records from offset {from} to {to} are damaged or gone in {dir}: they are not \
-                 served, and nothing is written"
+                "records from offset {from} to {to} are corrupt or missing in {dir}: they are not \
+                 served, and writes are rejected"
             ));
         }
         let held = self.unusable.take()?;
@@ -97,7 +97,7 @@ impl PartitionLog {
             partition = %self.partition, count = missing.len(),
             first = %SegmentFile::Log.path(&self.dir, *first).display(),
             last = %SegmentFile::Log.path(&self.dir, *last).display(),
-            "segment files are gone: the records in them are lost here"
+            "segment files are missing: their records are lost on this replica"
         );
         let was_active = *last == self.active_base();
         missing.iter().for_each(|base| self.forget_segment(*base));

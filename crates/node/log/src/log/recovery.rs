@@ -106,8 +106,8 @@ impl PartitionLog {
         if !self.damaged.is_empty() {
             tracing::error!(
                 partition = %self.partition, damaged = ?self.damaged,
-                "records that were durable are damaged: they are kept, not served, and the \
-                 partition takes no writes"
+                "synced records are corrupt: they are kept but not served, and the partition \
+                 rejects writes"
             );
             self.write_damage_mark()?;
         }
@@ -174,7 +174,7 @@ impl PartitionLog {
                     if !is_unused {
                         tracing::warn!(
                             partition = %self.partition, base_offset = %base, position,
-                            offset = %next, bytes = size - position, "cutting a torn tail"
+                            offset = %next, bytes = size - position, "truncating an incomplete write at the end of the log"
                         );
                     }
                     self.drop_segments_from(base.next())?;

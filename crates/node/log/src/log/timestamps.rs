@@ -134,7 +134,7 @@ impl PartitionLog {
             .map_err(|error| self.scan_failure(base, position, ScanError::Io(error)))?;
         bytes.truncate(read);
         let batch = keld_record::stored_batches(bytes.into()).next();
-        let batch = batch.ok_or_else(|| corrupt(self, "a batch is cut off".to_owned()))?;
+        let batch = batch.ok_or_else(|| corrupt(self, "truncated batch".to_owned()))?;
         let batch = batch.map_err(|error| corrupt(self, error.to_string()))?;
         let records = batch.records().map_err(|error| corrupt(self, error.to_string()))?;
         for record in records {

@@ -100,7 +100,7 @@ impl PartitionLog {
         let mut slices: Vec<_> = pieces.map(IoSlice::new).collect();
         if let Err(error) = file.write_all_at(&mut slices, from) {
             // The sync or the next append will report a real disk error.
-            tracing::debug!(partition = %self.partition, %error, "no zeros are written ahead");
+            tracing::debug!(partition = %self.partition, %error, "cannot zero-fill the segment");
             zeros.each = None;
         }
     }

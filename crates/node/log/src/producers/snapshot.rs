@@ -52,25 +52,25 @@ pub(crate) fn encode<'a>(
 /// Decodes a producer snapshot. Any error invalidates all of it.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<(ProducerId, ProducerEntry)>, String> {
     let mut reader = Reader(bytes);
-    let version = i16::from_be_bytes(reader.take().ok_or("no version")?);
+    let version = i16::from_be_bytes(reader.take().ok_or("missing version")?);
     if version != 1 {
         return Err(format!("snapshot contained an unknown file version {version}"));
     }
-    let stored = u32::from_be_bytes(reader.take().ok_or("no checksum")?);
+    let stored = u32::from_be_bytes(reader.take().ok_or("missing checksum")?);
     let computed = keld_record::crc32c(reader.0);
     if stored != computed {
         return Err(format!(
             "snapshot is corrupt (CRC is no longer valid): stored {stored}, computed {computed}"
         ));
     }
-    let count = i32::from_be_bytes(reader.take().ok_or("no count of entries")?);
+    let count = i32::from_be_bytes(reader.take().ok_or("missing entry count")?);
     let count = usize::try_from(count).map_err(|_| format!("negative count {count}"))?;
     if reader.0.len() / ENTRY_LENGTH < count {
         return Err(format!("{count} entries do not fit in {} bytes", bytes.len()));
     }
     let mut entries = Vec::with_capacity(count);
     for _ in 0..count {
-        entries.push(reader.entry().ok_or("entry cut off")?);
+        entries.push(reader.entry().ok_or("truncated entry")?);
     }
     Ok(entries)
 }

@@ -703,7 +703,7 @@ fn a_batch_with_a_wrong_checksum_is_not_written_anew() {
     disk.flip_bits(&file("00000000000000000000.log"), 70, 1).unwrap();
     let error = compact(&mut log, &options(NOW)).unwrap_err();
     assert!(matches!(&error, CompactError::Uncleanable { .. }), "{error}");
-    assert!(error.to_string().contains("the checksum is wrong"), "{error}");
+    assert!(error.to_string().contains("checksum mismatch"), "{error}");
     assert_eq!(log.segment_count(), 2, "the log is as it was");
     let left = keld_env::Disk::list(&disk, &file("")).unwrap();
     assert!(!left.iter().any(|entry| entry.name.ends_with(".cleaned")), "{left:?}");

@@ -221,7 +221,7 @@ fn without_any_descriptor_an_append_is_refused_and_taken_later() {
     let mut other = open_nth(&directory, 1);
     disk.limit.store(0, Ordering::SeqCst);
     let refused = append_bytes(&mut other, &batch(&[b"b"], NOW, None), 1, NOW).unwrap_err();
-    assert!(refused.to_string().contains("no descriptor left"), "{refused}");
+    assert!(refused.to_string().contains("too many open files"), "{refused}");
     // The other log's file was closed to make room, which was not enough.
     assert_eq!(disk.open.load(Ordering::SeqCst), 0);
     let job = log.prepare_flush();

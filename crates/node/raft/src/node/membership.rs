@@ -22,20 +22,20 @@ pub enum VoterChange {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum VoterChangeError {
     /// Only the leader changes voters.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// This leader has not committed a record of its epoch, so an earlier leader's change may be
     /// pending.
     #[error("the leader has not committed a record of its epoch yet")]
     NothingCommitted,
     /// The previous change is not committed yet.
-    #[error("the change of the voters at offset {0} is not committed yet")]
+    #[error("the voter change at offset {0} is not committed yet")]
     Pending(Offset),
     /// The node is a voter already.
-    #[error("node {0} is a voter already")]
+    #[error("node {0} is already a voter")]
     Duplicate(BrokerId),
     /// There is no such voter.
-    #[error("node {0} with this directory is no voter")]
+    #[error("node {0} with this directory id is not a voter")]
     NotFound(BrokerId),
     /// The last voter cannot be removed.
     #[error("node {0} is the only voter")]

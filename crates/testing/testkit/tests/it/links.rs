@@ -345,7 +345,7 @@ fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
             rows.next().and_then(|row| row["what"].as_str()).unwrap_or_default().to_owned()
         };
         let is_told = what(expired).contains("before they were read")
-            && what(anew).contains("created anew at the source")
+            && what(anew).contains("recreated at the source")
             && what(taken).contains("a writable topic");
         if is_told { Ok(()) } else { Err(described.clone()) }
     });

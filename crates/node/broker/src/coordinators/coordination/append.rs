@@ -52,7 +52,7 @@ pub(super) fn batch(
 ) -> Result<RecordBatch, AppendFailure> {
     let refused = |error: BuildError| AppendFailure {
         code: ErrorCode::RECORD_LIST_TOO_LARGE,
-        reason: format!("the records make no batch: {error}"),
+        reason: format!("cannot encode the records as a batch: {error}"),
     };
     for record in records {
         let value = record.value.as_deref();

@@ -88,21 +88,21 @@ fn load_one<M: CoordinatorMachine>(common: &Arc<Common<M>>, shard: &Arc<Shard<M>
             common.loaded.notify_one();
             let took_ms = (common.env.clock.monotonic() - began).as_millis();
             if skipped > 0 {
-                tracing::warn!(%partition, skipped, "coordinator loaded, but for records not understood");
+                tracing::warn!(%partition, skipped, "coordinator loaded; unrecognized records were skipped");
             }
             if failures == 0 {
                 tracing::debug!(%partition, took_ms, "coordinator loaded");
             } else {
-                tracing::info!(%partition, took_ms, "coordinator loaded after all");
+                tracing::info!(%partition, took_ms, "coordinator loaded after retries");
             }
         }
         Err(error) if error.is_final() => {
-            tracing::error!(%partition, %error, "coordinator cannot be loaded");
+            tracing::error!(%partition, %error, "cannot load the coordinator");
             shard.cannot_load();
         }
         Err(error) => {
             if failures == 0 {
-                tracing::error!(%partition, %error, "coordinator cannot be loaded yet; trying again");
+                tracing::error!(%partition, %error, "cannot load the coordinator; retrying");
             }
             let pause = RETRY_BACKOFF.delay_after(failures);
             let (common, shard) = (Arc::clone(common), Arc::clone(shard));
@@ -144,7 +144,7 @@ fn load<M: CoordinatorMachine>(common: &Common<M>, shard: &Shard<M>) -> Result<M
             }
         }
         if next == before {
-            return Err(LoadError::Batch { offset: next, reason: "not a whole batch".to_owned() });
+            return Err(LoadError::Batch { offset: next, reason: "incomplete batch".to_owned() });
         }
     }
     Ok(machine)

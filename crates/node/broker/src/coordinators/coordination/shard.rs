@@ -255,7 +255,7 @@ impl<M: CoordinatorMachine> Shard<M> {
                 // Rate-limited, because members keep retrying.
                 if common.refused.should_log(format!("{partition} {code}"), now.monotonic).is_some()
                 {
-                    tracing::warn!(%partition, reason, "coordinator records cannot be appended");
+                    tracing::warn!(%partition, reason, "cannot append coordinator records");
                 }
                 serving.machine.append_failed(code, now)
             }
@@ -302,7 +302,7 @@ async fn watch_commits<M: CoordinatorMachine>(
             Err(error) => {
                 drop(state);
                 let partition = shard.partition.topic_partition();
-                tracing::debug!(%partition, %error, "coordinator given up");
+                tracing::debug!(%partition, %error, "coordinator unloaded after a failed commit");
                 shard.unload(&common);
                 return;
             }

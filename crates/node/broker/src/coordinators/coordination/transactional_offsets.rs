@@ -68,7 +68,11 @@ impl Groups {
                     machine.staged(staged, appended.info.first_offset, producer.id, token, now)
                 }
                 Err(AppendFailure { code, reason }) => {
-                    tracing::debug!(group = &*request.group_id, reason, "offsets not staged");
+                    tracing::debug!(
+                        group = &*request.group_id,
+                        reason,
+                        "cannot stage transactional offsets"
+                    );
                     machine.refuse(code, token, now)
                 }
             }

@@ -85,7 +85,7 @@ impl ShareStates {
         group: &GroupId,
         calls: Vec<(TopicIdPartition, ShareStateOperation)>,
     ) -> Vec<ShareStateResult> {
-        let nobody = ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
+        let nobody = ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "no response");
         let mut answers = vec![nobody; calls.len()];
         let mut by_shard: BTreeMap<PartitionIndex, Vec<Placed>> = BTreeMap::new();
         for (place, (partition, call)) in calls.into_iter().enumerate() {
@@ -143,7 +143,7 @@ impl ShareStates {
                 let partition = shard.partition();
                 if let Err(error) = partition.delete_records(Some(offset)) {
                     let partition = partition.topic_partition();
-                    tracing::debug!(%partition, %error, "redundant share state not deleted");
+                    tracing::debug!(%partition, %error, "cannot delete redundant share state");
                 }
             }
         }

@@ -120,7 +120,7 @@ impl Persister {
             }
         }
         let unanswered =
-            || ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
+            || ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "no response");
         let answers = answers.into_iter().map(|answer| answer.unwrap_or_else(unanswered));
         R::respond(asked.into_iter().map(|(id, _)| id).zip(answers).collect())
     }
@@ -200,6 +200,6 @@ fn in_order<A>(
     asked: impl Iterator<Item = (TopicIdPartition, A)>,
 ) -> Vec<ShareStateResult> {
     let answers: BTreeMap<TopicIdPartition, ShareStateResult> = answers.into_iter().collect();
-    let nobody = || ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "not answered");
+    let nobody = || ShareStateResult::refused(ErrorCode::UNKNOWN_SERVER_ERROR, "no response");
     asked.map(|(id, _)| answers.get(&id).cloned().unwrap_or_else(nobody)).collect()
 }

@@ -182,7 +182,7 @@ impl Writer<'_> {
             let clock = &self.node_context.env.clock;
             tokio::select! {
                 biased;
-                () = self.node_context.stopped() => return Err("the node stops".to_owned()),
+                () = self.node_context.stopped() => return Err("the node is stopping".to_owned()),
                 () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
             attempt += 1;

@@ -65,7 +65,7 @@ pub(super) fn read(partition: &Partition, request: &ReadRequest) -> Result<ReadB
     for batch in stored_batches(bytes_of(&data)?) {
         let batch = batch.map_err(|error| {
             let partition = partition.topic_partition();
-            tracing::error!(%partition, offset = %request.offset, %error, "a batch cannot be read");
+            tracing::error!(%partition, offset = %request.offset, %error, "cannot read a batch");
             ReadError::Refused(ErrorCode::CORRUPT_MESSAGE)
         })?;
         let header = *batch.header();

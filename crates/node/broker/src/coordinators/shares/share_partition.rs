@@ -373,7 +373,7 @@ impl LoadedSharePartition {
         let wall_ms = self.common.node_context.env.clock.wall_ms();
         record_constraints(batches, features, now, wall_ms).map_err(|error| {
             let partition = self.partition.topic_partition();
-            tracing::error!(%partition, %error, "records cannot be looked at for a share group");
+            tracing::error!(%partition, %error, "cannot read record headers for a share group");
             ErrorCode::CORRUPT_MESSAGE
         })
     }
@@ -477,7 +477,7 @@ impl LoadedSharePartition {
         let Phase::Serving(serving) = &mut state.phase else { return (Vec::new(), None) };
         if !code.is_none() {
             let (group, partition) = (&self.key.group, self.partition.topic_partition());
-            tracing::info!(%group, %partition, %code, "the state of a share partition is not written");
+            tracing::info!(%group, %partition, %code, "cannot write the state of a share partition");
         }
         let up_to = serving.shares.end_write(code.is_none(), &rules, self.now());
         let waiting = std::mem::take(&mut serving.waiting).into_iter();
@@ -567,7 +567,7 @@ impl LoadedSharePartition {
         tracing::error!(
             group = %key.group, partition = %partition.topic_partition(), topic = %to.topic,
             first = %letter.first, last = %letter.last, reason,
-            "records are given up without a dead letter"
+            "cannot write to the dead-letter topic; the records are archived without a copy"
         );
         true
     }

@@ -110,7 +110,7 @@ impl CompletionTask {
                 TransactionReply::Error(ErrorCode::NOT_COORDINATOR) => return,
                 TransactionReply::Error(error) => {
                     let transactional_id = &it.transactional_id;
-                    tracing::debug!(%transactional_id, ?error, "end of a transaction not written yet");
+                    tracing::debug!(%transactional_id, ?error, "cannot write the end of a transaction; retrying");
                 }
                 _written => return,
             }

@@ -93,7 +93,7 @@ impl Markers {
                 committed.map_or_else(|error| error_code(&error), |()| ErrorCode::NONE)
             }),
             Err(error) => {
-                tracing::debug!(%partition, %error, "marker refused");
+                tracing::debug!(%partition, %error, "transaction marker rejected");
                 Box::pin(ready(error_code(&error)))
             }
         }
@@ -125,13 +125,16 @@ impl Markers {
                     }
                     ErrorCode::TRANSACTION_COORDINATOR_FENCED => {
                         let producer_id = marker.producer_id;
-                        tracing::warn!(%partition, %producer_id, "another coordinator ends this transaction");
+                        tracing::warn!(%partition, %producer_id, "transaction coordinator fenced; a newer coordinator completes this \
+                             transaction");
                         return false;
                     }
                     _again if InjectedBug::MarkerGivenUp.is_injected() => {
                         left.remove(&partition);
                     }
-                    again => tracing::debug!(%partition, error = ?again, "marker not written yet"),
+                    again => {
+                        tracing::debug!(%partition, error = ?again, "cannot write a transaction marker; retrying")
+                    }
                 }
             }
             let Some(first) = left.first() else { return true };
@@ -143,7 +146,8 @@ impl Markers {
                 let (producer_id, partitions) = (marker.producer_id, left.len());
                 tracing::warn!(
                     %producer_id, partitions, %first,
-                    "a transaction does not end: partitions do not take its marker"
+                    "cannot complete a transaction: its marker is not written to all partitions; \
+                     check their leaders and ISRs"
                 );
             }
             tokio::select! {

@@ -189,7 +189,7 @@ impl Cleaner {
         let (deleted, removal, found, min_ratio) = match looked {
             Ok(looked) => looked?,
             Err(error) => {
-                tracing::error!(partition = %name, %error, "log cannot be looked at for compaction");
+                tracing::error!(partition = %name, %error, "cannot inspect the log for compaction");
                 if !error.is_fatal() {
                     self.mark_uncleanable(partition);
                 }
@@ -203,7 +203,7 @@ impl Cleaner {
         if let Some(removal) = removal
             && let Err(error) = removal.run().and_then(|()| removal.remove_due(now_ms))
         {
-            tracing::error!(partition = %name, %error, "old segments cannot be removed");
+            tracing::error!(partition = %name, %error, "cannot remove old segments");
         }
         found.map(|found| (found, min_ratio))
     }
@@ -251,14 +251,14 @@ impl Cleaner {
         let name = partition.topic_partition();
         match error {
             CompactError::Aborted { .. } => {
-                tracing::debug!(partition = %name, "compaction given up: the log changed");
+                tracing::debug!(partition = %name, "compaction aborted: the log changed");
             }
             CompactError::Uncleanable { .. } => {
-                tracing::error!(partition = %name, %error, "left alone by the cleaner from now on");
+                tracing::error!(partition = %name, %error, "partition marked as uncleanable; the cleaner skips it until restart");
                 self.mark_uncleanable(partition);
             }
             CompactError::Log(LogError::NoSpace { .. }) => {
-                tracing::warn!(partition = %name, %error, "compaction given up for now");
+                tracing::warn!(partition = %name, %error, "compaction aborted: the disk is full; retrying later");
             }
             CompactError::Log(error) => {
                 tracing::error!(partition = %name, %error, "compaction failed");

@@ -150,8 +150,12 @@ impl DirectoryMoves {
             let to = begun.target.path.display();
             match this.run_move(&partition, &begun).await {
                 Ok(()) => tracing::info!(partition = %name, %to, "replica moved"),
-                Err(MoveError::Cancelled) => tracing::info!(partition = %name, %to, "move ended"),
-                Err(error) => tracing::error!(partition = %name, %to, %error, "move failed"),
+                Err(MoveError::Cancelled) => {
+                    tracing::info!(partition = %name, %to, "replica move cancelled")
+                }
+                Err(error) => {
+                    tracing::error!(partition = %name, %to, %error, "replica move failed")
+                }
             }
             this.forget(&name, &begun);
             let replica = partition.id();
@@ -186,7 +190,7 @@ impl DirectoryMoves {
             });
             let is_away = self.parts.partitions.partition(name.topic.as_str(), name.partition);
             if is_begun {
-                tracing::info!(partition = %name, to = %target.path.display(), "move goes on");
+                tracing::info!(partition = %name, to = %target.path.display(), "replica move resumed");
             } else if is_away.is_none_or(|held| held.is_online()) {
                 // The copy of an offline replica is kept, because it may be the only local data.
                 self.parts.logs.discard(&target.path, copy);
@@ -340,6 +344,6 @@ fn remove(directory: &LogDirectory, copy: PartitionLog) {
     };
     drop(copy);
     if let Err(error) = directory.remove(&doomed) {
-        tracing::error!(path = %doomed.path.display(), %error, "copy cannot be removed");
+        tracing::error!(path = %doomed.path.display(), %error, "cannot remove the future replica");
     }
 }

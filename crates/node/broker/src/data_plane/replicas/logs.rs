@@ -151,7 +151,7 @@ impl LogDirectories {
                     DirectoryKind::Current if is_metadata_log(&found.partition) => {}
                     DirectoryKind::Current => {
                         let topic_id = directory.topic_id(&found).unwrap_or_else(|error| {
-                            tracing::warn!(%error, "partition.metadata cannot be read");
+                            tracing::warn!(%error, "cannot read partition.metadata");
                             None
                         });
                         state.counts[index] += 1;
@@ -274,7 +274,7 @@ impl LogDirectories {
         let mut is_clean = true;
         for (_, directory, logs) in self.by_directory(logs) {
             for (partition, error) in directory.close_logs(logs, now_ms) {
-                tracing::error!(%partition, %error, "log cannot be closed: no clean stop");
+                tracing::error!(%partition, %error, "cannot close a log; the next start runs recovery");
                 is_clean = false;
             }
         }
@@ -388,7 +388,7 @@ impl LogDirectories {
             let broker_epoch = broker_epoch.or(directory.previous_broker_epoch());
             let broker_epoch = broker_epoch.unwrap_or(BrokerEpoch::new(-1));
             if let Err(error) = directory.close_cleanly(broker_epoch) {
-                tracing::error!(dir = %dir.path.display(), %error, "stop is not clean");
+                tracing::error!(dir = %dir.path.display(), %error, "cannot write the clean-shutdown marker; the next start runs recovery");
             }
         }
     }

@@ -62,7 +62,7 @@ impl Mirrors {
         let cluster = shared.node_context.cluster_id.to_string();
         let found = metadata.cluster_id.as_deref().unwrap_or_default();
         if found == cluster || link.config.cluster_id.as_ref().is_some_and(|id| id != found) {
-            return Err(format!("cluster {found} answers at the source's address"));
+            return Err(format!("the source's address now belongs to cluster {found}"));
         }
         let image = shared.node_context.image();
         let mut topics = BTreeMap::new();

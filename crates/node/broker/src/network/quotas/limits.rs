@@ -101,7 +101,10 @@ impl Limits {
                     self.by_ip.insert(address, value);
                 }
                 // Kafka also accepts host names.
-                Some(Err(_)) => tracing::warn!(address, "a quota of a host that is no address"),
+                Some(Err(_)) => tracing::warn!(
+                    address,
+                    "ignoring a connection quota for a host name; use an IP address"
+                ),
             }
             return;
         }

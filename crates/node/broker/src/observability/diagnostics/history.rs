@@ -59,7 +59,7 @@ impl Diagnostics {
             seen.at = Some(now);
         }
         let this = Arc::clone(self);
-        let looked = self.parts.node_context.env.block("figures of a minute", move || {
+        let looked = self.parts.node_context.env.block("sample metric history", move || {
             this.sample_node();
             this.committed()
         });

@@ -237,21 +237,33 @@ fn node(text: &mut TextWriter, seen: &PreviousScrape, snapshot: &KafkaSnapshot) 
         text.gauge(&format!("server_replicamanager_{name}"), help, value);
     };
     manager("leadercount", "Partitions this node leads", led().count());
-    manager("partitioncount", "Partitions with a replica here", replicas.len());
+    manager("partitioncount", "Partitions with a replica on this node", replicas.len());
     let behind = lacking(|isr, all, _| isr < all);
-    manager("underreplicatedpartitions", "Led partitions with replicas out of sync", behind);
+    manager(
+        "underreplicatedpartitions",
+        "Partitions this node leads that have out-of-sync replicas",
+        behind,
+    );
     let below = lacking(|isr, _, min| isr < min);
-    manager("underminisrpartitioncount", "Led partitions that refuse acks=all", below);
+    manager(
+        "underminisrpartitioncount",
+        "Partitions this node leads whose ISR is below min.insync.replicas",
+        below,
+    );
     let at = lacking(|isr, _, min| isr == min);
-    manager("atminisrpartitioncount", "Led partitions that may lose no replica", at);
+    manager(
+        "atminisrpartitioncount",
+        "Partitions this node leads whose ISR is exactly min.insync.replicas",
+        at,
+    );
     let offline = replicas.iter().filter(|it| !it.is_online).count();
-    manager("offlinereplicacount", "Replicas here whose log cannot be used", offline);
+    manager("offlinereplicacount", "Offline replicas on this node", offline);
     let changes = [("isrshrinks", seen.shrinks), ("isrexpands", seen.expands)];
     for (name, value) in changes {
-        let help = "Changes of ISRs that this node leads, between scrapes";
+        let help = "ISR changes of partitions this node leads, as seen between scrapes";
         text.counter(&format!("server_replicamanager_{name}"), help, &unlabelled(value as f64));
     }
-    text.gauge("server_kafkaserver_brokerstate", "3: it runs", 3);
+    text.gauge("server_kafkaserver_brokerstate", "Broker state; 3 means running", 3);
     let connections = unlabelled(snapshot.connections as f64);
     let names = [
         "server_socket_server_metrics_connection_count",
@@ -285,18 +297,30 @@ fn traffic(text: &mut TextWriter, snapshot: &KafkaSnapshot) {
         let each = each.map(|(topic, it)| (format!("{{topic=\"{topic}\"}}"), of(it) as f64));
         text.counter(&format!("server_brokertopicmetrics_{name}"), help, &each.collect());
     };
-    topics("bytesout", "Bytes of records given to clients, by topic", |it| it.bytes_out);
-    topics("totalproducerequests", "Answers to producers, by partitions", |it| it.produces);
-    topics("failedproducerequests", "Those that told of a failure", |it| it.failed_produces);
-    topics("totalfetchrequests", "Answers to fetches, by partitions", |it| it.fetches);
-    topics("failedfetchrequests", "Those that told of a failure", |it| it.failed_fetches);
+    topics("bytesout", "Record bytes sent to clients, by topic", |it| it.bytes_out);
+    topics("totalproducerequests", "Produce requests, counted per partition, by topic", |it| {
+        it.produces
+    });
+    topics("failedproducerequests", "Failed requests, counted per partition, by topic", |it| {
+        it.failed_produces
+    });
+    topics("totalfetchrequests", "Fetch requests, counted per partition, by topic", |it| {
+        it.fetches
+    });
+    topics("failedfetchrequests", "Failed requests, counted per partition, by topic", |it| {
+        it.failed_fetches
+    });
     let errors = snapshot.errors.iter().map(|((api, code), count)| {
         let error = code.name().unwrap_or("UNKNOWN");
         (format!("{{request=\"{api}\",error=\"{error}\"}}"), *count as f64)
     });
-    text.counter("network_requestmetrics_errors", "Errors in answers", &errors.collect());
+    text.counter(
+        "network_requestmetrics_errors",
+        "Error codes in responses, by API",
+        &errors.collect(),
+    );
     let lag = vec![("{clientId=\"Replica\"}".to_owned(), snapshot.lag_max as f64)];
-    let help = "Most committed records that a follower here lacked when its leader last answered";
+    let help = "Highest lag of a follower on this node at its last fetch, in records";
     text.family(&["server_replicafetchermanager_maxlag"], "gauge", help, &lag);
 }
 
@@ -311,21 +335,29 @@ fn controller(
     let mut own = |name: &str, help: &str, value: usize| {
         text.gauge(&format!("controller_kafkacontroller_{name}"), help, value);
     };
-    own("activecontrollercount", "1 where this node is the active controller", is_active.into());
-    own("globaltopiccount", "Topics of the cluster", image.topics.len());
-    own("globalpartitioncount", "Partitions of the cluster", all().count());
+    own(
+        "activecontrollercount",
+        "1 if this node is the active controller, otherwise 0",
+        is_active.into(),
+    );
+    own("globaltopiccount", "Topics in the cluster", image.topics.len());
+    own("globalpartitioncount", "Partitions in the cluster", all().count());
     let leaderless = all().filter(|it| it.leader == BrokerId::NONE).count();
     own("offlinepartitionscount", "Partitions without a leader", leaderless);
     let elsewhere = all().filter(|it| it.replicas.first() != Some(&it.leader)).count();
     own(
         "preferredreplicaimbalancecount",
-        "Partitions that another than the first leads",
+        "Partitions not led by their preferred replica",
         elsewhere,
     );
     let fenced = image.brokers.values().filter(|broker| broker.fenced).count();
-    own("activebrokercount", "Brokers that take part", image.brokers.len() - fenced);
-    own("fencedbrokercount", "Brokers that do not", fenced);
-    let help = "Leaders that may lack records, between scrapes";
+    own(
+        "activebrokercount",
+        "Registered brokers that are not fenced",
+        image.brokers.len() - fenced,
+    );
+    own("fencedbrokercount", "Fenced brokers", fenced);
+    let help = "Unclean leader elections, as seen between scrapes";
     let unclean = unlabelled(seen.unclean as f64);
     text.counter("controller_controllerstats_uncleanleaderelections", help, &unclean);
 }
@@ -333,7 +365,7 @@ fn controller(
 fn quorum(text: &mut TextWriter, raft: RaftStats, rate: Option<f64>, before: QuorumMetrics) {
     let QuorumMetrics { vote, fetched_bytes, commits, commits_ms } = raft.tally;
     let name = "server_raftchannelmetrics_incoming_byte_total";
-    let help = "Bytes of records and snapshots that came from leaders";
+    let help = "Bytes of metadata records and snapshots fetched from the quorum leader";
     text.family(&[name], "counter", help, &unlabelled(fetched_bytes as f64));
     let commit_ms = commits_ms.saturating_sub(before.commits_ms) as f64
         / commits.saturating_sub(before.commits).max(1) as f64;
@@ -344,23 +376,35 @@ fn quorum(text: &mut TextWriter, raft: RaftStats, rate: Option<f64>, before: Quo
     };
     let state = vec![(format!("{{current_state=\"{}\"}}", raft.state), 1.0)];
     for (name, help, series) in [
-        ("current_state", "What this node is in the quorum", state),
-        ("current_leader", "Who leads it", unlabelled(raft.leader.into())),
+        ("current_state", "This node's role in the metadata quorum", state),
+        ("current_leader", "Node id of the quorum leader, or -1", unlabelled(raft.leader.into())),
         (
             "current_vote",
-            "Whom this node voted for",
+            "Node id that this node voted for, or -1",
             unlabelled(vote.map_or(-1, |id| id.get()).into()),
         ),
         (
             "commit_latency_avg",
-            "Milliseconds to a commit, since the last scrape",
+            "Average commit latency since the last scrape, in milliseconds",
             unlabelled(commit_ms),
         ),
-        ("current_epoch", "The epoch", unlabelled(raft.epoch.into())),
-        ("high_watermark", "The end of what is committed", unlabelled(raft.high_watermark as f64)),
-        ("log_end_offset", "The end of this node's log", unlabelled(raft.end as f64)),
-        ("append_records_rate", "Records a second that it appended as leader", rate_of(true)),
-        ("fetch_records_rate", "Records a second that it fetched from the leader", rate_of(false)),
+        ("current_epoch", "Current quorum epoch", unlabelled(raft.epoch.into())),
+        (
+            "high_watermark",
+            "High watermark of the metadata log",
+            unlabelled(raft.high_watermark as f64),
+        ),
+        ("log_end_offset", "End offset of this node's metadata log", unlabelled(raft.end as f64)),
+        (
+            "append_records_rate",
+            "Metadata records appended per second as the leader",
+            rate_of(true),
+        ),
+        (
+            "fetch_records_rate",
+            "Metadata records fetched per second from the leader",
+            rate_of(false),
+        ),
     ] {
         let names = [format!("server_raftmetrics_{name}"), format!("server_raft_metrics_{name}")];
         text.family(&[&names[0], &names[1]], "gauge", help, &series);
@@ -372,9 +416,9 @@ fn partitions(text: &mut TextWriter, replicas: &[ReplicaStats]) {
         let series = replicas.iter().map(|it| (of_partition(&it.name), of(it))).collect();
         text.family(&[&format!("log_log_{name}")], "gauge", help, &series);
     };
-    logs("size", "Bytes of a replica", |it| it.bytes as f64);
-    logs("logstartoffset", "The first offset that is left", |it| it.start as f64);
-    logs("logendoffset", "The next offset", |it| it.end as f64);
+    logs("size", "Size of the replica, in bytes", |it| it.bytes as f64);
+    logs("logstartoffset", "Log start offset", |it| it.start as f64);
+    logs("logendoffset", "Log end offset", |it| it.end as f64);
     logs("numlogsegments", "Segments", |it| it.segments as f64);
     let mut led = |name: &str, help: &str, of: fn(usize, usize, usize) -> f64| {
         let each = replicas.iter().filter_map(|it| {
@@ -385,11 +429,15 @@ fn partitions(text: &mut TextWriter, replicas: &[ReplicaStats]) {
     };
     led("replicascount", "Replicas", |_, all, _| all as f64);
     led("insyncreplicascount", "In-sync replicas", |isr, _, _| isr as f64);
-    led("underreplicated", "1 where a replica is out of sync", |isr, all, _| {
-        f64::from(u8::from(isr < all))
+    led(
+        "underreplicated",
+        "1 if the partition has an out-of-sync replica, otherwise 0",
+        |isr, all, _| f64::from(u8::from(isr < all)),
+    );
+    led("underminisr", "1 if the ISR is below min.insync.replicas, otherwise 0", |isr, _, min| {
+        f64::from(u8::from(isr < min))
     });
-    led("underminisr", "1 where acks=all is refused", |isr, _, min| f64::from(u8::from(isr < min)));
-    led("atminisr", "1 where no replica may be lost", |isr, _, min| {
+    led("atminisr", "1 if the ISR is exactly min.insync.replicas, otherwise 0", |isr, _, min| {
         f64::from(u8::from(isr == min))
     });
 }
@@ -398,12 +446,15 @@ fn requests(text: &mut TextWriter, seen: &mut PreviousScrape, apis: &[&ApiLatenc
     let count =
         |api: &&ApiLatency| (format!("{{request=\"{}\"}}", api.name()), api.total.count() as f64);
     let counts = apis.iter().map(count).collect();
-    text.counter("network_requestmetrics_requests", "Requests answered", &counts);
+    text.counter("network_requestmetrics_requests", "Completed requests", &counts);
     for (part, help) in [
-        ("total", "Milliseconds from a request to its answer"),
-        ("local", "What this node's processor took of that"),
-        ("remote", "What disks, replicas, others and the wait for records took"),
-        ("responsequeue", "What the answers to earlier requests of the connection took"),
+        ("total", "Total request latency in milliseconds"),
+        ("local", "Milliseconds spent processing a request on this node"),
+        (
+            "remote",
+            "Milliseconds spent waiting for disks, replicas, other components or new records",
+        ),
+        ("responsequeue", "Milliseconds spent queued behind earlier responses on the connection"),
     ] {
         let mut times = Series::new();
         for api in apis {

@@ -28,12 +28,13 @@ impl MirrorMetrics {
         let metrics = Self::default();
         registry.register(
             "mirror_lag_records",
-            "Records at the link's source that are not committed here; absent while that is unknown",
+            "Records at the link's source that are not committed here; absent if unknown",
             metrics.records.clone(),
         );
         registry.register_with_unit(
             "mirror_lag",
-            "Every record that the source acknowledged longer ago than this is committed here; infinite while that is unknown",
+            "Mirror lag: every record that the source acknowledged longer ago is committed here; \
+             infinite if unknown",
             Unit::Seconds,
             metrics.time.clone(),
         );

@@ -27,12 +27,13 @@ impl QuotaGauges {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register(
             "quota_used_ratio",
-            "How much of a quota is used now, 1 at its limit, of those who used any lately",
+            "Fraction of the quota in use (1 at the limit), for recently active users, clients \
+             and topics",
             self.used_ratio.clone(),
         );
         registry.register(
             "quota_limit",
-            "What the quota allows, in its own unit a second",
+            "Limit of the quota, in its unit per second",
             self.limit.clone(),
         );
     }

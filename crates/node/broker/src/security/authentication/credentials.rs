@@ -92,11 +92,11 @@ impl ListenerCredentials {
 fn unknown(name: &str) -> InvalidSecurityConfig {
     let known = Mechanism::ALL.map(Mechanism::name).join(", ");
     let text = if name == "GSSAPI" {
-        "GSSAPI, which it is by default, needs Kerberos, which Keld does not have"
+        "GSSAPI (Kerberos), the default mechanism, is not supported"
     } else {
-        "there is no such mechanism"
+        "unknown mechanism"
     };
-    InvalidSecurityConfig(format!("sasl.enabled.mechanisms={name}: {text}; choose among {known}"))
+    InvalidSecurityConfig(format!("sasl.enabled.mechanisms={name}: {text}; use one of {known}"))
 }
 
 /// The listener's JAAS configuration for a mechanism, if any.
@@ -115,7 +115,7 @@ fn plain_users(options: &SaslOptions) -> Result<Login, InvalidSecurityConfig> {
     let place = "listener.name.<name>.plain.sasl.jaas.config";
     let Some(login) = login_of(options, Mechanism::Plain)? else {
         return Err(InvalidSecurityConfig(format!(
-            "{place} is not set: it has the users of PLAIN, as PlainLoginModule required \
+            "{place} is not set: it lists the PLAIN users, for example PlainLoginModule required \
              user_anna=\"password\";"
         )));
     };
@@ -174,7 +174,7 @@ impl CredentialStore for ListenerCredentials {
     fn owner_of(&self, token: &str) -> Result<TokenOwner, String> {
         match &self.provider {
             Some(provider) => provider.check(&self.node_context.env, token),
-            None => Err("tokens are not accepted here".to_owned()),
+            None => Err("OAUTHBEARER is not enabled on this listener".to_owned()),
         }
     }
 

@@ -111,7 +111,7 @@ impl JwksValidator {
                 () = refresher.run() => {}
             }
         };
-        env.spawn.spawn("provider's keys", Box::pin(task));
+        env.spawn.spawn("refresh JWKS", Box::pin(task));
         Ok(Self { rules, source: KeySource::Web { wanted, _until: until.drop_guard() }, known })
     }
 
@@ -145,7 +145,7 @@ impl JwksValidator {
             }
             Ok(_) => first,
             Err(error) => {
-                tracing::error!(error, "the provider's keys stay as they were");
+                tracing::error!(error, "cannot refresh the JWKS; the previous keys stay in effect");
                 first
             }
         }
@@ -164,7 +164,11 @@ impl JwksRefresher {
                 }
                 Err(error) => {
                     let url = &self.url;
-                    tracing::error!(url, error, "the provider's keys stay as they were");
+                    tracing::error!(
+                        url,
+                        error,
+                        "cannot refresh the JWKS; the previous keys stay in effect"
+                    );
                     backoff.next_delay()
                 }
             };
@@ -187,7 +191,7 @@ impl JwksRefresher {
         let loaded_at = self.env.clock.monotonic();
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.content != content {
-            tracing::info!(url = self.url, "the provider's keys are new");
+            tracing::info!(url = self.url, "JWKS refreshed");
         }
         *known = LoadedKeys { content, keys, loaded_at };
         Ok(())
@@ -203,9 +207,8 @@ fn checked(options: &TokenOptions) -> Result<&str, InvalidSecurityConfig> {
     ] {
         if !is_checked {
             return Err(InvalidSecurityConfig(format!(
-                "sasl.oauthbearer.expected.{name} is not set: tokens that the provider made for \
-                 others would be accepted; if that is meant, set \
-                 sasl.oauthbearer.allow.unverified.{name}=true"
+                "sasl.oauthbearer.expected.{name} is not set, so tokens issued for other services \
+                 would be accepted; set it, or set sasl.oauthbearer.allow.unverified.{name}=true"
             )));
         }
     }
@@ -215,14 +218,14 @@ fn checked(options: &TokenOptions) -> Result<&str, InvalidSecurityConfig> {
             return Ok(url);
         }
         return Err(InvalidSecurityConfig(format!(
-            "{URL}={url}: it is not allowed; add it to {ALLOWED}"
+            "{URL}={url}: the URL is not allowed; add it to {ALLOWED}"
         )));
     }
     if url.starts_with("file://") {
         return Ok(url);
     }
     Err(InvalidSecurityConfig(format!(
-        "{URL}={url}: name the provider's keys, as https://issuer.invalid/keys, or a file with them, as \
+        "{URL}={url}: expected a JWKS URL such as https://issuer.invalid/keys or \
          file:///etc/keld/keys.json"
     )))
 }
@@ -272,7 +275,7 @@ mod tests {
         assert_eq!(refusal(|_| ()), "");
         type Change = fn(&mut TokenOptions);
         let cases: [(Change, &str); 6] = [
-            (|it| it.keys_url = None, "name the provider's keys"),
+            (|it| it.keys_url = None, "expected a JWKS URL"),
             (|it| it.keys_url = Some("http://127.0.0.1:1/keys".to_owned()), "as https://"),
             (|it| it.keys_url = Some("https://127.0.0.1:1/other".to_owned()), ALLOWED),
             (|it| it.allowed_urls.clear(), ALLOWED),

@@ -74,7 +74,7 @@ impl ReauthenticatingHandler {
         Some(match action {
             SaslAction::Answer(answer) => reply(answer),
             SaslAction::Authenticated { answer, login } => {
-                tracing::debug!(user = login.user, "login renewed");
+                tracing::debug!(user = login.user, "reauthenticated");
                 // The user is the same, but the groups may have changed.
                 session.principal = login.principal();
                 (state.login, state.since, state.handshake) = (login, now, None);
@@ -82,7 +82,7 @@ impl ReauthenticatingHandler {
             }
             SaslAction::Dispatch(_) => Answer::Now(Outcome::Close),
             SaslAction::Denied { answer, reason } => {
-                tracing::warn!(user = state.login.user, reason, "a login was not renewed");
+                tracing::warn!(user = state.login.user, reason, "reauthentication failed");
                 // The exchange stays open, so no further request is served.
                 state.is_refused = true;
                 answer.map_or(Answer::Now(Outcome::Close), reply)

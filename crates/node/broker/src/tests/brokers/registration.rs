@@ -66,7 +66,7 @@ fn a_broker_that_was_replaced_while_it_stood_still_ends() {
     cluster.brokers[&1].0.go_on();
     let (process, replaced) = &cluster.brokers[&1];
     let why = cluster.why(process, replaced);
-    assert!(why.contains("another process is registered as broker 1"), "{why}");
+    assert!(why.contains("another process has registered as broker 1"), "{why}");
     // It keeps fetching with its own, stale broker epoch.
     assert_eq!(replaced.node_context.broker_epoch(), before);
     cluster.simulation.run_for(Duration::from_secs(1)).unwrap();

@@ -27,13 +27,13 @@ impl CleanerMetrics {
         let mut counter = |name: &str, help: &str, counter: &Counter| {
             registry.register(name, help, counter.clone());
         };
-        counter("cleaner_compactions", "Compactions that were finished", &metrics.compactions);
+        counter("cleaner_compactions", "Completed compactions", &metrics.compactions);
         counter("cleaner_read_bytes", "Bytes read by compactions", &metrics.read);
         counter("cleaner_written_bytes", "Bytes written by compactions", &metrics.written);
-        counter("cleaner_removed_bytes", "Bytes by which logs became smaller", &metrics.removed);
+        counter("cleaner_removed_bytes", "Bytes removed by compactions", &metrics.removed);
         registry.register_with_unit(
             "cleaner",
-            "Time that compactions took",
+            "Time spent compacting",
             Unit::Seconds,
             metrics.seconds.clone(),
         );
@@ -42,22 +42,22 @@ impl CleanerMetrics {
         };
         gauge(
             "cleaner_max_dirty_percent",
-            "Dirty part of the dirtiest log that may be compacted, at the last look",
+            "Highest dirty ratio of a compactable log at the last check, in percent",
             &metrics.max_dirty_percent,
         );
         gauge(
             "cleaner_max_delay_seconds",
-            "Time by which max.compaction.lag.ms was passed the most, at the last look",
+            "Longest time by which a log exceeded max.compaction.lag.ms at the last check",
             &metrics.max_delay_seconds,
         );
         gauge(
             "cleaner_buffer_percent",
-            "How full the memory for keys was in the last compaction",
+            "Usage of the deduplication buffer in the last compaction, in percent",
             &metrics.buffer_percent,
         );
         gauge(
             "cleaner_uncleanable_partitions",
-            "Partitions that the cleaner leaves alone because they cannot be compacted",
+            "Partitions that the cleaner skips because they cannot be compacted",
             &metrics.uncleanable,
         );
         metrics

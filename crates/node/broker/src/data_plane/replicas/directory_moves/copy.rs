@@ -29,7 +29,7 @@ pub(crate) enum MoveError {
     #[error("the controller refused the new directory: {0}")]
     NotAssigned(ErrorCode),
     /// A step panicked.
-    #[error("a part of the move failed: {0}")]
+    #[error("a task of the move failed: {0}")]
     Failed(&'static str),
     /// A log failed.
     #[error(transparent)]

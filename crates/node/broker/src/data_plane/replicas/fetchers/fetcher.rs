@@ -216,7 +216,7 @@ impl Task {
                 self.session.restart();
             }
             Outcome::Failed(error) => {
-                tracing::debug!(leader = %self.fetcher.leader, %error, "fetch failed");
+                tracing::debug!(leader = %self.fetcher.leader, %error, "replica fetch failed");
                 self.note_refusal(&error);
                 peer.disconnect();
                 self.session.restart();
@@ -313,7 +313,7 @@ impl Task {
                 self.tracked.remove(&key);
             }
             Err(error) => {
-                tracing::error!(partition = %partition.topic_partition(), %error, "not replicated");
+                tracing::error!(partition = %partition.topic_partition(), %error, "cannot replicate the partition");
                 self.tracked.remove(&key);
             }
         }
@@ -468,7 +468,7 @@ impl Task {
         if !self.session.take(response.error_code, response.session_id) {
             let code = response.error_code;
             if !session::is_lost(code) {
-                tracing::warn!(leader = %self.fetcher.leader, ?code, "fetch refused");
+                tracing::warn!(leader = %self.fetcher.leader, ?code, "the leader rejected the replica fetch");
                 self.delay_all(&BTreeSet::new());
             }
             return;
@@ -489,7 +489,7 @@ impl Task {
                 ErrorCode::FENCED_LEADER_EPOCH => self.park(&key, &asked),
                 code => {
                     let name = partition.topic_partition();
-                    tracing::debug!(partition = %name, ?code, "the leader does not serve it");
+                    tracing::debug!(partition = %name, ?code, "the leader returned an error for the partition");
                     self.delay(&key);
                 }
             }
@@ -534,7 +534,7 @@ impl Task {
     fn refused(&mut self, key: &Key, partition: &Partition, error: &PartitionError) {
         tracing::error!(
             partition = %partition.topic_partition(), leader = %self.fetcher.leader, %error,
-            "the leader's answer is not taken"
+            "cannot apply the leader's fetch response"
         );
         self.delay(key);
     }
@@ -579,7 +579,7 @@ impl Task {
             match found {
                 Ok(offset) => *end = offset,
                 Err(error) => {
-                    tracing::info!(partition = %name, %error, "the leader's offsets are not known");
+                    tracing::info!(partition = %name, %error, "cannot list the leader's offsets");
                     self.delay(key);
                     return;
                 }
@@ -587,7 +587,7 @@ impl Task {
         }
         let [leader_start, leader_end] = ends;
         tracing::warn!(
-            partition = %name, ?asked, %leader_start, %leader_end, "out of the leader's range"
+            partition = %name, ?asked, %leader_start, %leader_end, "fetch offset is out of range on the leader"
         );
         let held = Arc::clone(&partition);
         let work = move || held.reset_to_leader(&asked, leader_start, leader_end);

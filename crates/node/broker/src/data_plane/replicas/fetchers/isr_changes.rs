@@ -91,11 +91,11 @@ impl IsrChanges {
         {
             Reply::AlterPartition(response) if response.error_code.is_none() => response,
             Reply::AlterPartition(response) => {
-                tracing::warn!(code = ?response.error_code, "the controller does not alter partitions");
+                tracing::warn!(code = ?response.error_code, "the controller rejected AlterPartition");
                 return items;
             }
             Reply::Refused(error) => {
-                tracing::warn!(%error, "the controller does not alter partitions");
+                tracing::warn!(%error, "the controller rejected AlterPartition");
                 return items;
             }
             _ => return items,

@@ -35,7 +35,9 @@ pub enum LogsError {
     },
     /// A directory belongs to another node.
     #[error(
-        "node.id is {expected} in the configuration, but {} belongs to node {found}: set node.id={found} if the data is this node's, or name empty directories in log.dirs for a new node",
+        "node.id is {expected} in the configuration, but {} belongs to node {found}: set \
+         node.id={found} if the data is this node's, or use empty directories in log.dirs for a \
+         new node",
         path.display()
     )]
     OtherNode {

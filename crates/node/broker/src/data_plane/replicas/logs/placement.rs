@@ -65,10 +65,10 @@ pub(crate) enum PlacementError {
         copy: PathBuf,
     },
     /// It has no assigned directory and may be in one that is offline.
-    #[error("it may lie in a log directory that is offline")]
+    #[error("it may be in an offline log directory")]
     Unknown,
     /// No directory accepts a new log.
-    #[error("no log directory takes it: each is offline or cordoned")]
+    #[error("no log directory is available: all are offline or cordoned")]
     NoDirectory,
     /// The log or its directory fails.
     #[error(transparent)]
@@ -247,7 +247,8 @@ impl LogDirectories {
             tracing::warn!(
                 count = paths.len(),
                 first = named.join(", "),
-                "partitions on the disks that the cluster does not have here; kept and not served"
+                "found partition directories that the metadata does not assign to this broker; \
+                 they are kept but not served"
             );
         }
     }
@@ -266,10 +267,10 @@ impl LogDirectories {
         match result {
             Ok(renamed) => tracing::warn!(
                 %partition, path = %renamed.path.display(),
-                "partition that this broker does not have set aside as stray"
+                "renamed a partition directory that is not assigned to this broker as stray"
             ),
             Err(error) => {
-                tracing::error!(%partition, %error, "stray partition cannot be set aside");
+                tracing::error!(%partition, %error, "cannot rename a stray partition directory");
             }
         }
         if let Some(count) = self.state().counts.get_mut(index) {

@@ -39,7 +39,7 @@ pub(crate) fn handle(
         let error_code = match alter(api, &topic, index, &path) {
             Ok(()) => ErrorCode::NONE,
             Err(error) => {
-                tracing::warn!(topic, partition = index, to = &*path, %error, "replica not moved");
+                tracing::warn!(topic, partition = index, to = &*path, %error, "cannot move the replica");
                 error
             }
         };

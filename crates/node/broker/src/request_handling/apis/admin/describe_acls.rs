@@ -26,7 +26,7 @@ pub(crate) fn handle(
     let Some(filter) = AclFilter::from_request(&request) else {
         let response = DescribeAclsResponse {
             error_code: ErrorCode::INVALID_REQUEST,
-            error_message: Some("The filter has a type or an operation that is unknown".into()),
+            error_message: Some("The filter has an unknown type or operation".into()),
             ..DescribeAclsResponse::default()
         };
         return response.into();

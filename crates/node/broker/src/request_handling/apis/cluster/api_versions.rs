@@ -110,7 +110,7 @@ pub(crate) fn handle(
     response.into()
 }
 
-/// Which features this release supports, and which the cluster has finalized.
+/// The features that this release supports, and those that the cluster has finalized.
 fn describe_features(image: &ClusterImage, response: &mut ApiVersionsResponse, version: i16) {
     let names = std::iter::once(MetadataVersion::FEATURE_NAME)
         .chain(Feature::production().iter().map(|feature| feature.name));

@@ -81,11 +81,7 @@ pub(super) async fn begin(
         shard.share_states_initialized(&group, &done, &failed, token, now)
     });
     if let GroupReply::Error(code) = asked.reply().await {
-        tracing::debug!(
-            group = &*group,
-            ?code,
-            "what the share coordinator has begun is not noted"
-        );
+        tracing::debug!(group = &*group, ?code, "cannot record the initialization of share state");
         if code == ErrorCode::GROUP_ID_NOT_FOUND {
             // The group was deleted meanwhile, and its state must go as well.
             api.persister.delete(deletion(&group, &done)).await;
@@ -107,11 +103,7 @@ pub(super) async fn delete(api: &Arc<GroupsApi>, request: DeleteShareGroupStateR
         .groups
         .ask(&group, |shard, token, now| shard.share_states_deleted(&group, &gone, token, now));
     if let GroupReply::Error(code) = asked.reply().await {
-        tracing::debug!(
-            group = &*group,
-            ?code,
-            "what the share coordinator has deleted is not noted"
-        );
+        tracing::debug!(group = &*group, ?code, "cannot record the deletion of share state");
     }
     results
 }

@@ -98,7 +98,7 @@ async fn supported_by(api: &QuorumApi, voter: &Voter) -> Result<KRaftVersionFeat
     let asked = tokio::select! {
         biased;
         asked = peer.supported_feature("kraft.version") => asked.map_err(|error| error.to_string()),
-        () = api.node_context.env.clock.sleep_until(until) => Err("it does not answer".to_owned()),
+        () = api.node_context.env.clock.sleep_until(until) => Err("the request timed out".to_owned()),
     };
     let range = asked.map_err(|error| {
         let text =

@@ -122,7 +122,7 @@ fn delete(
     }
     let offset = (offset != HIGH_WATERMARK).then(|| Offset::new(offset));
     let deleted = partition.delete_records(offset).map_err(|error| {
-        tracing::debug!(partition = %partition.topic_partition(), %error, "records not deleted");
+        tracing::debug!(partition = %partition.topic_partition(), %error, "cannot delete records");
         error_code(&error)
     })?;
     Ok((partition, deleted))

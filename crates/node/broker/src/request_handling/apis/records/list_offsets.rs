@@ -189,7 +189,7 @@ impl<'a> LookUp<'a> {
             return Err(spot);
         }
         Ok(found.map_err(|error| {
-            tracing::debug!(partition = %partition.topic_partition(), %error, "no offset");
+            tracing::debug!(partition = %partition.topic_partition(), %error, "cannot look up the offset");
             match error_code(&error) {
                 ErrorCode::OFFSET_NOT_AVAILABLE => {
                     self.behind.push(partition);

@@ -94,7 +94,10 @@ impl ValidationResult {
 /// For some clients, this is the only code that causes a retry without a metadata refresh.
 fn not_known_yet() -> ProduceError {
     ProduceError {
-        message: Some("the schemas of the records cannot be looked up now".to_owned()),
+        message: Some(
+            "the schema registry is unavailable, so the records cannot be validated; retry later"
+                .to_owned(),
+        ),
         ..ProduceError::code(ErrorCode::NOT_ENOUGH_REPLICAS)
     }
 }
