@@ -222,7 +222,7 @@ impl Liveness {
             tokio::select! {
                 biased;
                 () = self.node_context.stopped() => return,
-                () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
+                () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
         }
         tracing::info!(%id, "cannot probe a broker from this controller; only its session timeout detects a \
@@ -267,7 +267,7 @@ impl Liveness {
             tokio::select! {
                 biased;
                 () = self.node_context.stopped() => return,
-                () = clock.sleep_until(clock.monotonic() + pause) => {}
+                () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
         }
     }
