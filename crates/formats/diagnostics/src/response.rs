@@ -1,8 +1,8 @@
 //! The responses to diagnostics queries. Each line is one JSON object, sent as the value of one
 //! config entry.
 //!
-//! Lines carry no type tag, so readers recognize them by their fields and skip the others. The field
-//! names are a released format.
+//! Lines carry no type tag, so readers recognize them by their fields and skip the others. The
+//! field names are a released format.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -224,8 +224,8 @@ impl DiagnosticsResponse {
 
     /// Decodes the response to `query`.
     ///
-    /// An Apache Kafka broker sends no lines. That gives `None` for sizes and watches, and cannot be
-    /// told from an empty list for the other queries.
+    /// An Apache Kafka broker sends no lines. That gives `None` for sizes and watches, and an empty
+    /// list for the other queries.
     pub fn parse(query: &DiagnosticsQuery, lines: &[String]) -> Option<Self> {
         Some(match query {
             DiagnosticsQuery::Sizes => {

@@ -110,7 +110,7 @@ mod tests {
                     "link\tactive\tcluster-1\t40\t\t-1",
                     "mirror\torders\t2",
                     "topic\tlogs\twhy\tfailed",
-                    "group\tbilling\twhy\torders,logs",
+                    "group\tbilling\twhy\tlogs,orders",
                     "partition\torders\t0\t10\t8\t20\t512\t\t3\t-1",
                     "failover\tpayments\t5000\t70",
                 ],

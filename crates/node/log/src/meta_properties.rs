@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(error("version=1\ncluster.id=x\n"), "node.id was not found");
         assert_eq!(error("version=1\nnode.id=1\n"), "cluster.id was not found");
         assert_eq!(error("version=2\nnode.id=1\n"), "unknown meta.properties version number 2");
-        assert_eq!(error("version=1\nnode.id=x\ncluster.id=x\n"), "node id `x` is no number");
+        assert_eq!(error("version=1\nnode.id=x\ncluster.id=x\n"), "node id `x` is not a number");
         assert!(
             error("version=1\nnode.id=1\ncluster.id=x\ndirectory.id=!\n").contains("directory.id")
         );

@@ -17,8 +17,8 @@ const LIBRARIES: [(&str, &str); 4] = [
     ("kafkajs", "upgrade KafkaJS to 1.15 or later"),
 ];
 
-const ANY_LIBRARY: &str = "upgrade the client to a release for Kafka 2.1 or later, and do not configure an older \
-     protocol version";
+const ANY_LIBRARY: &str = "upgrade the client to a release for Kafka 2.1 or later, and do not \
+                           configure an older protocol version";
 
 /// The suggested fix for a request with an unsupported version.
 pub(super) fn advice(client_id: &str, version: i16, served: VersionRange) -> String {
@@ -45,7 +45,7 @@ mod tests {
         let about = |client_id, version| advice(client_id, version, served);
         assert_eq!(
             about("sarama", 1),
-            "versions 4 to 13 are served: set Version to V2_1_0_0 or later in sarama's Config"
+            "versions 4 to 13 are supported: set Version to V2_1_0_0 or later in sarama's Config"
         );
         assert!(about("kafka-python-1.4.7", 0).contains("kafka-python to"));
         assert!(about("billing", 0).contains("a release for Kafka 2.1 or later"));
