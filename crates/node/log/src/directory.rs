@@ -402,7 +402,9 @@ impl LogDirectory {
         match self.shared.replace_file(&self.path().join(file_names::MANIFEST), &bytes) {
             Ok(()) => Ok(Some(manifest::fingerprint(&bytes))),
             Err(LogError::NoSpace { path }) => {
-                tracing::warn!(path = %path.display(), "disk full: cannot write the shutdown manifest");
+                tracing::warn!(
+                    path = %path.display(), "disk full: cannot write the shutdown manifest"
+                );
                 Ok(None)
             }
             Err(error) => Err(error),
@@ -437,7 +439,9 @@ fn trusted_manifest(shared: &DirectoryState, mark: &[u8]) -> Result<Manifest, Lo
     };
     let sealed = found.filter(|bytes| manifest::fingerprint(bytes) == fingerprint);
     let Some(mut manifest) = sealed.and_then(|bytes| manifest::decode(&bytes)) else {
-        tracing::warn!(path = %path.display(), "ignoring a manifest that does not match the last shutdown");
+        tracing::warn!(
+            path = %path.display(), "ignoring a manifest that does not match the last shutdown"
+        );
         return Ok(Manifest::new());
     };
     let entries = shared

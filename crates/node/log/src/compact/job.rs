@@ -200,7 +200,9 @@ impl Compaction {
         for kind in SegmentFile::OF_SEGMENT {
             let path = suffixed_path(&self.plan.dir, kind, base, FileMark::Cleaned);
             if let Err(error) = self.plan.shared.remove_if_there(&path) {
-                tracing::warn!(path = %path.display(), %error, "cannot remove a temporary compaction file");
+                tracing::warn!(
+                    path = %path.display(), %error, "cannot remove a temporary compaction file"
+                );
             }
         }
     }

@@ -287,7 +287,7 @@ impl PartitionLog {
         let written = self.write_batches(batches, &growth, first_offset, has_aborted);
         if let Err(error) = written {
             self.txn_index = None;
-            if error.is_missing() && self.forget_missing()? {
+            if self.forget_lost(&error)? {
                 self.check_undamaged()?;
             }
             return Err(self.note_error(error).into());

@@ -148,7 +148,9 @@ impl PartitionLog {
                 Ok(Some(file))
             }
             Err(LogError::NoSpace { path }) => {
-                tracing::warn!(path = %path.display(), "disk full: cannot write the producer snapshot");
+                tracing::warn!(
+                    path = %path.display(), "disk full: cannot write the producer snapshot"
+                );
                 self.shared.remove_if_there(&path)?;
                 Ok(None)
             }
@@ -198,7 +200,9 @@ impl PartitionLog {
                     return Ok(offset);
                 }
                 Err(reason) => {
-                    tracing::warn!(path = %path.display(), reason, "deleting a corrupt producer snapshot");
+                    tracing::warn!(
+                        path = %path.display(), reason, "deleting a corrupt producer snapshot"
+                    );
                     self.remove_snapshots(|other| other == offset)?;
                 }
             }

@@ -1,10 +1,13 @@
-//! Handles segment files that were removed externally, while the node was running or after the
-//! clean shutdown that wrote the manifest.
+//! Handles segment files that were removed or emptied externally, while the node was running or
+//! after the clean shutdown that wrote the manifest.
 //!
 //! If the oldest segments are missing, the log starts at the first remaining one, as after
 //! retention. A missing middle segment leaves a gap that reads skip. If the newest are missing, the
 //! log is damaged: clients and replicas may have seen those offsets, so they are not reassigned
 //! until the range is explicitly deleted or truncated.
+//!
+//! A file that was only shortened is kept, because it still has records. Reads of the lost part
+//! fail, and [`PartitionLog::trouble`] names the file.
 
 use super::{DamagedRange, PartitionLog};
 use crate::error::LogError;
@@ -63,11 +66,49 @@ impl PartitionLog {
     ) -> Result<T, LogError> {
         loop {
             let result = work(self);
-            let is_missing = matches!(&result, Err(error) if error.is_missing());
-            if !is_missing || !self.forget_missing()? {
-                return self.note(result);
+            match &result {
+                Err(error) if self.forget_lost(error)? => {}
+                _ => return self.note(result),
             }
         }
+    }
+
+    /// Drops the segments that are missing or emptied, if `error` is caused by one. Returns whether
+    /// there were any.
+    #[cold]
+    pub(super) fn forget_lost(&mut self, error: &LogError) -> Result<bool, LogError> {
+        let is_lost = match error {
+            LogError::Corrupt { path, .. } => {
+                let result = self.remove_if_emptied(path);
+                self.note(result)?
+            }
+            error => error.is_missing(),
+        };
+        Ok(is_lost && self.forget_missing()?)
+    }
+
+    /// Removes a segment's file if it was emptied, so that it counts as missing. Records a file
+    /// that was only shortened as unusable.
+    fn remove_if_emptied(&mut self, path: &Path) -> Result<bool, LogError> {
+        let is_it = |it: &&Segment| SegmentFile::Log.path(&self.dir, it.base_offset) == path;
+        let Some(expected) = self.segments.values().find(is_it).map(|segment| segment.size) else {
+            return Ok(false);
+        };
+        let found = self.shared.disk.stat(path);
+        let found = found.map_err(|error| self.shared.failure("stat", path, error))?;
+        let Some((_, length)) = found.filter(|(_, length)| *length < expected) else {
+            return Ok(false);
+        };
+        if length == 0 && self.is_compaction_settled() {
+            self.shared.remove_if_there(path)?;
+            return Ok(true);
+        }
+        let reason = format!(
+            "{} was truncated from {expected} to {length} bytes: restore the file and restart",
+            path.display()
+        );
+        self.unusable = Some(UnusableFile { path: path.to_owned(), was_opened: false, reason });
+        Ok(false)
     }
 
     /// Drops the segments whose `.log` file is missing. Returns whether there were any.

@@ -2,8 +2,8 @@
 //! continues with the remaining data or goes offline alone, and reports the file.
 
 use crate::support::*;
-use keld_env::Disk;
 use keld_env::sim::{Crash, DiskFault, DiskOperation, FaultEffect, SimDisk};
+use keld_env::{Disk, OpenMode};
 use keld_log::{AppendError, AppendInfo, LogConfig, LogDirectory, LogError, PartitionLog};
 use keld_types::BrokerEpoch;
 use std::io::ErrorKind;
@@ -153,6 +153,51 @@ fn readers_step_over_a_segment_that_is_missing_in_between() {
         assert!(!directory.is_offline());
         add(&mut log);
     }
+}
+
+fn truncate(disk: &SimDisk, base: i64, length: u64) {
+    disk.open(&segment(base), OpenMode::Write).unwrap().truncate(length).unwrap();
+}
+
+#[test]
+fn an_emptied_segment_counts_as_missing() {
+    for (start, is_running) in STARTS.into_iter().flat_map(|start| [(start, false), (start, true)])
+    {
+        for emptied in [0, 2] {
+            let (disk, bases) = stopped(start);
+            let opened = is_running.then(|| open(&disk));
+            truncate(&disk, bases[emptied], 0);
+            let (directory, mut log) = opened.unwrap_or_else(|| open(&disk));
+            let mut expected = values_from(0);
+            expected.retain(|(at, _)| !(bases[emptied]..bases[emptied + 1]).contains(at));
+            assert_eq!(consume(&mut log), expected, "{start:?}, {is_running}, {emptied}");
+            assert!(!directory.is_offline());
+            assert_eq!(add(&mut log).first_offset, offset(RECORDS));
+        }
+    }
+}
+
+#[test]
+fn the_offsets_of_an_emptied_newest_segment_are_not_reassigned() {
+    for start in STARTS {
+        let (disk, bases) = stopped(start);
+        truncate(&disk, *bases.last().unwrap(), 0);
+        let (_directory, mut log) = open(&disk);
+        let refused = append_bytes(&mut log, &batch(&[b"x"], NOW, None), 2, NOW).unwrap_err();
+        assert!(matches!(refused, AppendError::Log(LogError::Damaged { .. })), "{refused}");
+        assert!(log.trouble().is_some(), "{start:?}");
+    }
+}
+
+#[test]
+fn a_shortened_segment_is_kept_and_reported() {
+    let (disk, bases) = stopped(Start::Manifest);
+    truncate(&disk, bases[1], 10);
+    let (_directory, mut log) = open(&disk);
+    let error = log.read(offset(bases[1]), &everything(&log)).unwrap_err();
+    assert!(matches!(error, LogError::Corrupt { .. }), "{error}");
+    assert!(log.trouble().unwrap().contains(&format!("{:020}.log was truncated", bases[1])));
+    assert_eq!(disk.content(&segment(bases[1])).unwrap().len(), 10);
 }
 
 #[test]
