@@ -51,7 +51,7 @@ const STATIC_LEAVE_EPOCH: i32 = -2;
 const FIRST_EPOCH: i32 = 1;
 
 /// A consumer group.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ConsumerGroup {
     epoch: Option<GroupEpoch>,
     /// Whether the log has the partition metadata record that Kafka 4.0 wrote and later versions
@@ -75,6 +75,8 @@ pub(crate) struct CheckedVersions {
     pub(crate) topics: Option<i64>,
     /// The topics version that the regexes were last resolved against, and the time.
     pub(crate) patterns: Option<(i64, i64)>,
+    /// The same for a resolution whose changes may not have reached the log.
+    pub(crate) changed_patterns: Option<(i64, i64)>,
 }
 
 impl ConsumerGroup {

@@ -37,7 +37,7 @@ pub use consumer::NameRegex;
 pub use now::Now;
 pub use origin::OffsetOrigin;
 pub use record::CoordinatorRecord;
-pub use request::RequestContext;
+pub use request::{RequestContext, TopicAccess};
 pub use shard::{
     GroupShard, ShareGroupResponse, ShareOffsetDeletion, SharedTopic, StagedOffsets, StoredOffset,
 };

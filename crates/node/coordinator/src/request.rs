@@ -1,9 +1,17 @@
 //! Request metadata beyond the request body.
 
+use keld_types::TopicName;
+use std::fmt::Debug;
 use std::sync::Arc;
 
+/// The ACLs of a request's principal, for topics that the request does not name.
+pub trait TopicAccess: Debug + Send + Sync {
+    /// Whether the principal has DESCRIBE on `topic`.
+    fn may_describe(&self, topic: &TopicName) -> bool;
+}
+
 /// The API version and client identity of a request.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub struct RequestContext {
     /// The request's API version.
     pub api_version: i16,
@@ -13,6 +21,8 @@ pub struct RequestContext {
     pub client_host: Arc<str>,
     /// Random bits for generating a new member ID.
     pub random: [u8; 16],
+    /// Limits regex subscriptions. `None` without an authorizer.
+    pub topic_access: Option<Arc<dyn TopicAccess>>,
 }
 
 /// Maximum string length in a `__consumer_offsets` record.
@@ -22,6 +32,10 @@ pub(crate) const STRING_LENGTH_MAX: usize = 32_767;
 const MEMBER_ID_PREFIX_MAX: usize = STRING_LENGTH_MAX - 37;
 
 impl RequestContext {
+    pub(crate) fn may_describe(&self, topic: &TopicName) -> bool {
+        self.topic_access.as_ref().is_none_or(|access| access.may_describe(topic))
+    }
+
     /// Generates a plain UUID as the ID of a member that supplied none.
     pub(crate) fn short_id(&self) -> String {
         let mut bits = self.random;

@@ -25,14 +25,17 @@ pub(crate) use timer::run as run_timer;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::OFFSETS_TOPIC;
 use crate::data_plane::replicas::partitions::PartitionTable;
+use crate::security::authorizer::Access;
 use cluster::{Metadata, TopicsVersion};
 use keld_config::NodeConfig;
 use keld_coordinator::{
     Assignor, CoordinatorConfig, GroupShard, Now, ReplyToken, RequestContext as CoordinatorContext,
-    Step,
+    Step, TopicAccess,
 };
 use keld_metadata::{Feature, LoadedDelta};
+use keld_security::acl::{AclOperation, Action, ResourceType};
 use keld_types::{ErrorCode, PartitionIndex, TopicName};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -166,6 +169,23 @@ pub(crate) fn context_of(
         client_id: context.client_id().into(),
         client_host: context.client_host().into(),
         random: node_context.env.random.bytes16(),
+        topic_access: context.access.clone().map(|access| -> Arc<dyn TopicAccess> {
+            Arc::new(MemberAccess { access, host: context.host() })
+        }),
+    }
+}
+
+/// The ACLs of the member that sent a request.
+#[derive(Debug)]
+struct MemberAccess {
+    access: Access,
+    host: IpAddr,
+}
+
+impl TopicAccess for MemberAccess {
+    fn may_describe(&self, topic: &TopicName) -> bool {
+        let (operation, resource_type) = (AclOperation::Describe, ResourceType::Topic);
+        self.access.allows(self.host, Action { operation, resource_type, name: topic.as_str() })
     }
 }
 

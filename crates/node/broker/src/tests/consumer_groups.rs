@@ -2,6 +2,7 @@
 
 use super::groups::found;
 use super::support::{Client, World};
+use keld_security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use keld_types::ErrorCode;
 use keld_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 use keld_wire::messages::create_partitions_request::CreatePartitionsTopic;
@@ -14,7 +15,7 @@ use keld_wire::messages::offset_commit_request::{
 use keld_wire::messages::update_features_request::FeatureUpdateKey;
 use keld_wire::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
-    CreatePartitionsRequest, IncrementalAlterConfigsRequest, ListGroupsRequest,
+    CreateAclsRequest, CreatePartitionsRequest, IncrementalAlterConfigsRequest, ListGroupsRequest,
     OffsetCommitRequest, UpdateFeaturesRequest,
 };
 use std::time::Duration;
@@ -229,5 +230,39 @@ fn brokers_that_do_not_offer_the_protocol_say_so() {
         assert_eq!(refused.error_code, ErrorCode::UNSUPPORTED_VERSION);
         let refused = client.call(describe(), 1).await;
         assert_eq!(refused.groups[0].error_code, ErrorCode::UNSUPPORTED_VERSION);
+    });
+}
+
+#[test]
+fn a_regex_matches_only_topics_that_the_member_may_describe() {
+    let secured = [
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("allow.everyone.if.no.acl.found", "true"),
+    ];
+    let world = world(&[OPTIONS, &secured].concat());
+    let open = world.create("logs.open", 1, &[]);
+    world.create("logs.secret", 1, &[]);
+    world.talk(|env| async move {
+        let mut client = Client::connect(&env).await;
+        let acl = Acl {
+            resource_type: ResourceType::Topic,
+            pattern: PatternType::Literal,
+            name: "logs.secret".to_owned(),
+            principal: "User:ANONYMOUS".to_owned(),
+            host: "*".to_owned(),
+            operation: AclOperation::All,
+            permission: Permission::Deny,
+        };
+        let request =
+            CreateAclsRequest { creations: vec![acl.to_creation()], ..Default::default() };
+        assert_eq!(client.call(request, 3).await.results[0].error_code, ErrorCode::NONE);
+        found(&mut client, "g").await;
+        let request = ConsumerGroupHeartbeatRequest {
+            subscribed_topic_names: None,
+            subscribed_topic_regex: Some("logs.*".into()),
+            ..joining("a")
+        };
+        let assigned = client.call(request, 1).await.assignment.unwrap().topic_partitions;
+        assert_eq!(assigned.iter().map(|it| it.topic_id).collect::<Vec<_>>(), [open.uuid()]);
     });
 }

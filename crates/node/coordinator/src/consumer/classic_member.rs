@@ -96,7 +96,14 @@ impl GroupContext<'_> {
         let topics = subscription.owned_partitions.iter();
         let topics = topics.map(|topic| (&topic.topic, &topic.partitions[..]));
         let owned = by_id(topics, self.cluster);
-        self.process_heartbeat(sender, updated, Some(&owned), records)
+        let is_replacement = sender.replaces.is_some();
+        let mut outcome =
+            self.process_heartbeat(sender, updated, Some(&owned), records, context)?;
+        if is_replacement {
+            let downgrade = self.downgrade_after(&outcome.records);
+            outcome.records.extend(downgrade.into_iter().flatten());
+        }
+        Ok(outcome)
     }
 
     /// Handles SyncGroup and returns the member's current assignment.

@@ -45,7 +45,8 @@ impl GroupContext<'_> {
         let is_new = sender.replaces.is_none() && !self.group.has_member(&sender.id);
         let updated = sender.info.updated_from(request, context);
         let updated = updated.or_else(|| is_new.then(|| sender.info.clone().into_owned()));
-        let mut outcome = self.process_heartbeat(sender, updated, owned.as_ref(), records)?;
+        let mut outcome =
+            self.process_heartbeat(sender, updated, owned.as_ref(), records, context)?;
         // A join, or a full request after a lost response, gets the full assignment.
         let is_full = request.rebalance_timeout_ms != -1
             && owned.is_some()

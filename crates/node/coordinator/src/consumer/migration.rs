@@ -2,17 +2,17 @@
 //!
 //! A classic group is upgraded when a member that uses the consumer protocol joins. The other
 //! members keep their partitions and are told to rejoin on their next heartbeat. The group is
-//! downgraded when the last such member leaves.
+//! downgraded when the last such member leaves, or a static classic member replaces it.
 
 use super::context::GroupContext;
 use super::member::{ClassicMember, CurrentAssignment, MemberInfo, MemberState};
 use super::protocol::{CONSUMER, read_assignment, read_subscription, write_assignment};
-use super::record::{self, AssignmentEpoch, GroupEpoch};
+use super::record::{self, AssignmentEpoch, ConsumerRecord, GroupEpoch};
 use crate::assignor::Assignment;
 use crate::classic::{ClassicGroup, Member as ClassicGroupMember};
 use crate::cluster::{Cluster, topics_hash};
 use crate::record::{CoordinatorRecord, group_metadata, group_tombstone};
-use keld_types::{GroupId, MemberId, TopicName};
+use keld_types::{GroupId, MemberId, Offset, TopicName};
 use keld_wire::Str;
 use keld_wire::coordinator_records::GroupMetadataValue;
 use keld_wire::coordinator_records::group_metadata_value::MemberMetadata;
@@ -90,6 +90,22 @@ fn upgraded_member(
 }
 
 impl GroupContext<'_> {
+    /// Builds the records that downgrade this group after `records`, with which a static classic
+    /// member has replaced another member.
+    pub(super) fn downgrade_after(
+        &self,
+        records: &[CoordinatorRecord],
+    ) -> Option<Vec<CoordinatorRecord>> {
+        if self.group.members.len() > self.group.index.classic_members + 1 {
+            return None;
+        }
+        let mut group = self.group.clone();
+        for record in records {
+            group.apply(ConsumerRecord::read(record).ok()?, Offset::NONE);
+        }
+        GroupContext { group: &group, ..*self }.downgrade(&[])
+    }
+
     /// Builds the records that downgrade this group once the members `without` are gone. `None`
     /// unless all others use the classic protocol and the policy allows it.
     pub(super) fn downgrade(&self, without: &[MemberId]) -> Option<Vec<CoordinatorRecord>> {

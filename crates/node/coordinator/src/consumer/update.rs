@@ -12,6 +12,7 @@ use super::target::preferred;
 use crate::assignor::Assignment;
 use crate::cluster::topics_hash;
 use crate::record::CoordinatorRecord;
+use crate::request::RequestContext;
 use keld_types::{ErrorCode, MemberId, TopicName};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +67,8 @@ pub(super) struct RegexUpdates {
     has_changed: bool,
     /// The new value for the `patterns` of [`super::CheckedVersions`].
     seen: Option<(i64, i64)>,
+    /// The new value for its `changed_patterns`.
+    changed: Option<(i64, i64)>,
     /// The topics have changed, but it is too early to resolve the regexes again.
     is_pending: bool,
 }
@@ -79,6 +82,7 @@ impl GroupContext<'_> {
         updated: Option<MemberInfo>,
         owned: Option<&Assignment>,
         mut records: Vec<CoordinatorRecord>,
+        context: &RequestContext,
     ) -> Result<Outcome, GroupError> {
         let (group, id) = (self.group, &sender.id);
         let before = &*sender.info;
@@ -88,7 +92,7 @@ impl GroupContext<'_> {
         }
         let has_other_topics = info.topics != before.topics;
         let has_other_pattern = info.pattern != before.pattern;
-        let matched = self.match_patterns(before, info)?;
+        let matched = self.match_patterns(before, info, context)?;
         for (pattern, news) in &matched.news {
             records.push(match news {
                 Some(found) => record::pattern(self.id, pattern, found),
@@ -97,7 +101,11 @@ impl GroupContext<'_> {
         }
         let projected =
             ProjectedMembers::new(group, sender.replaces.as_ref(), Some((id, info)), &matched.news);
-        let mut seen = super::CheckedVersions { patterns: matched.seen, ..group.seen };
+        let mut seen = super::CheckedVersions {
+            patterns: matched.seen,
+            changed_patterns: matched.changed,
+            ..group.seen
+        };
         let mut epoch = group.group_epoch();
         let mut is_new_epoch = has_other_topics
             || has_other_pattern
@@ -182,11 +190,13 @@ impl GroupContext<'_> {
         topics_hash(topics.iter().filter_map(|topic| self.cluster.topic_hash(topic.as_str())))
     }
 
-    /// Resolves the regexes that are new or due for a refresh.
+    /// Resolves the regexes that are new or due for a refresh. As in Kafka, they match only topics
+    /// that the sender may describe.
     fn match_patterns(
         &self,
         before: &MemberInfo,
         after: &MemberInfo,
+        context: &RequestContext,
     ) -> Result<RegexUpdates, GroupError> {
         let group = self.group;
         let mut matched = RegexUpdates { seen: group.seen.patterns, ..RegexUpdates::default() };
@@ -208,7 +218,13 @@ impl GroupContext<'_> {
             return Ok(matched);
         }
         let (version, now_ms) = (self.cluster.topics_version(), self.now.wall_ms);
-        let is_due = match group.seen.patterns {
+        // Accept a changed result once it is in the log. If each next member resolved it again,
+        // members with different ACLs would rebalance on every heartbeat.
+        matched.seen = matched.seen.or(group.seen.changed_patterns.filter(|changed| {
+            changed.0 == version
+                && group.patterns.values().any(|it| (it.version, it.matched_at_ms) == *changed)
+        }));
+        let is_due = match matched.seen {
             None => true,
             Some((seen, at_ms)) => {
                 let passed_ms = now_ms.saturating_sub(at_ms);
@@ -228,12 +244,13 @@ impl GroupContext<'_> {
             .filter_map(|pattern| Some((pattern, compile(pattern).ok()?)))
             .unzip();
         for (pattern, topics) in wanted.into_iter().zip(match_topics(expressions, self.cluster)) {
-            let Some(topics) = topics else {
+            let Some(mut topics) = topics else {
                 if *pattern == after.pattern && before.pattern != after.pattern {
                     return Err(invalid(pattern, "it is too expensive to match"));
                 }
                 continue;
             };
+            topics.retain(|topic| context.may_describe(topic));
             if group.patterns.get(pattern).is_none_or(|known| known.topics != topics) {
                 matched.has_changed = true;
                 let found = Pattern { topics, version, matched_at_ms: now_ms };
@@ -244,6 +261,7 @@ impl GroupContext<'_> {
             matched.is_pending = false;
             // A changed result counts as checked only once it is in the log.
             matched.seen = (!matched.has_changed).then_some((version, now_ms));
+            matched.changed = matched.has_changed.then_some((version, now_ms));
         }
         Ok(matched)
     }

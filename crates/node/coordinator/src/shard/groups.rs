@@ -54,7 +54,11 @@ impl GroupShard {
         }
         let id = GroupId::new(&*request.group_id);
         if self.consumer.get(&id).is_some_and(|group| !group.is_empty()) {
-            if needs_member_id(request, context.api_version) {
+            if !self.config.allows_upgrade && !self.config.allows_downgrade {
+                // Without migration, a mixed group could never return to one protocol.
+                let refusal = join_error("", ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+                self.ctx(now).reply(token, refusal);
+            } else if needs_member_id(request, context.api_version) {
                 let id = context.member_id(None);
                 self.ctx(now).reply(token, join_error(&id, ErrorCode::MEMBER_ID_REQUIRED));
             } else {

@@ -74,6 +74,7 @@ impl World {
             client_id: Arc::from(client),
             client_host: Arc::from("/127.0.0.1"),
             random: self.next_random.to_be_bytes(),
+            topic_access: None,
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// The metadata offset at which topics were last created, deleted, expanded or moved to other
-/// racks.
+/// racks, or ACLs changed which of them a regex subscription may match.
 #[derive(Debug)]
 pub(super) struct TopicsVersion(AtomicI64);
 
@@ -32,6 +32,7 @@ fn have_topics_changed(loaded: &LoadedDelta) -> bool {
     let rack = |image: &ClusterImage, id: BrokerId| image.broker(id).and_then(|it| it.rack.clone());
     !delta.created_topics.is_empty()
         || !delta.deleted_topics.is_empty()
+        || !Arc::ptr_eq(&before.acls, &after.acls)
         || delta.changed_brokers.iter().any(|id| rack(before, *id) != rack(after, *id))
         || delta.changed_partitions.iter().any(|id| {
             let known = before.partition(*id).map(|it| &it.replicas);
