@@ -1,10 +1,12 @@
 //! Requests from this node to the active controller, whether local or remote.
 
+mod audit_topic;
 mod client;
 mod forwarding;
 mod internal_topics;
 mod producer_ids;
 
+pub(crate) use audit_topic::replicate_audit_topic;
 pub(crate) use client::ControllerClient;
 pub(crate) use forwarding::is_forwarded;
 pub(crate) use internal_topics::{

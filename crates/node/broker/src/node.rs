@@ -7,6 +7,7 @@ mod wiring;
 
 use crate::common::failure::Failure;
 use crate::common::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
+use crate::controller_client::replicate_audit_topic;
 use crate::coordinators::coordination::Groups;
 use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::shares::Shares;
@@ -220,6 +221,11 @@ impl Node {
             spawn.spawn("lease", Box::pin(Arc::clone(&self.lease).run()));
             spawn.spawn("figures", Box::pin(Arc::clone(&self.diagnostics).run()));
         }
+        if roles.broker && self.config().audit.as_ref().is_some_and(|audit| audit.to_topic) {
+            let controller = Arc::clone(&self.dispatch.controller);
+            let replicate = replicate_audit_topic(Arc::clone(&self.node_context), controller);
+            spawn.spawn("audit topic", Box::pin(replicate));
+        }
         spawn.spawn("lifecycle", Box::pin(Arc::clone(&self.lifecycle).run()));
         if roles.controller {
             spawn.spawn("liveness", Box::pin(Arc::clone(&self.liveness).run()));
@@ -249,6 +255,14 @@ impl Node {
         self.listeners.stop(STOP_GRACE).await;
         self.lifecycle.leave(STOP_GRACE).await;
         self.quorum.stop().await;
+        // Controlled shutdown changes every local partition. Applied to closed logs, those changes
+        // would fail as if the log directory were offline.
+        let clock = &self.node_context.env.clock;
+        tokio::select! {
+            biased;
+            () = self.publisher.ended() => {}
+            () = clock.sleep_until(clock.monotonic() + STOP_GRACE) => {}
+        }
         self.cleaner.ended().await;
         let this = Arc::clone(self);
         self.node_context.env.block("close logs", move || this.close_logs()).await;

@@ -6,8 +6,8 @@ use crate::command::{Decision, Reply};
 use crate::controller::Controller;
 use crate::mirrors::mirror_records;
 use keld_config::{
-    Kind, Scope, definition, validate_broker_override, validate_client_metrics,
-    validate_group_override, validate_link_files, validate_topic_override,
+    BrokerLayers, Kind, NodeConfig, Scope, definition, validate_broker_override,
+    validate_client_metrics, validate_group_override, validate_link_files, validate_topic_override,
 };
 use keld_links::validate_marks;
 use keld_metadata::{
@@ -220,27 +220,7 @@ impl Controller {
         if resource.resource_type != ConfigResourceType::Broker {
             return Ok(());
         }
-        let mut options = current(image, resource);
-        for (name, operation) in operations {
-            let verb = match operation {
-                ConfigOperation::Append(_) => Some("append"),
-                ConfigOperation::Subtract(_) => Some("subtract"),
-                ConfigOperation::Set(_) | ConfigOperation::Delete => None,
-            };
-            if let Some(verb) = verb {
-                let row = definition(Scope::Broker, name)
-                    .ok_or_else(|| invalid_config(format!("Unknown config name: {name}")))?;
-                if row.kind != Kind::List {
-                    return Err(invalid_config(format!(
-                        "Config value {verb} is not allowed for config key: {name}"
-                    )));
-                }
-            }
-            match applied(resource, name, operation, options.get(name)) {
-                Some(value) => options.insert(name.clone(), value),
-                None => options.remove(name),
-            };
-        }
+        let options = changed_broker_options(resource, current(image, resource), operations)?;
         self.check_broker_options(image, resource, &options)
     }
 
@@ -254,6 +234,14 @@ impl Controller {
             return Ok(());
         }
         let layers = self.layers_of(image);
+        // Another node has checked its options against its own file. Those that are wrong for any
+        // node fail below, before this node's file is consulted.
+        let id = resource.name.parse::<i32>().map(BrokerId::new);
+        if id.is_ok_and(|id| id != self.node_id)
+            && layers.with_dynamic(&ConfigMap::new(), options).dynamic_broker == *options
+        {
+            return Ok(());
+        }
         validate_broker_override(&layers, options, !resource.name.is_empty())
             .and_then(|_| validate_link_files(&layers, &current(image, resource), options))
             .map_err(|error| invalid_request(error.to_string()))
@@ -356,7 +344,7 @@ impl Controller {
                     ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string())
                 })?;
                 let node = self.node_config(image)?;
-                validate_topic_override(&node, existing, all)
+                validate_topic_override(&node, existing, &without_leftovers(existing, all))
                     .map_err(|error| ApiError::config(&error))?;
                 validate_marks(&topic, existing, all).map_err(invalid_config)
             }
@@ -408,6 +396,62 @@ impl Controller {
             | ConfigResourceType::Unknown(_) => Ok(()),
         }
     }
+}
+
+/// Validates a change of node `id`'s own dynamic options against its `layers`, and returns the
+/// resulting configuration. Each change is a name, an IncrementalAlterConfigs operation and a
+/// value.
+///
+/// A broker calls this before it forwards a request, because only it knows its `server.properties`.
+pub fn validate_node_change(
+    id: BrokerId,
+    layers: &BrokerLayers,
+    stored: ConfigMap,
+    changes: &[(&Str, i8, Option<&Str>)],
+) -> Result<NodeConfig, ApiError> {
+    let resource = ConfigResource::broker(id);
+    let options = changed_broker_options(&resource, stored, &operations(changes)?)?;
+    validate_broker_override(layers, &options, true)
+        .map_err(|error| invalid_request(error.to_string()))
+}
+
+/// A topic's new options without the unknown ones that it already had, such as those that Kafka 4.0
+/// removed. They have no effect and must not block other changes.
+fn without_leftovers(existing: &ConfigMap, all: &ConfigMap) -> ConfigMap {
+    let mut options = all.clone();
+    options.retain(|name, value| {
+        definition(Scope::Topic, name).is_some() || existing.get(name) != Some(&*value)
+    });
+    options
+}
+
+/// A broker resource's `options` after `operations`.
+fn changed_broker_options(
+    resource: &ConfigResource,
+    mut options: ConfigMap,
+    operations: &Operations,
+) -> Result<ConfigMap, ApiError> {
+    for (name, operation) in operations {
+        let verb = match operation {
+            ConfigOperation::Append(_) => Some("append"),
+            ConfigOperation::Subtract(_) => Some("subtract"),
+            ConfigOperation::Set(_) | ConfigOperation::Delete => None,
+        };
+        if let Some(verb) = verb {
+            let row = definition(Scope::Broker, name)
+                .ok_or_else(|| invalid_config(format!("Unknown config name: {name}")))?;
+            if row.kind != Kind::List {
+                return Err(invalid_config(format!(
+                    "Config value {verb} is not allowed for config key: {name}"
+                )));
+            }
+        }
+        match applied(resource, name, operation, options.get(name)) {
+            Some(value) => options.insert(name.clone(), value),
+            None => options.remove(name),
+        };
+    }
+    Ok(options)
 }
 
 const SET: i8 = 0;

@@ -38,6 +38,7 @@ pub use api_error::ApiError;
 pub use command::{
     BrokerRef, Command, DecideContext, Decision, ProducerIdBlock, Reply, Token, TokenCommand,
 };
+pub use configs::validate_node_change;
 pub use controller::Controller;
 pub use features::supported_features;
 pub use mirrors::MIRRORS_PRODUCER_IDS;

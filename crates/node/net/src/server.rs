@@ -502,7 +502,9 @@ impl Shared {
         let limit = self.limits().connections_max_of(ip);
         if !self.by_ip.add(&ip, limit) {
             self.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
-            tracing::info!(%ip, limit, "rejected connection: the IP address has reached its connection limit");
+            tracing::info!(
+                %ip, limit, "rejected connection: the IP address has reached its connection limit"
+            );
             return None;
         }
         self.stats.open_connections.fetch_add(1, Ordering::SeqCst);
@@ -538,7 +540,9 @@ impl ConnectionPermit {
         let limit = self.shared.limits().connections_per_principal_max;
         if !self.shared.by_principal.add(principal, limit) {
             self.shared.stats.refused_connections.fetch_add(1, Ordering::Relaxed);
-            tracing::info!(%principal, limit, "rejected connection: the user has reached its connection limit");
+            tracing::info!(
+                %principal, limit, "rejected connection: the user has reached its connection limit"
+            );
             return false;
         }
         self.principal = Some(principal.clone());

@@ -54,7 +54,10 @@ impl Core {
             let fits = decision.records.iter().try_for_each(|known| after.replay(&known.record));
             let unknown = Reply::Refused(ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR));
             if let Err(error) = fits {
-                tracing::error!(%error, "rejected a controller decision whose records do not apply to the metadata");
+                tracing::error!(
+                    %error,
+                    "rejected a controller decision whose records do not apply to the metadata"
+                );
                 replies.push((next, sender, unknown));
                 continue;
             }

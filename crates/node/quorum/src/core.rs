@@ -56,6 +56,7 @@ pub(crate) struct TurnOutput {
     pub(crate) sends: Vec<Outgoing>,
     /// According to the leader, this node has everything that was committed as of this time.
     pub(crate) complete_as_of: Option<Monotonic>,
+    pub(crate) is_active_controller: bool,
 }
 
 /// A Raft request to another node.
@@ -266,6 +267,7 @@ impl Core {
         let complete_as_of = self.raft.complete_as_of();
         Ok(TurnOutput {
             complete_as_of: complete_as_of.map(|at| Duration::from_millis(at.get())),
+            is_active_controller: self.active.is_some(),
             released: self.release(),
             deltas: std::mem::take(&mut self.deltas),
             sends: std::mem::take(&mut self.sends),

@@ -36,6 +36,9 @@ pub struct Publication {
     pub deltas: Vec<LoadedDelta>,
     /// With these changes, the node has everything that was committed as of this time.
     pub complete_as_of: Option<Monotonic>,
+    /// Whether this node is the active controller. With these changes it then has everything that
+    /// earlier leaders committed, although it may never have fetched from one.
+    pub is_active_controller: bool,
     released: Vec<(oneshot::Sender<Reply>, Reply)>,
 }
 
@@ -107,7 +110,7 @@ impl OpenQuorum {
             handle,
             inbox,
             publications,
-            published_complete_as_of: None,
+            published_progress: (None, false),
         };
         env.spawn.spawn("quorum", Box::pin(driver.run()));
         published
@@ -121,8 +124,8 @@ struct Driver {
     inbox: Inbox,
     publications: mpsc::Sender<Publication>,
     identity: Arc<ClientContext>,
-    /// The last `complete_as_of` that was published.
-    published_complete_as_of: Option<Monotonic>,
+    /// The last `complete_as_of` and `is_active_controller` that were published.
+    published_progress: (Option<Monotonic>, bool),
 }
 
 impl Driver {
@@ -233,11 +236,18 @@ impl Driver {
         };
         self.env.spawn.blocking("quorum-turn", Box::new(work)).await;
         let failure = match receiver.await {
-            Ok(Ok(TurnOutput { released, deltas, sends, complete_as_of })) => {
+            Ok(Ok(TurnOutput {
+                released,
+                deltas,
+                sends,
+                complete_as_of,
+                is_active_controller,
+            })) => {
                 for outgoing in sends {
                     self.send(outgoing);
                 }
-                let publication = Publication { deltas, released, complete_as_of };
+                let publication =
+                    Publication { deltas, released, complete_as_of, is_active_controller };
                 if self.publish(publication).await {
                     return true;
                 }
@@ -253,17 +263,17 @@ impl Driver {
 
     /// Queues a publication for the node. Returns `false` if the receiver is gone.
     async fn publish(&mut self, publication: Publication) -> bool {
-        let complete_as_of = publication.complete_as_of;
+        let progress = (publication.complete_as_of, publication.is_active_controller);
         if publication.released.is_empty() && publication.deltas.is_empty() {
             // An empty publication is best effort: the next turn repeats it.
-            if complete_as_of != self.published_complete_as_of
+            if progress != self.published_progress
                 && self.publications.try_send(publication).is_ok()
             {
-                self.published_complete_as_of = complete_as_of;
+                self.published_progress = progress;
             }
             return true;
         }
-        self.published_complete_as_of = complete_as_of;
+        self.published_progress = progress;
         self.publications.send(publication).await.is_ok()
     }
 

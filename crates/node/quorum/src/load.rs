@@ -114,7 +114,9 @@ fn newest_usable(
         match files.read(id) {
             Ok(snapshot) => return Ok(Some(StoredSnapshot { id, snapshot })),
             Err(error) => {
-                tracing::error!(snapshot = %id, %error, "metadata snapshot is corrupt; trying an older one");
+                tracing::error!(
+                    snapshot = %id, %error, "metadata snapshot is corrupt; trying an older one"
+                );
                 damage.get_or_insert(error);
             }
         }

@@ -133,7 +133,9 @@ impl SnapshotFiles {
         let stored = match snapshot::read(&Bytes::from(content)) {
             Ok(stored) => stored,
             Err(error) => {
-                tracing::error!(snapshot = %id, %error, "rejected a corrupt metadata snapshot from the leader");
+                tracing::error!(
+                    snapshot = %id, %error, "rejected a corrupt metadata snapshot from the leader"
+                );
                 self.remove_partial()?;
                 return Ok(None);
             }

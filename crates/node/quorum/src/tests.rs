@@ -12,7 +12,7 @@ use keld_controller::{BrokerRef, Command, Reply, supported_features};
 use keld_env::sim::{Crash, DiskFault, DiskOperation, FaultEffect, Process, SimDisk, Simulation};
 use keld_env::{Disk, Env, OpenMode};
 use keld_log::LogDirectory;
-use keld_metadata::ConfigResource;
+use keld_metadata::{ConfigResource, MetadataVersion};
 use keld_types::{BrokerId, ErrorCode, TopicName, Uuid};
 use keld_wire::messages::broker_registration_request::Feature;
 use keld_wire::messages::create_topics_request::CreatableTopic;
@@ -423,4 +423,27 @@ fn a_node_that_is_not_the_voter_does_not_start() {
     formatted(process.env(), &voters);
     let error = open(process.env(), &layers(&[], false)).expect_err("no voters known");
     assert!(matches!(error, QuorumError::NoVoters), "{error}");
+}
+
+#[test]
+fn a_directory_is_never_formatted_at_an_unstable_metadata_version() {
+    let mut simulation = Simulation::new(1);
+    let process = simulation.process_on("node", SimDisk::new());
+    let config = config(&layers(&[("unstable.feature.versions.enable", "true")], true));
+    let format_at = |release| {
+        let request = FormatRequest {
+            cluster_id: CLUSTER.to_owned(),
+            ignore_formatted: false,
+            release,
+            features: Vec::new(),
+            initial_controllers: None,
+            users: Vec::new(),
+        };
+        let mut out = Vec::new();
+        format(process.env(), &config, &request, &mut out).map(|()| String::from_utf8(out).unwrap())
+    };
+    let error = format_at(Some(MetadataVersion::LATEST_TESTING)).unwrap_err();
+    assert!(error.to_string().contains("not yet stable"), "{error}");
+    let latest = format!("with metadata.version {}.", MetadataVersion::LATEST_PRODUCTION);
+    assert!(format_at(None).unwrap().contains(&latest));
 }

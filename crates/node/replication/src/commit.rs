@@ -153,7 +153,10 @@ impl GroupCommitters {
         }
         let volume = self.env.disk.volume(dir);
         let volume = volume.inspect_err(|error| {
-            tracing::debug!(dir = %dir.display(), %error, "cannot sync the whole volume; syncing each file instead");
+            tracing::debug!(
+                dir = %dir.display(), %error,
+                "cannot sync the whole volume; syncing each file instead"
+            );
         });
         let committer = Arc::new(Committer {
             env: self.env.clone(),

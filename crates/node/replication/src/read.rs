@@ -1,5 +1,6 @@
 //! Partition reads, bounded by what the caller may see, and offset queries.
 
+use crate::append::Committed;
 use crate::error::PartitionError;
 use crate::partition::Partition;
 use crate::state::{Role, State};
@@ -279,7 +280,7 @@ impl Partition {
         self.peek(|state| state.log.as_ref().map(offsets_of))
     }
 
-    /// Answers a ListOffsets query.
+    /// Answers a ListOffsets query as the leader.
     pub fn query_offset(
         &self,
         query: OffsetQuery,
@@ -287,10 +288,25 @@ impl Partition {
         current_leader_epoch: Option<LeaderEpoch>,
         waiting: Waiting,
     ) -> Result<ListOffsetsResult, PartitionError> {
+        self.query_offset_as(ServedBy::Leader, query, from, current_leader_epoch, waiting)
+    }
+
+    /// Like [`query_offset`](Self::query_offset), for the replicas given by `served_by`.
+    pub fn query_offset_as(
+        &self,
+        served_by: ServedBy,
+        query: OffsetQuery,
+        from: ReadFrom,
+        current_leader_epoch: Option<LeaderEpoch>,
+        waiting: Waiting,
+    ) -> Result<ListOffsetsResult, PartitionError> {
         let mut state = self.state();
         let pending = state.begun_epoch();
-        let (log, leadership) = state.leader(current_leader_epoch)?;
-        let (leader_epoch, epoch_start) = (leadership.epoch, leadership.epoch_start);
+        let epoch_start = match &state.role {
+            Role::Leader(leadership) => leadership.epoch_start,
+            Role::Follower { .. } => Offset::NONE,
+        };
+        let (log, leader_epoch) = state.serving(served_by, current_leader_epoch)?;
         let offsets = offsets_of(log);
         let end = end_for(&offsets, from);
         let lagging = from != ReadFrom::Replica && epoch_start > offsets.high_watermark;
@@ -333,6 +349,27 @@ impl Partition {
             Some(_) | None if lagging => Err(not_available()),
             Some(_) | None => Ok(ListOffsetsResult::NONE),
         }
+    }
+
+    /// If only this leader's disk sync keeps appended records from being committed, starts the sync
+    /// now and returns their commit. A producer with `acks=1` may already have been acknowledged.
+    pub fn pending_sync(self: &Arc<Self>) -> Option<Committed> {
+        let state = self.state();
+        let (Role::Leader(leadership), Some(log)) = (&state.role, &state.log) else { return None };
+        let (epoch, end) = (leadership.epoch, log.log_end_offset());
+        let replicated = state.followers.bound(end, end, &leadership.isr, state.brokers.as_deref());
+        let is_pending = replicated > log.high_watermark()
+            && state.awaits_disk(replicated)
+            && leadership.isr.len() >= state.min_isr(leadership);
+        if !is_pending {
+            return None;
+        }
+        let committer = state.committer.clone().filter(|_| state.is_submitted);
+        drop(state);
+        if let Some(committer) = committer {
+            committer.expedite();
+        }
+        Some(self.committed(replicated, epoch))
     }
 
     /// Registers `waiter` while a new leader's high watermark is below the start of its epoch.

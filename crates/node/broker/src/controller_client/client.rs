@@ -198,6 +198,10 @@ async fn ask_remote(peer: &Peer, command: Command, timeout: Duration) -> Reply {
             };
             reply(answer, code, Reply::DeleteAcls)
         }
+        Command::AlterPartitionReassignments(request) => {
+            let answer = peer.call(request, timeout).await;
+            reply(answer, |r| r.error_code, Reply::AlterPartitionReassignments)
+        }
         // Client requests are forwarded unchanged, and the other commands are controller-internal.
         Command::Activate { .. }
         | Command::DeleteTopics(..)
@@ -212,7 +216,6 @@ async fn ask_remote(peer: &Peer, command: Command, timeout: Duration) -> Reply {
         | Command::BrokerDisconnected(_)
         | Command::BrokerGone(_)
         | Command::ElectLeaders(_)
-        | Command::AlterPartitionReassignments(_)
         | Command::ListPartitionReassignments(_)
         | Command::Tick
         | Command::UnfenceBroker(..)

@@ -23,7 +23,7 @@ pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// The topic config that allows share groups to use a topic as a dead-letter queue.
 pub(crate) const DLQ_ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
-/// Selects the controller's default.
+/// Selects the broker's default or, if it has none, the controller's.
 const DEFAULT: i16 = -1;
 
 /// Maximum topic creations in flight. Beyond it, clients have to retry.
@@ -102,12 +102,13 @@ impl TopicCreator {
         self.create_topics_from(vec![wanted]);
     }
 
-    /// Creates fully specified topics in one request, skipping those in flight.
+    /// Creates topics in one request, skipping those in flight.
     pub(crate) fn create_topics_from(self: &Arc<Self>, mut topics: Vec<CreatableTopic>) {
         topics.retain(|topic| self.begin(&TopicName::new(&*topic.name)));
         if topics.is_empty() {
             return;
         }
+        self.apply_broker_defaults(&mut topics);
         let names: Vec<TopicName> =
             topics.iter().map(|topic| TopicName::new(&*topic.name)).collect();
         let timeout_ms = self.node_context.config().limits.request_timeout_ms;
@@ -127,6 +128,21 @@ impl TopicCreator {
             }
         };
         self.node_context.env.spawn.spawn("create topic", Box::pin(task));
+    }
+
+    /// Applies `num.partitions` and `default.replication.factor` where this broker sets them. As in
+    /// Kafka (KIP-1211), the controller's values apply otherwise.
+    fn apply_broker_defaults(&self, topics: &mut [CreatableTopic]) {
+        let (set, config) = (self.node_context.layers().effective(), self.node_context.config());
+        for topic in topics.iter_mut().filter(|topic| topic.assignments.is_empty()) {
+            if topic.num_partitions == i32::from(DEFAULT) && set.contains("num.partitions") {
+                topic.num_partitions = config.topics.num_partitions;
+            }
+            if topic.replication_factor == DEFAULT && set.contains("default.replication.factor") {
+                let factor = i16::try_from(config.topics.default_replication_factor);
+                topic.replication_factor = factor.unwrap_or(i16::MAX);
+            }
+        }
     }
 
     /// The partition count, replication factor and configs of an auto-created topic.

@@ -23,8 +23,8 @@ use std::sync::Arc;
 /// Partitions that are compared at the same time. Each holds two batches in memory.
 pub(super) const CONCURRENCY: usize = 32;
 
-/// Compares the partitions of `topic` that this broker leads with the link's source, and returns the
-/// verdicts by partition index. Changes nothing.
+/// Compares the partitions of `topic` that this broker leads with the link's source, and returns
+/// the verdicts by partition index. Changes nothing.
 pub(super) async fn of_topic(
     shared: &Shared,
     link: &Link,

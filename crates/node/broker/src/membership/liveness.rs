@@ -225,8 +225,10 @@ impl Liveness {
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
         }
-        tracing::info!(%id, "cannot probe a broker from this controller; only its session timeout detects a \
-             failure");
+        tracing::info!(
+            %id,
+            "cannot probe a broker from this controller; only its session timeout detects a failure"
+        );
     }
 
     /// An unfenced broker's inter-broker endpoint, or else its first one.
@@ -260,7 +262,10 @@ impl Liveness {
             }
             refusals = if probed == ProbeResult::Refused { refusals + 1 } else { 0 };
             if refusals == REFUSALS {
-                tracing::info!(id = %broker.id, epoch = %broker.epoch, "a broker's address refuses connections; fencing the broker");
+                tracing::info!(
+                    id = %broker.id, epoch = %broker.epoch,
+                    "a broker's address refuses connections; fencing the broker"
+                );
                 self.quorum.submit(Command::BrokerGone(broker)).await;
                 return;
             }

@@ -100,8 +100,11 @@ impl Listeners {
                 .into_iter()
                 .for_each(|(name, authenticator)| server.set_gate(&name, authenticator)),
             Err(error) => {
-                tracing::error!(%error, "cannot reload the listeners' security settings; the previous settings stay in \
-                 effect")
+                tracing::error!(
+                    %error,
+                    "cannot reload the listeners' security settings; the previous settings stay in \
+                     effect"
+                );
             }
         }
     }

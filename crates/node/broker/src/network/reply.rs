@@ -219,7 +219,9 @@ fn with_header(context: &RequestContext, body: Bytes) -> Outcome {
         }
         Err(error) => {
             let api = context.api_key.name();
-            tracing::error!(api, version, %error, "cannot encode the response header; closing connection");
+            tracing::error!(
+                api, version, %error, "cannot encode the response header; closing connection"
+            );
             Outcome::Close
         }
     }

@@ -7,6 +7,8 @@ use crate::observability::metrics::{
 };
 use keld_diagnostics::Request;
 use keld_diagnostics::otlp::{Span, SpanId};
+use keld_metadata::MetadataVersion;
+use keld_quorum::ActiveController;
 use keld_record::batches;
 use keld_replication::{Partition, ReadFrom, ReadRequest, Role, Waiting};
 use keld_types::{BrokerId, Offset, TopicId, TopicIdPartition, TopicPartition, Uuid};
@@ -175,6 +177,11 @@ impl Node {
         let image = self.node_context.image();
         let id = self.node_context.config().node_id;
         if !self.node_context.config().roles.broker {
+            let has_version = image.features.level(MetadataVersion::FEATURE_NAME) > 0;
+            if has_version && !image.features.metadata_version().has_controller_registration() {
+                let is_led = !matches!(self.quorum.active_controller(), ActiveController::Unknown);
+                return (!is_led).then(|| "the metadata quorum has no leader".to_owned());
+            }
             let is_known = image.controllers.contains_key(&id);
             return (!is_known).then(|| "not registered with the active controller yet".to_owned());
         }

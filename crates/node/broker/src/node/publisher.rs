@@ -37,6 +37,7 @@ use keld_types::{BrokerId, DirectoryId, PartitionIndex, TopicId, TopicName, Topi
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
+use tokio_util::sync::CancellationToken;
 
 /// A partition that must be opened.
 struct ToOpen {
@@ -99,11 +100,13 @@ pub(crate) struct PublisherParts {
 pub(crate) struct Publisher {
     node_context: Arc<NodeContext>,
     parts: PublisherParts,
+    /// Cancelled when [`Self::run`] returns.
+    ended: CancellationToken,
 }
 
 impl Publisher {
     pub(crate) fn new(parts: PublisherParts) -> Self {
-        Self { node_context: parts.writer.node_context(), parts }
+        Self { node_context: parts.writer.node_context(), parts, ended: CancellationToken::new() }
     }
 
     /// Applies committed deltas in order, then releases the controller replies that depend on them.
@@ -114,10 +117,18 @@ impl Publisher {
             }
             if let Some(as_of) = next.complete_as_of {
                 self.parts.lease.mark_caught_up(as_of);
+            }
+            if next.complete_as_of.is_some() || next.is_active_controller {
                 self.parts.authorizer.iter().for_each(|authorizer| authorizer.mark_caught_up());
             }
             next.release();
         }
+        self.ended.cancel();
+    }
+
+    /// Completes when the quorum has stopped and its last deltas are applied.
+    pub(crate) async fn ended(&self) {
+        self.ended.cancelled().await;
     }
 
     /// Applies one delta. Calls must be sequential and in order.
@@ -420,13 +431,17 @@ impl Publisher {
         );
         match layers.node_config() {
             Ok(config) => {
+                self.parts.logs.set_cordoned(&config.cordoned_log_dirs);
                 self.parts.throttles.configure(&config.replication);
                 self.parts.writer.set_config(layers, config);
                 self.parts.listeners.configure();
                 self.parts.request_metrics.configure();
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot apply the dynamic broker options; the previous values stay in effect")
+                tracing::warn!(
+                    %error,
+                    "cannot apply the dynamic broker options; the previous values stay in effect"
+                );
             }
         }
     }

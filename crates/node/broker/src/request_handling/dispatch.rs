@@ -17,7 +17,7 @@ use crate::network::context::RequestContext;
 use crate::network::quotas::Quotas;
 use crate::network::reply::Reply;
 use crate::network::request_metrics::{RequestMetrics, RequestTimer};
-use crate::request_handling::apis::admin::delegation_tokens;
+use crate::request_handling::apis::admin::{delegation_tokens, own_options};
 use crate::request_handling::apis::cluster::api_versions;
 use crate::request_handling::apis::{Api, Apis, find};
 use crate::request_handling::authorization::links;
@@ -230,6 +230,7 @@ impl Dispatch {
             // The controller cannot see how the client authenticated.
             && !delegation_tokens::is_refused(&context)
             && !links::is_refused(&context, &mut input)
+            && !own_options::is_invalid(&self.node_context, &context, &mut input)
         {
             return Ok(self.forward(context, api, input, audited));
         }

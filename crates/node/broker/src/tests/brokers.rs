@@ -2,10 +2,12 @@
 //! and controlled shutdown.
 
 mod audit;
+mod dedicated_controller;
 mod disks;
 mod failover;
 mod idle_partitions;
 mod lease;
+mod list_offsets;
 mod racks;
 mod registration;
 mod replication;
@@ -86,8 +88,12 @@ impl Cluster {
     }
 
     fn with(count: i32, options: Options) -> Self {
+        Self::with_controller(count, options, |_| Vec::new())
+    }
+
+    fn with_controller(count: i32, options: Options, of_controller: Options) -> Self {
         let mut simulation = Simulation::new(7);
-        let controller = start(&mut simulation, CONTROLLER, formatted(CONTROLLER), |_| Vec::new());
+        let controller = start(&mut simulation, CONTROLLER, formatted(CONTROLLER), of_controller);
         let client = simulation.process("client");
         let brokers = BTreeMap::new();
         let mut cluster = Self { simulation, controller, brokers, client, options };

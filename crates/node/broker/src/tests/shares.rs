@@ -354,3 +354,17 @@ fn requests_that_make_no_sense_change_nothing() {
     assert_eq!(node.say("m", -1, (0, 0, ACCEPT)), ErrorCode::NONE);
     assert_eq!(node.fetch(node.next("n", 0, &[]), 1).1, [(1, 1, 1)]);
 }
+
+#[test]
+fn only_the_first_fetch_of_a_session_lists_a_partition_without_records() {
+    let served = Served::new();
+    let listed = |epoch| {
+        let context = context(ApiKey::ShareFetch, 1);
+        let reply = share_fetch::handle(&served.api, &context, served.next("a", epoch, &[]));
+        let Response::ShareFetch(response) = served.run(reply) else { panic!("another response") };
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|it| (it.partition_index, it.error_code)).collect::<Vec<_>>()
+    };
+    assert_eq!(listed(0), [(0, ErrorCode::NONE)]);
+    assert_eq!(listed(1), []);
+}

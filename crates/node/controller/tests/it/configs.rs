@@ -2,13 +2,14 @@
 
 use crate::cluster::Cluster;
 use keld_controller::{Command, Reply};
-use keld_metadata::{ConfigResource, MetadataRecord, VersionedRecord};
+use keld_metadata::{ClusterDelta, ConfigResource, MetadataRecord, Provenance, VersionedRecord};
 use keld_types::ErrorCode;
 use keld_wire::messages::create_topics_request::CreatableTopic;
 use keld_wire::messages::{
     AlterConfigsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest,
     alter_configs_request, incremental_alter_configs_request as incremental,
 };
+use keld_wire::metadata_records::ConfigRecord;
 
 fn with_topic(elr: bool) -> Cluster {
     let mut cluster = Cluster::ready(elr, &[]);
@@ -251,4 +252,27 @@ fn the_legacy_change_replaces_everything() {
     assert_eq!(response.responses[0].error_code, ErrorCode::INVALID_REQUEST);
     cluster.decide(legacy(Some("7"), false));
     assert_eq!(options(&cluster, ConfigResource::topic("t")), pairs(&[("retention.ms", "7")]));
+}
+
+#[test]
+fn options_that_kafka_removed_do_not_block_other_changes() {
+    let mut cluster = with_topic(false);
+    let mut delta = ClusterDelta::new(&cluster.image);
+    for name in ["message.format.version", "message.timestamp.difference.max.ms"] {
+        let record = ConfigRecord {
+            resource_type: 2,
+            resource_name: "t".into(),
+            name: name.into(),
+            value: Some("3".into()),
+            ..Default::default()
+        };
+        delta.replay(&MetadataRecord::from(record)).unwrap();
+    }
+    cluster.image = delta.finish(Provenance::EMPTY);
+    let mut code = |change| alter(&mut cluster, 2, "t", &[change]).0;
+    assert_eq!(code(("retention.ms", 0, Some("5"))), ErrorCode::NONE);
+    assert_eq!(code(("message.format.version", 0, Some("4"))), ErrorCode::INVALID_CONFIG);
+    assert_eq!(code(("message.format.version", 1, None)), ErrorCode::NONE);
+    let expected = pairs(&[("message.timestamp.difference.max.ms", "3"), ("retention.ms", "5")]);
+    assert_eq!(options(&cluster, ConfigResource::topic("t")), expected);
 }

@@ -79,12 +79,13 @@ fn release_version(
         (Some(level), None) => MetadataVersion::from_level(*level)
             .map_err(|error| StorageError::refused(error.to_string()))?,
         (None, Some(release)) => release,
-        (None, None) if unstable => MetadataVersion::LATEST_TESTING,
         (None, None) => MetadataVersion::LATEST_PRODUCTION,
     };
-    if !unstable && !version.is_production() {
+    if !version.is_production() {
+        // A node supports only stable versions, so it could not start on such a directory.
+        let hint = if unstable { " Keld does not run unstable metadata versions." } else { "" };
         return Err(StorageError::refused(format!(
-            "metadata.version {version} is not yet stable."
+            "metadata.version {version} is not yet stable.{hint}"
         )));
     }
     Ok(version)

@@ -88,7 +88,9 @@ fn load_one<M: CoordinatorMachine>(common: &Arc<Common<M>>, shard: &Arc<Shard<M>
             common.loaded.notify_one();
             let took_ms = (common.env.clock.monotonic() - began).as_millis();
             if skipped > 0 {
-                tracing::warn!(%partition, skipped, "coordinator loaded; unrecognized records were skipped");
+                tracing::warn!(
+                    %partition, skipped, "coordinator loaded; unrecognized records were skipped"
+                );
             }
             if failures == 0 {
                 tracing::debug!(%partition, took_ms, "coordinator loaded");

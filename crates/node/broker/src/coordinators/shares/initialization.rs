@@ -33,7 +33,9 @@ impl Initializer<'_> {
         let now = self.node_context.env.clock.monotonic();
         SharePartition::load(start, &kept.batches, &settings.rules, now).map_err(|error| {
             let (group, partition) = (&self.key.group, self.partition.topic_partition());
-            tracing::error!(%group, %partition, %error, "the state of a share partition is corrupt");
+            tracing::error!(
+                %group, %partition, %error, "the state of a share partition is corrupt"
+            );
             ErrorCode::UNKNOWN_SERVER_ERROR
         })
     }

@@ -477,7 +477,9 @@ impl LoadedSharePartition {
         let Phase::Serving(serving) = &mut state.phase else { return (Vec::new(), None) };
         if !code.is_none() {
             let (group, partition) = (&self.key.group, self.partition.topic_partition());
-            tracing::info!(%group, %partition, %code, "cannot write the state of a share partition");
+            tracing::info!(
+                %group, %partition, %code, "cannot write the state of a share partition"
+            );
         }
         let up_to = serving.shares.end_write(code.is_none(), &rules, self.now());
         let waiting = std::mem::take(&mut serving.waiting).into_iter();

@@ -110,7 +110,9 @@ impl CompletionTask {
                 TransactionReply::Error(ErrorCode::NOT_COORDINATOR) => return,
                 TransactionReply::Error(error) => {
                     let transactional_id = &it.transactional_id;
-                    tracing::debug!(%transactional_id, ?error, "cannot write the end of a transaction; retrying");
+                    tracing::debug!(
+                        %transactional_id, ?error, "cannot write the end of a transaction; retrying"
+                    );
                 }
                 _written => return,
             }

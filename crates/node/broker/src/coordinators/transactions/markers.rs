@@ -125,15 +125,21 @@ impl Markers {
                     }
                     ErrorCode::TRANSACTION_COORDINATOR_FENCED => {
                         let producer_id = marker.producer_id;
-                        tracing::warn!(%partition, %producer_id, "transaction coordinator fenced; a newer coordinator completes this \
-                             transaction");
+                        tracing::warn!(
+                            %partition, %producer_id,
+                            "transaction coordinator fenced; a newer coordinator completes this \
+                             transaction"
+                        );
                         return false;
                     }
                     _again if InjectedBug::MarkerGivenUp.is_injected() => {
                         left.remove(&partition);
                     }
                     again => {
-                        tracing::debug!(%partition, error = ?again, "cannot write a transaction marker; retrying")
+                        tracing::debug!(
+                            %partition, error = ?again,
+                            "cannot write a transaction marker; retrying"
+                        );
                     }
                 }
             }

@@ -70,7 +70,9 @@ fn abort(partition: &Arc<Partition>, orphan: &LeftOpen) {
             tracing::info!(partition = %name, %producer_id, "transaction of the former source aborted");
         }
         Err(error) => {
-            tracing::info!(partition = %name, %producer_id, %error, "cannot abort the transaction; retrying");
+            tracing::info!(
+                partition = %name, %producer_id, %error, "cannot abort the transaction; retrying"
+            );
         }
     }
 }

@@ -59,7 +59,10 @@ impl Assignments {
         for part in wrong.chunks(ASSIGNMENTS_MAX) {
             for (replica, result) in self.assign(part).await {
                 if let Err(error) = result {
-                    tracing::warn!(%replica, %error, "cannot report a replica's log directory to the controller");
+                    tracing::warn!(
+                        %replica, %error,
+                        "cannot report a replica's log directory to the controller"
+                    );
                 }
             }
         }

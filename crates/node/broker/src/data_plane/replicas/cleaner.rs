@@ -254,11 +254,17 @@ impl Cleaner {
                 tracing::debug!(partition = %name, "compaction aborted: the log changed");
             }
             CompactError::Uncleanable { .. } => {
-                tracing::error!(partition = %name, %error, "partition marked as uncleanable; the cleaner skips it until restart");
+                tracing::error!(
+                    partition = %name, %error,
+                    "partition marked as uncleanable; the cleaner skips it until restart"
+                );
                 self.mark_uncleanable(partition);
             }
             CompactError::Log(LogError::NoSpace { .. }) => {
-                tracing::warn!(partition = %name, %error, "compaction aborted: the disk is full; retrying later");
+                tracing::warn!(
+                    partition = %name, %error,
+                    "compaction aborted: the disk is full; retrying later"
+                );
             }
             CompactError::Log(error) => {
                 tracing::error!(partition = %name, %error, "compaction failed");

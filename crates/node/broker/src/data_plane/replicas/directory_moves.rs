@@ -151,10 +151,10 @@ impl DirectoryMoves {
             match this.run_move(&partition, &begun).await {
                 Ok(()) => tracing::info!(partition = %name, %to, "replica moved"),
                 Err(MoveError::Cancelled) => {
-                    tracing::info!(partition = %name, %to, "replica move cancelled")
+                    tracing::info!(partition = %name, %to, "replica move cancelled");
                 }
                 Err(error) => {
-                    tracing::error!(partition = %name, %to, %error, "replica move failed")
+                    tracing::error!(partition = %name, %to, %error, "replica move failed");
                 }
             }
             this.forget(&name, &begun);
@@ -190,7 +190,9 @@ impl DirectoryMoves {
             });
             let is_away = self.parts.partitions.partition(name.topic.as_str(), name.partition);
             if is_begun {
-                tracing::info!(partition = %name, to = %target.path.display(), "replica move resumed");
+                tracing::info!(
+                    partition = %name, to = %target.path.display(), "replica move resumed"
+                );
             } else if is_away.is_none_or(|held| held.is_online()) {
                 // The copy of an offline replica is kept, because it may be the only local data.
                 self.parts.logs.discard(&target.path, copy);

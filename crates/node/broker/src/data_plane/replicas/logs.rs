@@ -17,6 +17,7 @@ use keld_types::{BrokerEpoch, ClusterId, DirectoryId, PartitionIndex, TopicId, T
 use opening::{OpenError, check_all, open_directory};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Maximum remembered directory preferences for future replicas. Further ones are ignored.
@@ -31,7 +32,8 @@ pub(crate) struct LogDir {
     pub(crate) id: DirectoryId,
     /// Part of `log.dirs`: takes partitions.
     pub(crate) holds_partitions: bool,
-    pub(crate) is_cordoned: bool,
+    /// Whether `cordoned.log.dirs` names it, which can change at runtime.
+    pub(crate) cordoned: AtomicBool,
     /// Whether this process is the first to use it.
     pub(crate) is_new: bool,
 }
@@ -86,7 +88,7 @@ impl LogDirectories {
         for (path, meta) in checked {
             let is_metadata_dir = path == metadata_log_dir;
             let holds_partitions = config.log_dirs.contains(&path);
-            let is_cordoned = config.cordoned_log_dirs.contains(&path);
+            let cordoned = AtomicBool::new(config.cordoned_log_dirs.contains(&path));
             let is_voter =
                 is_metadata_dir && config.roles.controller && config.quorum.voters.is_empty();
             let opened = meta.map_err(OpenError::Failed);
@@ -102,7 +104,7 @@ impl LogDirectories {
                     (None, DirectoryId::LOST, false)
                 }
             };
-            dirs.push(LogDir { path, directory, id, holds_partitions, is_cordoned, is_new });
+            dirs.push(LogDir { path, directory, id, holds_partitions, cordoned, is_new });
         }
         let metadata_dir = dirs.iter().position(|dir| dir.path == metadata_log_dir);
         let none = || LogsError::NoDirectory {
@@ -180,8 +182,15 @@ impl LogDirectories {
 
     /// Ids of the directories that take no new partitions.
     pub(crate) fn cordoned_ids(&self) -> Vec<DirectoryId> {
-        let cordoned = self.dirs.iter().filter(|dir| dir.is_cordoned && dir.is_online());
+        let cordoned = self.dirs.iter().filter(|dir| dir.is_cordoned() && dir.is_online());
         cordoned.map(|dir| dir.id).collect()
+    }
+
+    /// Applies a new `cordoned.log.dirs`. The next heartbeat reports it to the controller.
+    pub(crate) fn set_cordoned(&self, paths: &[PathBuf]) {
+        for dir in &self.dirs {
+            dir.cordoned.store(paths.contains(&dir.path), Ordering::Relaxed);
+        }
     }
 
     /// The broker epoch of the last clean shutdown, if all directories agree. New ones are ignored.
@@ -274,7 +283,9 @@ impl LogDirectories {
         let mut is_clean = true;
         for (_, directory, logs) in self.by_directory(logs) {
             for (partition, error) in directory.close_logs(logs, now_ms) {
-                tracing::error!(%partition, %error, "cannot close a log; the next start runs recovery");
+                tracing::error!(
+                    %partition, %error, "cannot close a log; the next start runs recovery"
+                );
                 is_clean = false;
             }
         }
@@ -388,7 +399,10 @@ impl LogDirectories {
             let broker_epoch = broker_epoch.or(directory.previous_broker_epoch());
             let broker_epoch = broker_epoch.unwrap_or(BrokerEpoch::new(-1));
             if let Err(error) = directory.close_cleanly(broker_epoch) {
-                tracing::error!(dir = %dir.path.display(), %error, "cannot write the clean-shutdown marker; the next start runs recovery");
+                tracing::error!(
+                    dir = %dir.path.display(), %error,
+                    "cannot write the clean-shutdown marker; the next start runs recovery"
+                );
             }
         }
     }
@@ -402,6 +416,11 @@ impl LogDirectories {
 }
 
 impl LogDir {
+    /// Whether the directory takes no new replicas.
+    pub(crate) fn is_cordoned(&self) -> bool {
+        self.cordoned.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn is_online(&self) -> bool {
         self.directory.as_ref().is_some_and(|directory| !directory.is_offline())
     }

@@ -21,6 +21,7 @@ pub(crate) mod incremental_alter_configs;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_partition_reassignments;
 mod mutation_quota;
+pub(crate) mod own_options;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;

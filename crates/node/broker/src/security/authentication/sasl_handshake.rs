@@ -13,7 +13,8 @@ use keld_env::Monotonic;
 use keld_security::sasl::{AuthenticatedUser, Denied, Exchange, Mechanism, Step};
 use keld_types::{AuthMethod, ErrorCode, Principal};
 use keld_wire::messages::{
-    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+    ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
 };
 use keld_wire::{
     ApiKey, Decode as _, Decoder, EncodedPart, RequestPreamble, Response, Str, encode_response,
@@ -116,9 +117,10 @@ impl SaslServer {
             }
             (key, State::Authenticating { .. }) => {
                 let name = key.name();
-                denied(&format!(
-                    "Unexpected Kafka request of type {name} during SASL authentication."
-                ))
+                let reason =
+                    format!("Unexpected Kafka request of type {name} during SASL authentication.");
+                let answer = illegal_state(key).and_then(|it| encoded(correlation, it, version));
+                SaslAction::Denied { answer, reason }
             }
             (key, State::Initial | State::AwaitingHandshake) => {
                 let name = key.name();
@@ -238,6 +240,20 @@ impl SaslServer {
         let AuthenticatedUser { user, groups, is_by_token, .. } = proven;
         let proof = if is_by_token { AuthMethod::Token } else { AuthMethod::Own };
         (SaslSession { user, groups, mechanism, proof, ends_at }, lifetime_ms.unwrap_or(0))
+    }
+}
+
+/// The response to a handshake request that arrives after the mechanism was chosen.
+fn illegal_state(key: ApiKey) -> Option<Response> {
+    let error_code = ErrorCode::ILLEGAL_SASL_STATE;
+    match key {
+        ApiKey::ApiVersions => {
+            Some(ApiVersionsResponse { error_code, ..ApiVersionsResponse::default() }.into())
+        }
+        ApiKey::SaslHandshake => {
+            Some(SaslHandshakeResponse { error_code, ..SaslHandshakeResponse::default() }.into())
+        }
+        _other => None,
     }
 }
 

@@ -1,7 +1,8 @@
-//! Tests that a forwarded change is audited by the broker that received it.
+//! Tests of the audit log and the audit topic in a cluster.
 
 use super::super::audit::{alter, told};
-use super::Cluster;
+use super::{Cluster, ErrorCode, PartitionIndex, TopicName};
+use crate::tests::support::{formatted, topic_on};
 use serde_json::{Value, json};
 
 #[test]
@@ -19,4 +20,23 @@ fn the_broker_that_was_asked_tells_what_the_controller_had_before() {
     assert_eq!(told[0].0, "CreateTopics");
     assert_eq!(told[1], (&alter, &value(Value::Null, "1000")));
     assert_eq!(told[2], (&alter, &value(json!("1000"), "2000")));
+}
+
+#[test]
+fn brokers_that_join_raise_the_audit_topic_to_three_replicas() {
+    let mut cluster = Cluster::with(1, |_| vec![("keld.audit.topic.enable", "true".to_owned())]);
+    let mut request = topic_on([&[1][..]].into_iter());
+    request.topics[0].name = "_keld_audit".into();
+    assert_eq!(cluster.ask(1, request, 7).topics[0].error_code, ErrorCode::NONE);
+    for id in 2..=4 {
+        cluster.start(id, formatted(id));
+    }
+    let sizes = |cluster: &Cluster| {
+        let image = cluster.controller.1.image();
+        let partition = image.partition_of(&TopicName::new("_keld_audit"), PartitionIndex::new(0));
+        partition.map(|it| (it.replicas.len(), it.isr.len()))
+    };
+    cluster.wait("it has three replicas", |cluster| sizes(cluster) == Some((3, 3)));
+    cluster.simulation.run_for(super::Duration::from_secs(5)).unwrap();
+    assert_eq!(sizes(&cluster), Some((3, 3)));
 }

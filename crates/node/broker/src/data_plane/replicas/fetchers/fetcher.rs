@@ -313,7 +313,11 @@ impl Task {
                 self.tracked.remove(&key);
             }
             Err(error) => {
-                tracing::error!(partition = %partition.topic_partition(), %error, "cannot replicate the partition");
+                // Shutdown closes the logs without waiting for the fetchers.
+                if !self.node_context.is_stopping() {
+                    let partition = partition.topic_partition();
+                    tracing::error!(%partition, %error, "cannot replicate the partition");
+                }
                 self.tracked.remove(&key);
             }
         }
@@ -468,7 +472,9 @@ impl Task {
         if !self.session.take(response.error_code, response.session_id) {
             let code = response.error_code;
             if !session::is_lost(code) {
-                tracing::warn!(leader = %self.fetcher.leader, ?code, "the leader rejected the replica fetch");
+                tracing::warn!(
+                    leader = %self.fetcher.leader, ?code, "the leader rejected the replica fetch"
+                );
                 self.delay_all(&BTreeSet::new());
             }
             return;
@@ -489,7 +495,9 @@ impl Task {
                 ErrorCode::FENCED_LEADER_EPOCH => self.park(&key, &asked),
                 code => {
                     let name = partition.topic_partition();
-                    tracing::debug!(partition = %name, ?code, "the leader returned an error for the partition");
+                    tracing::debug!(
+                        partition = %name, ?code, "the leader returned an error for the partition"
+                    );
                     self.delay(&key);
                 }
             }
@@ -532,6 +540,9 @@ impl Task {
 
     /// Logs a response that could not be applied and backs the partition off.
     fn refused(&mut self, key: &Key, partition: &Partition, error: &PartitionError) {
+        if self.node_context.is_stopping() {
+            return;
+        }
         tracing::error!(
             partition = %partition.topic_partition(), leader = %self.fetcher.leader, %error,
             "cannot apply the leader's fetch response"

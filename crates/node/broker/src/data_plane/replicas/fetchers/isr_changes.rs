@@ -91,7 +91,9 @@ impl IsrChanges {
         {
             Reply::AlterPartition(response) if response.error_code.is_none() => response,
             Reply::AlterPartition(response) => {
-                tracing::warn!(code = ?response.error_code, "the controller rejected AlterPartition");
+                tracing::warn!(
+                    code = ?response.error_code, "the controller rejected AlterPartition"
+                );
                 return items;
             }
             Reply::Refused(error) => {

@@ -209,7 +209,7 @@ impl LogDirectories {
             .dirs
             .iter()
             .enumerate()
-            .filter(|(_, dir)| usable(dir) && !dir.is_cordoned)
+            .filter(|(_, dir)| usable(dir) && !dir.is_cordoned())
             .min_by_key(|(index, _)| state.counts.get(*index).copied().unwrap_or(0))
             .map(|(index, _)| index);
         let index = preferred.or(here).or(fewest);

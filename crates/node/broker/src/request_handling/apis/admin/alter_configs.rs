@@ -1,11 +1,12 @@
 //! AlterConfigs: submitted to the controller.
 
-use super::AdminApi;
+use super::{AdminApi, own_options};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use crate::request_handling::authorization::links::may_manage_links;
 use keld_controller::{ApiError, Command, Reply as ControllerReply};
 use keld_types::ErrorCode;
+use keld_wire::Str;
 use keld_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
 use keld_wire::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use std::sync::Arc;
@@ -13,8 +14,13 @@ use std::sync::Arc;
 pub(crate) fn handle(
     api: &Arc<AdminApi>,
     context: &RequestContext,
-    request: AlterConfigsRequest,
+    mut request: AlterConfigsRequest,
 ) -> Reply {
+    let invalid =
+        own_options::check_replacement(&api.node_context, &request).map(|(index, error)| {
+            let resource = request.resources.remove(index);
+            (index, failed(resource.resource_type, resource.resource_name, &error))
+        });
     let resources: Vec<_> = request
         .resources
         .iter()
@@ -25,20 +31,31 @@ pub(crate) fn handle(
         false => Command::AlterConfigsExceptLinks(request),
     });
     Reply::later(async move {
-        let error = match decided.await {
-            ControllerReply::AlterConfigs(response) => return response,
-            ControllerReply::Refused(error) => error,
-            _ => ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR),
+        let all_failed = |error: ApiError| AlterConfigsResponse {
+            responses: resources
+                .into_iter()
+                .map(|(kind, name)| failed(kind, name, &error))
+                .collect(),
+            ..AlterConfigsResponse::default()
         };
-        let responses = resources.into_iter().map(|(resource_type, resource_name)| {
-            AlterConfigsResourceResponse {
-                error_code: error.code,
-                error_message: error.wire_message(),
-                resource_type,
-                resource_name,
-                ..AlterConfigsResourceResponse::default()
-            }
-        });
-        AlterConfigsResponse { responses: responses.collect(), ..AlterConfigsResponse::default() }
+        let mut response = match decided.await {
+            ControllerReply::AlterConfigs(response) => response,
+            ControllerReply::Refused(error) => all_failed(error),
+            _ => all_failed(ApiError::bare(ErrorCode::UNKNOWN_SERVER_ERROR)),
+        };
+        if let Some((index, failure)) = invalid {
+            response.responses.insert(index.min(response.responses.len()), failure);
+        }
+        response
     })
+}
+
+fn failed(resource_type: i8, resource_name: Str, error: &ApiError) -> AlterConfigsResourceResponse {
+    AlterConfigsResourceResponse {
+        error_code: error.code,
+        error_message: error.wire_message(),
+        resource_type,
+        resource_name,
+        ..AlterConfigsResourceResponse::default()
+    }
 }

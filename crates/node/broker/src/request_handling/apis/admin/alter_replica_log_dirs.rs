@@ -39,7 +39,9 @@ pub(crate) fn handle(
         let error_code = match alter(api, &topic, index, &path) {
             Ok(()) => ErrorCode::NONE,
             Err(error) => {
-                tracing::warn!(topic, partition = index, to = &*path, %error, "cannot move the replica");
+                tracing::warn!(
+                    topic, partition = index, to = &*path, %error, "cannot move the replica"
+                );
                 error
             }
         };
@@ -71,7 +73,7 @@ fn alter(api: &Arc<AdminApi>, topic: &str, index: i32, path: &str) -> Result<(),
     if !target.is_online() {
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);
     }
-    if target.is_cordoned {
+    if target.is_cordoned() {
         return Err(ErrorCode::INVALID_REPLICA_ASSIGNMENT);
     }
     let index = PartitionIndex::new(index);

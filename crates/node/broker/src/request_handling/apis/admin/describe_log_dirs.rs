@@ -155,7 +155,7 @@ fn describe_dir(
             topics,
             total_bytes: bytes(space.total_bytes),
             usable_bytes: bytes(space.usable_bytes),
-            is_cordoned: supports_cordons && dir.is_cordoned,
+            is_cordoned: supports_cordons && dir.is_cordoned(),
             ..DescribeLogDirsResult::default()
         },
         Err(error_code) => {
@@ -181,7 +181,7 @@ mod tests {
             id: DirectoryId::new(Uuid::from_parts(4, 4)),
             holds_partitions: true,
             is_new: false,
-            is_cordoned,
+            cordoned: is_cordoned.into(),
         }
     }
 

@@ -4,9 +4,11 @@ use super::RecordsApi;
 use crate::common::error_codes::{error_code, missing_partition_code};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
+use futures_util::future::join_all;
 use keld_log::{CacheMiss, LogError};
 use keld_replication::{
-    ListOffsetsResult, OffsetQuery, Partition, PartitionError, ReadFrom, Waiter, Waiting,
+    Committed, ListOffsetsResult, OffsetQuery, Partition, PartitionError, ReadFrom, ServedBy,
+    Waiter, Waiting,
 };
 use keld_types::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex};
 use keld_wire::messages::list_offsets_request::ListOffsetsPartition;
@@ -20,6 +22,8 @@ use std::time::Duration;
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
+/// The replica id of a debugging tool, which followers serve too.
+const DEBUGGING: i32 = -2;
 /// Maximum off-worker reads after cache misses before the lookup blocks on the disk.
 const WARM_TRIES_MAX: usize = 64;
 
@@ -34,12 +38,30 @@ enum OffsetSpec {
 /// fetch, and some clients do not retry. The limit is below every client's request timeout.
 const HIGH_WATERMARK_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long a lookup waits for a disk sync. A stalled disk must not make lookups time out.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
+
 pub(crate) fn handle(
     api: &Arc<RecordsApi>,
     context: &RequestContext,
     request: ListOffsetsRequest,
 ) -> Reply {
     let version = context.version;
+    let syncs = pending_syncs(api, &request);
+    if !syncs.is_empty() {
+        let api = Arc::clone(api);
+        return Reply::later(async move {
+            let clock = &api.node_context.env.clock;
+            // The lookup reports any error. After a timeout it returns the committed offsets.
+            tokio::select! {
+                biased;
+                _ = join_all(syncs) => {}
+                () = clock.sleep_until(clock.monotonic() + SYNC_TIMEOUT) => {}
+            }
+            let first = LookUp::of(&api, version, &request, Waiting::Refused);
+            wait_for_high_watermarks(&api, version, &request, first).await
+        });
+    }
     let first = LookUp::of(api, version, &request, Waiting::Refused);
     match first {
         Ok(found) if found.behind.is_empty() => found.response.into(),
@@ -50,6 +72,19 @@ pub(crate) fn handle(
             )
         }
     }
+}
+
+/// The commits that a consumer's request must wait for to see records acknowledged with `acks=1`.
+fn pending_syncs(api: &RecordsApi, request: &ListOffsetsRequest) -> Vec<Committed> {
+    let topics = request.topics.iter().filter(|_| request.replica_id == CONSUMER);
+    let partitions = topics.flat_map(|topic| {
+        // Only the latest offset (-1), the largest timestamp (-3) and times depend on the end.
+        let asked = topic.partitions.iter().filter(|it| matches!(it.timestamp, -1 | -3 | 0..));
+        asked.filter_map(|it| {
+            api.partitions.partition(&topic.name, PartitionIndex::new(it.partition_index))
+        })
+    });
+    partitions.filter_map(|partition| partition.pending_sync()).collect()
 }
 
 /// Responds once every partition has a result or `HIGH_WATERMARK_TIMEOUT` has passed.
@@ -112,6 +147,7 @@ struct LookUp<'a> {
     api: &'a RecordsApi,
     version: i16,
     from: ReadFrom,
+    served_by: ServedBy,
     waiting: Waiting,
     behind: Vec<Arc<Partition>>,
 }
@@ -130,7 +166,11 @@ impl<'a> LookUp<'a> {
         } else {
             ReadFrom::Replica
         };
-        let mut look_up = Self { api, version, from, waiting, behind: Vec::new() };
+        let served_by = match request.replica_id {
+            DEBUGGING => ServedBy::AnyReplica,
+            _ => ServedBy::Leader,
+        };
+        let mut look_up = Self { api, version, from, served_by, waiting, behind: Vec::new() };
         let mut times_named: BTreeMap<(&str, i32), usize> = BTreeMap::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
@@ -168,7 +208,7 @@ impl<'a> LookUp<'a> {
         topic: &str,
         asked: &ListOffsetsPartition,
     ) -> Result<Result<ListOffsetsResult, ErrorCode>, CacheMiss> {
-        let Self { api, version, from, waiting, .. } = *self;
+        let Self { api, version, from, served_by, waiting, .. } = *self;
         let Some(query) = query_of(asked.timestamp, version) else {
             return Ok(Err(ErrorCode::UNSUPPORTED_VERSION));
         };
@@ -179,17 +219,21 @@ impl<'a> LookUp<'a> {
         let epoch = Some(asked.current_leader_epoch).filter(|epoch| *epoch != -1);
         let epoch = epoch.map(LeaderEpoch::new);
         let found = match query {
-            OffsetSpec::Log(query) => partition.query_offset(query, from, epoch, waiting),
+            OffsetSpec::Log(query) => {
+                partition.query_offset_as(served_by, query, from, epoch, waiting)
+            }
             // Query anyway, to validate leadership and the leader epoch.
             OffsetSpec::Tiered => partition
-                .query_offset(OffsetQuery::Earliest, from, epoch, waiting)
+                .query_offset_as(served_by, OffsetQuery::Earliest, from, epoch, waiting)
                 .map(|_| ListOffsetsResult::NONE),
         };
         if let Err(PartitionError::Log(LogError::Cold { spot, .. })) = found {
             return Err(spot);
         }
         Ok(found.map_err(|error| {
-            tracing::debug!(partition = %partition.topic_partition(), %error, "cannot look up the offset");
+            tracing::debug!(
+                partition = %partition.topic_partition(), %error, "cannot look up the offset"
+            );
             match error_code(&error) {
                 ErrorCode::OFFSET_NOT_AVAILABLE => {
                     self.behind.push(partition);

@@ -14,7 +14,7 @@ use keld_wire::messages::share_fetch_response::{
     AcquiredRecords, PartitionData, ShareFetchableTopicResponse,
 };
 use keld_wire::messages::{ShareFetchRequest, ShareFetchResponse};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,6 +79,8 @@ pub(crate) fn handle(
     }
     // Unauthorized partitions stay in the session, because an ACL may be granted later.
     let hidden: Vec<_> = partitions.extract_if(.., |id| !api.may_read(context, *id)).collect();
+    // As in Kafka, the first response of a session lists every partition, even without records.
+    let listed = if session.is_first() { partitions.clone() } else { Vec::new() };
     let fetch = (!partitions.is_empty()).then(|| Fetch {
         group,
         member,
@@ -97,6 +99,9 @@ pub(crate) fn handle(
             Some(fetch) => api.shares.fetch(fetch).await,
             None => Vec::new(),
         };
+        let present: BTreeSet<_> = fetched.iter().map(|it| it.partition).collect();
+        let empty = listed.into_iter().filter(|id| !present.contains(id));
+        fetched.extend(empty.map(|id| Fetched { partition: id, result: Ok(Default::default()) }));
         let refused = || Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         fetched.extend(hidden.into_iter().map(|id| Fetched { partition: id, result: refused() }));
         let mut acknowledged = BTreeMap::new();

@@ -1,0 +1,103 @@
+//! Validates a change of this node's own dynamic options before the controller stores it.
+//!
+//! The controller cannot do that: it has neither this node's `server.properties` nor its keystores.
+
+use crate::common::node_context::NodeContext;
+use crate::network::context::RequestContext;
+use keld_controller::{ApiError, validate_node_change};
+use keld_metadata::{ConfigMap, ConfigResource, ConfigResourceType};
+use keld_security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
+use keld_transport::tls::TlsAcceptor;
+use keld_types::ErrorCode;
+use keld_wire::messages::{AlterConfigsRequest, IncrementalAlterConfigsRequest};
+use keld_wire::{ApiKey, Decode as _, Decoder, Str};
+
+/// The SET operation of IncrementalAlterConfigs.
+const SET: i8 = 0;
+
+/// The index of this node's resource in a request, and the reason why its change is invalid.
+pub(super) type InvalidChange = (usize, ApiError);
+
+pub(super) fn check_incremental(
+    node_context: &NodeContext,
+    request: &IncrementalAlterConfigsRequest,
+) -> Option<InvalidChange> {
+    let keys = request.resources.iter().map(|it| (it.resource_type, &it.resource_name));
+    let index = own_index(node_context, keys)?;
+    let configs = request.resources.get(index)?.configs.iter();
+    let changes: Vec<_> =
+        configs.map(|it| (&it.name, it.config_operation, it.value.as_ref())).collect();
+    let image = node_context.image();
+    let stored = image.config(&ConfigResource::broker(node_context.config().node_id));
+    let stored = stored.map(|stored| ConfigMap::clone(stored)).unwrap_or_default();
+    Some((index, validate(node_context, stored, &changes).err()?))
+}
+
+pub(super) fn check_replacement(
+    node_context: &NodeContext,
+    request: &AlterConfigsRequest,
+) -> Option<InvalidChange> {
+    let keys = request.resources.iter().map(|it| (it.resource_type, &it.resource_name));
+    let index = own_index(node_context, keys)?;
+    let configs = request.resources.get(index)?.configs.iter();
+    let changes: Vec<_> = configs.map(|it| (&it.name, SET, it.value.as_ref())).collect();
+    Some((index, validate(node_context, ConfigMap::new(), &changes).err()?))
+}
+
+/// Whether this broker must reject a request itself instead of forwarding it. Leaves the request
+/// body in `input`.
+pub(crate) fn is_invalid(
+    node_context: &NodeContext,
+    context: &RequestContext,
+    input: &mut Decoder,
+) -> bool {
+    // An unauthorized client must not make the broker read files.
+    if !matches!(context.api_key, ApiKey::AlterConfigs | ApiKey::IncrementalAlterConfigs)
+        || !context.permits(AclOperation::AlterConfigs, ResourceType::Cluster, CLUSTER_NAME)
+    {
+        return false;
+    }
+    let body = input.rest();
+    *input = Decoder::new(body.clone());
+    let mut body = Decoder::new(body);
+    if context.api_key == ApiKey::AlterConfigs {
+        AlterConfigsRequest::decode(&mut body, context.version)
+            .is_ok_and(|request| check_replacement(node_context, &request).is_some())
+    } else {
+        IncrementalAlterConfigsRequest::decode(&mut body, context.version)
+            .is_ok_and(|request| check_incremental(node_context, &request).is_some())
+    }
+}
+
+/// The index of this node's resource, unless it is repeated. The controller rejects duplicates.
+fn own_index<'a>(
+    node_context: &NodeContext,
+    keys: impl Iterator<Item = (i8, &'a Str)>,
+) -> Option<usize> {
+    let id = node_context.config().node_id.get();
+    let mut own = keys.enumerate().filter(|(_, (resource_type, name))| {
+        *resource_type == ConfigResourceType::Broker.id() && name.parse() == Ok(id)
+    });
+    let (index, _) = own.next()?;
+    own.next().is_none().then_some(index)
+}
+
+/// Reads the keystores and truststores of the listeners whose TLS options change. That blocks
+/// briefly, as applying the change does.
+fn validate(
+    node_context: &NodeContext,
+    stored: ConfigMap,
+    changes: &[(&Str, i8, Option<&Str>)],
+) -> Result<(), ApiError> {
+    let old = node_context.config();
+    let new = validate_node_change(old.node_id, &node_context.layers(), stored, changes)?;
+    for (name, security) in &new.protection.listeners {
+        let before = old.protection.listeners.get(name).and_then(|it| it.ssl.as_ref());
+        if let Some(ssl) = security.ssl.as_ref().filter(|ssl| before != Some(*ssl)) {
+            TlsAcceptor::new(&node_context.env, ssl).map_err(|error| {
+                ApiError::new(ErrorCode::INVALID_REQUEST, format!("listener {name}: {error}"))
+            })?;
+        }
+    }
+    Ok(())
+}
