@@ -69,7 +69,7 @@ impl MetaProperties {
             "0" => broker.ok_or("broker.id was not found")?,
             _ => return Err(format!("unknown meta.properties version number {version}")),
         };
-        let number = node.parse().map_err(|_| format!("node id `{node}` is no number"))?;
+        let number = node.parse().map_err(|_| format!("node id `{node}` is not a number"))?;
         let directory_id = directory
             .map(|id| id.parse::<Uuid>().map(DirectoryId::new))
             .transpose()
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(error("version=1\ncluster.id=x\n"), "node.id was not found");
         assert_eq!(error("version=1\nnode.id=1\n"), "cluster.id was not found");
         assert_eq!(error("version=2\nnode.id=1\n"), "unknown meta.properties version number 2");
-        assert_eq!(error("version=1\nnode.id=x\ncluster.id=x\n"), "node id `x` is no number");
+        assert_eq!(error("version=1\nnode.id=x\ncluster.id=x\n"), "node id `x` is not a number");
         assert!(
             error("version=1\nnode.id=1\ncluster.id=x\ndirectory.id=!\n").contains("directory.id")
         );

@@ -36,6 +36,9 @@ pub struct Publication {
     pub deltas: Vec<LoadedDelta>,
     /// With these changes, the node has everything that was committed as of this time.
     pub complete_as_of: Option<Monotonic>,
+    /// Whether this node is the active controller. With these changes it then has everything that
+    /// earlier leaders committed, although it may never have fetched from one.
+    pub is_active_controller: bool,
     released: Vec<(oneshot::Sender<Reply>, Reply)>,
 }
 
@@ -44,7 +47,7 @@ impl Publication {
     pub fn release(self) {
         for (sender, reply) in self.released {
             if sender.send(reply).is_err() {
-                tracing::debug!("whoever asked for a metadata change is gone");
+                tracing::debug!("the requester of a metadata change has disconnected");
             }
         }
     }
@@ -107,7 +110,7 @@ impl OpenQuorum {
             handle,
             inbox,
             publications,
-            published_complete_as_of: None,
+            published_progress: (None, false),
         };
         env.spawn.spawn("quorum", Box::pin(driver.run()));
         published
@@ -121,8 +124,8 @@ struct Driver {
     inbox: Inbox,
     publications: mpsc::Sender<Publication>,
     identity: Arc<ClientContext>,
-    /// The last `complete_as_of` that was published.
-    published_complete_as_of: Option<Monotonic>,
+    /// The last `complete_as_of` and `is_active_controller` that were published.
+    published_progress: (Option<Monotonic>, bool),
 }
 
 impl Driver {
@@ -140,7 +143,7 @@ impl Driver {
         let close = move || {
             let now_ms = env.clock.wall_ms();
             if let Err(error) = lock(&core).close(now_ms) {
-                tracing::error!(%error, "the metadata log cannot be closed cleanly");
+                tracing::error!(%error, "cannot close the metadata log cleanly");
             }
         };
         self.env.spawn.blocking("quorum-close", Box::new(close)).await;
@@ -228,23 +231,30 @@ impl Driver {
             });
             drop(core);
             if sender.send(result).is_err() {
-                tracing::debug!("nobody waits for the turn");
+                tracing::debug!("the quorum driver stopped before its turn finished");
             }
         };
         self.env.spawn.blocking("quorum-turn", Box::new(work)).await;
         let failure = match receiver.await {
-            Ok(Ok(TurnOutput { released, deltas, sends, complete_as_of })) => {
+            Ok(Ok(TurnOutput {
+                released,
+                deltas,
+                sends,
+                complete_as_of,
+                is_active_controller,
+            })) => {
                 for outgoing in sends {
                     self.send(outgoing);
                 }
-                let publication = Publication { deltas, released, complete_as_of };
+                let publication =
+                    Publication { deltas, released, complete_as_of, is_active_controller };
                 if self.publish(publication).await {
                     return true;
                 }
-                "the publisher ended".to_owned()
+                "the metadata publisher stopped".to_owned()
             }
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "a turn was not finished".to_owned(),
+            Err(_) => "a turn of the quorum driver did not finish".to_owned(),
         };
         tracing::error!(error = %failure, "the metadata quorum failed; the node must stop");
         self.handle.shared.failure.send_replace(Some(failure));
@@ -253,17 +263,17 @@ impl Driver {
 
     /// Queues a publication for the node. Returns `false` if the receiver is gone.
     async fn publish(&mut self, publication: Publication) -> bool {
-        let complete_as_of = publication.complete_as_of;
+        let progress = (publication.complete_as_of, publication.is_active_controller);
         if publication.released.is_empty() && publication.deltas.is_empty() {
             // An empty publication is best effort: the next turn repeats it.
-            if complete_as_of != self.published_complete_as_of
+            if progress != self.published_progress
                 && self.publications.try_send(publication).is_ok()
             {
-                self.published_complete_as_of = complete_as_of;
+                self.published_progress = progress;
             }
             return true;
         }
-        self.published_complete_as_of = complete_as_of;
+        self.published_progress = progress;
         self.publications.send(publication).await.is_ok()
     }
 
@@ -286,10 +296,10 @@ impl Driver {
                         answered.map_err(|error| (error.to_string(), error.is_refused()))
                     }
                     () = clock.sleep_until(timeout) => {
-                        Err(("it does not answer".to_owned(), false))
+                        Err(("the request timed out".to_owned(), false))
                     }
                 },
-                None => Err(("nobody knows where it is".to_owned(), false)),
+                None => Err(("its address is unknown".to_owned(), false)),
             };
             let event = match answered {
                 Ok(exchanged) => Event::Responded {
@@ -299,7 +309,7 @@ impl Driver {
                     located: exchanged.located,
                 },
                 Err((reason, is_refused)) => {
-                    tracing::debug!(to = to.get(), reason, "a node of the quorum does not answer");
+                    tracing::debug!(to = to.get(), reason, "a quorum node does not respond");
                     Event::Failed { to, request_id, is_refused }
                 }
             };
@@ -311,7 +321,8 @@ impl Driver {
 }
 
 fn foreign_cluster(peer: &Peer, own: &ClientContext) -> ApiError {
-    let why = format!("{} is not of cluster {}, as this node is", peer.address(), own.cluster_id);
+    let why =
+        format!("{} does not belong to this node's cluster {}", peer.address(), own.cluster_id);
     ApiError::new(ErrorCode::INCONSISTENT_CLUSTER_ID, why)
 }
 

@@ -6,7 +6,7 @@ use super::history;
 use super::link::{Link, NextFetch};
 use super::shared::Shared;
 use super::source::{self, FetchPosition};
-use crate::replicas::fetchers::session::{self, Session};
+use crate::data_plane::replicas::fetchers::session::{self, Session};
 use futures_util::stream::{self, StreamExt};
 use keld_client::{Client, OffsetSpec};
 use keld_links::History;
@@ -230,7 +230,7 @@ impl Fetcher {
             match listed.await.map(|mut listed| listed.remove(&name)) {
                 Ok(Some(Ok(found))) => *bound = found.offset,
                 Ok(Some(Err(error))) => return self.fail(fetch, &error.to_string()),
-                Ok(None) => return self.fail(fetch, "the source lists no offsets"),
+                Ok(None) => return self.fail(fetch, "the source returned no offsets"),
                 Err(error) => return self.fail(fetch, &error.to_string()),
             }
         }

@@ -14,12 +14,12 @@
 //! earlier in the same registration. An advertised address may mean something else here, such as
 //! `localhost` in another container.
 
-use crate::node_context::NodeContext;
+use crate::common::node_context::NodeContext;
 use keld_controller::{BrokerRef, Command};
 use keld_env::{Address, Env};
 use keld_metadata::LoadedDelta;
 use keld_quorum::{ActiveController, QuorumHandle};
-use keld_types::{BrokerEpoch, BrokerId};
+use keld_types::{Backoff, BrokerEpoch, BrokerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -225,7 +225,10 @@ impl Liveness {
                 () = clock.sleep_until(clock.monotonic() + pause) => {}
             }
         }
-        tracing::info!(%id, "a broker cannot be reached from here; only its session tells of it");
+        tracing::info!(
+            %id,
+            "cannot probe a broker from this controller; only its session timeout detects a failure"
+        );
     }
 
     /// An unfenced broker's inter-broker endpoint, or else its first one.
@@ -247,7 +250,7 @@ impl Liveness {
     ) {
         let clock = Arc::clone(&self.node_context.env.clock);
         self.quorum.submit(Command::BrokerDisconnected(broker)).await;
-        let (mut refusals, mut pause) = (0, PROBE_BACKOFF_MIN);
+        let (mut refusals, mut backoff) = (0, Backoff::new(PROBE_BACKOFF_MIN, PROBE_BACKOFF_MAX));
         for _ in 0..PROBES_MAX {
             let probed = match self.reached(broker) {
                 Some(address) => probe(&self.node_context.env, &address).await,
@@ -259,16 +262,18 @@ impl Liveness {
             }
             refusals = if probed == ProbeResult::Refused { refusals + 1 } else { 0 };
             if refusals == REFUSALS {
-                tracing::info!(id = %broker.id, epoch = %broker.epoch, "nobody is where a broker was");
+                tracing::info!(
+                    id = %broker.id, epoch = %broker.epoch,
+                    "a broker's address refuses connections; fencing the broker"
+                );
                 self.quorum.submit(Command::BrokerGone(broker)).await;
                 return;
             }
             tokio::select! {
                 biased;
                 () = self.node_context.stopped() => return,
-                () = clock.sleep_until(clock.monotonic() + pause) => {}
+                () = clock.sleep_until(clock.monotonic() + backoff.next_delay()) => {}
             }
-            pause = (pause * 2).min(PROBE_BACKOFF_MAX);
         }
     }
 }

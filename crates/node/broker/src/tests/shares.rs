@@ -4,11 +4,11 @@ mod dead_letters;
 
 use super::data_path::named;
 use super::support::{Client, World, batch};
-use crate::apis::shares::{SharesApi, share_acknowledge, share_fetch};
-use crate::context::RequestContext;
-use crate::controller::{ControllerClient, TopicCreator};
-use crate::reply::Reply;
-use crate::shares::{Shares, StatePersister};
+use crate::controller_client::{ControllerClient, TopicCreator};
+use crate::coordinators::shares::{Shares, StatePersister};
+use crate::network::context::RequestContext;
+use crate::network::reply::Reply;
+use crate::request_handling::apis::shares::{SharesApi, share_acknowledge, share_fetch};
 use keld_env::BoxFuture;
 use keld_types::{AuthMethod, ErrorCode, Principal, TopicId};
 use keld_wire::messages as wire;
@@ -353,4 +353,18 @@ fn requests_that_make_no_sense_change_nothing() {
     // Closing a session releases its unacknowledged records.
     assert_eq!(node.say("m", -1, (0, 0, ACCEPT)), ErrorCode::NONE);
     assert_eq!(node.fetch(node.next("n", 0, &[]), 1).1, [(1, 1, 1)]);
+}
+
+#[test]
+fn only_the_first_fetch_of_a_session_lists_a_partition_without_records() {
+    let served = Served::new();
+    let listed = |epoch| {
+        let context = context(ApiKey::ShareFetch, 1);
+        let reply = share_fetch::handle(&served.api, &context, served.next("a", epoch, &[]));
+        let Response::ShareFetch(response) = served.run(reply) else { panic!("another response") };
+        let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        partitions.map(|it| (it.partition_index, it.error_code)).collect::<Vec<_>>()
+    };
+    assert_eq!(listed(0), [(0, ErrorCode::NONE)]);
+    assert_eq!(listed(1), []);
 }

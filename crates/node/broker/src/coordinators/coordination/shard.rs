@@ -1,0 +1,336 @@
+//! A coordinator shard: its state machine, its partition and its waiting requests.
+
+use super::append::{AppendFailure, append};
+use super::common::Common;
+use keld_coordinator::{CoordinatorMachine, CoordinatorRecord, Now, Reply, ReplyToken, Step};
+use keld_replication::{Partition, PartitionError};
+use keld_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// One partition of a coordinator's topic that this node leads.
+pub(crate) struct Shard<M: CoordinatorMachine> {
+    index: PartitionIndex,
+    partition: Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    state: Mutex<State<M>>,
+}
+
+/// The requests waiting for a reply.
+type Waiting<R> = BTreeMap<ReplyToken, oneshot::Sender<R>>;
+
+/// ```text
+/// Loading → Serving → GivenUp
+///    └──────────────────↑
+/// ```
+enum State<M: CoordinatorMachine> {
+    /// The log is being read; topics that were deleted meanwhile are remembered.
+    Loading(Vec<(TopicName, TopicId)>),
+    Serving(Box<Serving<M>>),
+    /// The leader or epoch changed, or the log is gone.
+    Unloaded,
+}
+
+struct Serving<M: CoordinatorMachine> {
+    machine: M,
+    waiting: Waiting<M::Reply>,
+    /// The high watermark the coordinator knows.
+    committed: Offset,
+    /// Whether a task is waiting for the high watermark.
+    is_watching: bool,
+}
+
+/// An immediate or pending coordinator reply.
+pub(crate) enum ShardReply<R = Reply> {
+    Now(R),
+    /// A dropped sender means that the shard was unloaded.
+    Later(oneshot::Receiver<R>),
+}
+
+impl<R: From<ErrorCode>> ShardReply<R> {
+    /// The reply to a request that no shard accepted.
+    pub(super) fn refused(error: ErrorCode) -> Self {
+        Self::Now(error.into())
+    }
+
+    /// The reply; NOT_COORDINATOR when the shard went away.
+    pub(crate) async fn reply(self) -> R {
+        match self {
+            Self::Now(reply) => reply,
+            Self::Later(receiver) => {
+                receiver.await.unwrap_or_else(|_| ErrorCode::NOT_COORDINATOR.into())
+            }
+        }
+    }
+}
+
+impl<M: CoordinatorMachine> Shard<M> {
+    pub(super) fn new(
+        index: PartitionIndex,
+        partition: Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+    ) -> Self {
+        let state = Mutex::new(State::Loading(Vec::new()));
+        Self { index, partition, leader_epoch, state }
+    }
+
+    pub(crate) fn index(&self) -> PartitionIndex {
+        self.index
+    }
+
+    pub(crate) fn leader_epoch(&self) -> LeaderEpoch {
+        self.leader_epoch
+    }
+
+    pub(crate) fn partition(&self) -> &Arc<Partition> {
+        &self.partition
+    }
+
+    fn state(&self) -> MutexGuard<'_, State<M>> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts serving after the load, unless the shard was unloaded meanwhile.
+    pub(super) fn loaded(self: &Arc<Self>, common: &Arc<Common<M>>, mut machine: M) {
+        let mut state = self.state();
+        let State::Loading(deleted) = &mut *state else { return };
+        let deleted = std::mem::take(deleted);
+        let first = machine.finish_loading(common.now());
+        let mut serving = Box::new(Serving {
+            machine,
+            waiting: BTreeMap::new(),
+            committed: Offset::NONE,
+            is_watching: false,
+        });
+        self.drive(common, &mut serving, first);
+        if !deleted.is_empty() {
+            let step = serving.machine.topics_deleted(deleted, common.now());
+            self.drive(common, &mut serving, step);
+        }
+        *state = State::Serving(serving);
+    }
+
+    /// Rejects requests until the next leader epoch, because the log is gone.
+    pub(super) fn cannot_load(&self) {
+        *self.state() = State::Unloaded;
+    }
+
+    pub(crate) fn is_loading(&self) -> bool {
+        matches!(*self.state(), State::Loading(_))
+    }
+
+    /// Unloads the shard and fails all waiting and future requests.
+    pub(super) fn unload(&self, common: &Common<M>) {
+        let before = std::mem::replace(&mut *self.state(), State::Unloaded);
+        if let State::Serving(mut serving) = before {
+            let step = serving.machine.give_up(common.now());
+            send(&mut serving.waiting, step.replies);
+        }
+    }
+
+    /// Hands a request to the coordinator.
+    pub(crate) fn ask(
+        self: &Arc<Self>,
+        common: &Arc<Common<M>>,
+        request: impl FnOnce(&mut M, ReplyToken, Now) -> Step<M::Reply>,
+    ) -> ShardReply<M::Reply> {
+        let mut state = self.state();
+        let serving = match &mut *state {
+            State::Serving(serving) => serving,
+            State::Loading(_) => {
+                return ShardReply::refused(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+            }
+            State::Unloaded => return ShardReply::refused(ErrorCode::NOT_COORDINATOR),
+        };
+        let token = ReplyToken::new(common.next_token.fetch_add(1, Ordering::Relaxed));
+        let (sender, mut receiver) = oneshot::channel();
+        serving.waiting.insert(token, sender);
+        let before = serving.machine.next_deadline();
+        let step = request(&mut serving.machine, token, common.now());
+        self.drive(common, serving, step);
+        let after = serving.machine.next_deadline();
+        drop(state);
+        if is_sooner(after, before) {
+            common.deadline_changed.notify_one();
+        }
+        match receiver.try_recv() {
+            Ok(reply) => ShardReply::Now(reply),
+            Err(_) => ShardReply::Later(receiver),
+        }
+    }
+
+    /// Reads the state machine.
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&M) -> T) -> Result<T, ErrorCode> {
+        match &*self.state() {
+            State::Serving(serving) => Ok(look(&serving.machine)),
+            State::Loading(_) => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+            State::Unloaded => Err(ErrorCode::NOT_COORDINATOR),
+        }
+    }
+
+    /// Applies a change that produces no records and no deferred reply.
+    pub(crate) fn touch<T>(
+        &self,
+        common: &Common<M>,
+        touch: impl FnOnce(&mut M, Now) -> T,
+    ) -> Result<T, ErrorCode> {
+        let mut state = self.state();
+        let machine = match &mut *state {
+            State::Serving(serving) => &mut serving.machine,
+            State::Loading(_) => return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+            State::Unloaded => return Err(ErrorCode::NOT_COORDINATOR),
+        };
+        let before = machine.next_deadline();
+        let touched = touch(machine, common.now());
+        let after = machine.next_deadline();
+        drop(state);
+        if is_sooner(after, before) {
+            common.deadline_changed.notify_one();
+        }
+        Ok(touched)
+    }
+
+    pub(super) fn topics_deleted(
+        self: &Arc<Self>,
+        common: &Arc<Common<M>>,
+        topics: &[(TopicName, TopicId)],
+    ) {
+        match &mut *self.state() {
+            State::Serving(serving) => {
+                let step = serving.machine.topics_deleted(topics.to_vec(), common.now());
+                self.drive(common, serving, step);
+            }
+            State::Loading(deleted) => deleted.extend_from_slice(topics),
+            State::Unloaded => {}
+        }
+        common.deadline_changed.notify_one();
+    }
+
+    /// Fires the expired timers and returns the next deadline.
+    pub(super) fn fire_due(self: &Arc<Self>, common: &Arc<Common<M>>) -> Option<Duration> {
+        let mut state = self.state();
+        let State::Serving(serving) = &mut *state else { return None };
+        while let Some(step) = serving.machine.fire(common.now()) {
+            self.drive(common, serving, step);
+        }
+        serving.machine.next_deadline()
+    }
+
+    /// Sends a step's replies, appends its records and processes the steps that follow.
+    fn drive(
+        self: &Arc<Self>,
+        common: &Arc<Common<M>>,
+        serving: &mut Serving<M>,
+        mut step: Step<M::Reply>,
+    ) {
+        loop {
+            send(&mut serving.waiting, step.replies);
+            let now = common.now();
+            step = if !step.records.is_empty() {
+                self.append(common, serving, &step.records, now)
+            } else if let Some(seen) = self.new_high_watermark(serving) {
+                serving.machine.committed(seen, now)
+            } else {
+                break;
+            };
+        }
+        self.watch(common, serving);
+    }
+
+    fn append(
+        &self,
+        common: &Common<M>,
+        serving: &mut Serving<M>,
+        records: &[CoordinatorRecord],
+        now: Now,
+    ) -> Step<M::Reply> {
+        let compression = common.options.compression;
+        match append(&self.partition, self.leader_epoch, records, now.wall_ms, compression) {
+            Ok(appended) => serving.machine.appended(appended.info.first_offset, now),
+            Err(AppendFailure { code, reason }) => {
+                let partition = self.partition.topic_partition();
+                // Rate-limited, because members keep retrying.
+                if common.refused.should_log(format!("{partition} {code}"), now.monotonic).is_some()
+                {
+                    tracing::warn!(%partition, reason, "cannot append coordinator records");
+                }
+                serving.machine.append_failed(code, now)
+            }
+        }
+    }
+
+    /// The high watermark, if it advanced and the state machine is waiting for it.
+    fn new_high_watermark(&self, serving: &mut Serving<M>) -> Option<Offset> {
+        if !serving.machine.has_uncommitted() {
+            return None;
+        }
+        let seen = self.partition.offsets()?.high_watermark;
+        if seen <= serving.committed {
+            return None;
+        }
+        serving.committed = seen;
+        Some(seen)
+    }
+
+    /// Starts a task that reports commits, if any records are uncommitted.
+    fn watch(self: &Arc<Self>, common: &Arc<Common<M>>, serving: &mut Serving<M>) {
+        if serving.machine.has_uncommitted() && !serving.is_watching {
+            serving.is_watching = true;
+            let task = watch_commits(Arc::clone(common), Arc::clone(self), serving.committed);
+            common.env.spawn.spawn("coordinator commits", Box::pin(task));
+        }
+    }
+}
+
+/// Follows the high watermark while the shard has uncommitted records.
+async fn watch_commits<M: CoordinatorMachine>(
+    common: Arc<Common<M>>,
+    shard: Arc<Shard<M>>,
+    mut seen: Offset,
+) {
+    loop {
+        let moved = shard.partition.committed(seen.next(), shard.leader_epoch).await;
+        let mut state = shard.state();
+        let State::Serving(serving) = &mut *state else { return };
+        match moved {
+            // The high watermark advanced. A later ISR shrink does not undo the commit.
+            Ok(()) | Err(PartitionError::NotEnoughReplicasAfterAppend { .. }) => {}
+            // Leadership or the log was lost, so uncommitted records may be lost too.
+            Err(error) => {
+                drop(state);
+                let partition = shard.partition.topic_partition();
+                tracing::debug!(%partition, %error, "coordinator unloaded after a failed commit");
+                shard.unload(&common);
+                return;
+            }
+        }
+        shard.drive(&common, serving, Step::default());
+        seen = serving.committed;
+        if !serving.machine.has_uncommitted() {
+            serving.is_watching = false;
+            drop(state);
+            common.deadline_changed.notify_one();
+            return;
+        }
+    }
+}
+
+fn send<R>(waiting: &mut Waiting<R>, replies: Vec<(ReplyToken, R)>) {
+    for (token, reply) in replies {
+        if let Some(sender) = waiting.remove(&token) {
+            // The client may have disconnected.
+            drop(sender.send(reply));
+        }
+    }
+}
+
+fn is_sooner(after: Option<Duration>, before: Option<Duration>) -> bool {
+    match (after, before) {
+        (Some(after), Some(before)) => after < before,
+        (Some(_), None) => true,
+        (None, _) => false,
+    }
+}

@@ -1,0 +1,224 @@
+//! The blocking disk work of a replica move: open the copy, copy a chunk, swap the logs.
+//!
+//! Invariants: the copy is always a prefix of the replica. At the swap, everything that was durable
+//! in the replica is durable in the copy.
+
+use keld_env::Env;
+use keld_log::{
+    AppendError, DirectoryKind, FetchData, LogConfig, LogDirectory, LogError, OpenLog,
+    PartitionLog, ReadBounds,
+};
+use keld_record::{BatchError, BatchHeader};
+use keld_replication::Partition;
+use keld_types::{ErrorCode, LeaderEpoch, Offset};
+use std::sync::Arc;
+
+/// Maximum bytes copied per step.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// Why a replica did not move.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MoveError {
+    /// Another directory was requested, or the node is shutting down.
+    #[error("the move was cancelled")]
+    Cancelled,
+    /// The partition was deleted, or its directory failed.
+    #[error("the replica is no longer online")]
+    Gone,
+    /// The controller rejected the new directory.
+    #[error("the controller refused the new directory: {0}")]
+    NotAssigned(ErrorCode),
+    /// A step panicked.
+    #[error("a task of the move failed: {0}")]
+    Failed(&'static str),
+    /// A log failed.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// The copy rejected a batch.
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    /// The replica cannot be read.
+    #[error("cannot read the replica: {0}")]
+    Read(#[from] std::io::Error),
+}
+
+/// The result of a copy step.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Copied {
+    pub(crate) bytes: usize,
+    /// The copy has caught up.
+    pub(crate) is_at_end: bool,
+}
+
+/// A replica and the directory it is copied to.
+#[derive(Clone, Debug)]
+pub(crate) struct Copying {
+    pub(crate) partition: Arc<Partition>,
+    pub(crate) target: Arc<LogDirectory>,
+    pub(crate) env: Env,
+}
+
+impl Copying {
+    /// Creates an empty copy and removes any left by an earlier move.
+    pub(crate) fn open(&self) -> Result<PartitionLog, MoveError> {
+        let name = self.partition.topic_partition();
+        let is_left = |kind| kind == DirectoryKind::Future;
+        for left in self.target.partitions()? {
+            if is_left(left.kind) && left.partition == *name {
+                self.target.remove(&left)?;
+            }
+        }
+        let open = OpenLog {
+            partition: name.clone(),
+            kind: DirectoryKind::Future,
+            topic_id: Some(self.partition.topic_id()),
+            config: self.config(),
+            now_ms: self.env.clock.wall_ms(),
+        };
+        Ok(self.target.open_log(open)?)
+    }
+
+    /// The topic's log config with automatic flushing disabled.
+    fn config(&self) -> LogConfig {
+        let log = self.partition.settings().log.clone();
+        LogConfig { flush_messages: i64::MAX, flush_ms: i64::MAX, ..log }
+    }
+
+    fn replica<T>(
+        &self,
+        work: impl FnOnce(&mut PartitionLog) -> Result<T, MoveError>,
+    ) -> Result<T, MoveError> {
+        self.partition.with_log(work).unwrap_or(Err(MoveError::Gone))
+    }
+
+    /// Copies up to `bytes_max` bytes, but at least one batch. Flushes the copy once it has caught
+    /// up.
+    pub(crate) fn step(
+        &self,
+        copy: &mut PartitionLog,
+        bytes_max: usize,
+    ) -> Result<Copied, MoveError> {
+        let (chunk, log_start) = self.replica(|log| {
+            let from = truncate_to_match(log, copy, self.env.clock.wall_ms())?;
+            Ok((read(log, from, bytes_max)?, log.log_start_offset()))
+        })?;
+        // The bytes are read without the lock.
+        let bytes = self.append(copy, &chunk, log_start)?;
+        let is_at_end = bytes == 0;
+        if is_at_end {
+            copy.flush(self.env.clock.wall_ms())?;
+        }
+        Ok(Copied { bytes, is_at_end })
+    }
+
+    fn append(
+        &self,
+        copy: &mut PartitionLog,
+        chunk: &FetchData,
+        log_start: Offset,
+    ) -> Result<usize, MoveError> {
+        let now_ms = self.env.clock.wall_ms();
+        let bytes = chunk.read_all()?;
+        let first = match BatchHeader::parse_stored(&bytes) {
+            Ok(header) => Some(header.base_offset),
+            Err(BatchError::Incomplete { .. }) => None,
+            Err(error) => return Err(MoveError::Read(std::io::Error::other(error))),
+        };
+        if copy.log_end_offset() < log_start {
+            // The copy is new or behind the log start. The first batch may begin below it.
+            let start = first.map_or(log_start, |first| first.min(log_start));
+            copy.truncate_fully_and_start_at(start, now_ms)?;
+        }
+        if first.is_none() {
+            return Ok(0);
+        }
+        let is_large = bytes.len() as u64 > copy.config().segment_bytes;
+        if is_large {
+            // `segment.bytes` was reduced below the size of an existing batch.
+            let segment_bytes = bytes.len() as u64;
+            copy.set_config(LogConfig { segment_bytes, ..self.config() });
+        }
+        let appended = copy.append_as_follower(&bytes, LeaderEpoch::new(i32::MAX), now_ms);
+        if is_large {
+            copy.set_config(self.config());
+        }
+        Ok(appended?.bytes)
+    }
+
+    /// Swaps the copy with the replica, leaving the old log in `copy`. Returns `false` if the copy
+    /// is too far behind to finish under the lock.
+    pub(crate) fn exchange(
+        &self,
+        copy: &mut PartitionLog,
+        rest_bytes_max: usize,
+    ) -> Result<bool, MoveError> {
+        let flushes_each_append = self.partition.settings().log.flush_messages != i64::MAX;
+        let exchanged = self.partition.exchange_log(|log| {
+            let now_ms = self.env.clock.wall_ms();
+            if log.is_failed() {
+                return Err(MoveError::Gone);
+            }
+            let mut copied: usize = 0;
+            loop {
+                let from = truncate_to_match(log, copy, now_ms)?;
+                let chunk = read(log, from, CHUNK_BYTES)?;
+                let bytes = self.append(copy, &chunk, log.log_start_offset())?;
+                if bytes == 0 {
+                    break;
+                }
+                copied = copied.saturating_add(bytes);
+                if copied > rest_bytes_max {
+                    return Ok(false);
+                }
+            }
+            // Copy leader epochs that have no records yet.
+            let latest = copy.latest_epoch();
+            for (epoch, start) in log.epoch_entries() {
+                if *epoch > latest {
+                    copy.assign_epoch(*epoch, *start)?;
+                }
+            }
+            copy.set_config(log.config().clone());
+            copy.set_high_watermark(log.high_watermark());
+            copy.increment_log_start_offset(log.log_start_offset())?;
+            // Preserve durability. Most data was flushed before the lock was taken.
+            if flushes_each_append || log.durable_offset() > copy.durable_offset() {
+                copy.flush(now_ms)?;
+            }
+            copy.promote()?;
+            std::mem::swap(log, copy);
+            Ok(true)
+        });
+        exchanged.unwrap_or(Err(MoveError::Gone))
+    }
+}
+
+/// Truncates the copy to match the replica and returns the next offset to copy.
+fn truncate_to_match(
+    log: &PartitionLog,
+    copy: &mut PartitionLog,
+    now_ms: i64,
+) -> Result<Offset, MoveError> {
+    let epoch = copy.latest_epoch();
+    if epoch != LeaderEpoch::NONE
+        && let Some(found) = log.end_offset_for_epoch(epoch)
+        && found.end_offset < copy.log_end_offset()
+    {
+        copy.truncate_to(found.end_offset, now_ms)?;
+    }
+    if copy.log_end_offset() > log.log_end_offset() {
+        copy.truncate_to(log.log_end_offset(), now_ms)?;
+    }
+    Ok(copy.log_end_offset().max(log.log_start_offset()))
+}
+
+fn read(log: &mut PartitionLog, from: Offset, bytes_max: usize) -> Result<FetchData, MoveError> {
+    let segment_bytes = usize::try_from(log.config().segment_bytes).unwrap_or(CHUNK_BYTES);
+    let bounds = ReadBounds {
+        offset_max: log.log_end_offset(),
+        bytes_max: CHUNK_BYTES.min(segment_bytes).min(bytes_max),
+        min_one_batch: true,
+        with_aborted: false,
+    };
+    Ok(log.read(from, &bounds)?)
+}

@@ -1,0 +1,136 @@
+//! Diagnostics beyond Kafka's protocol (`docs/design/diagnostics.md`): topic sizes, 24 hours of
+//! metric history, wait profiles and the slowest requests.
+//!
+//! They add no cost to requests. Existing state is sampled once a minute (`history`) or on demand
+//! (`profiler`).
+
+mod history;
+mod profiler;
+
+use crate::common::broker_client::BrokerClient;
+use crate::common::node_context::NodeContext;
+use crate::coordinators::coordination::Groups;
+use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
+use crate::network::listeners::Listeners;
+use crate::network::quotas::Quotas;
+use crate::network::request_metrics::RequestMetrics;
+use keld_diagnostics::{
+    DiagnosticsQuery, DiagnosticsResponse, MINUTE_MS, MetricHistory, TopicSize,
+};
+use keld_env::Monotonic;
+use keld_replication::GroupCommitters;
+use keld_types::{Offset, TopicId};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::Semaphore;
+
+/// Maximum topics, groups and clients with a history. Uses at most 3 MB.
+const HISTORIES_MAX: usize = 2_000;
+
+/// Maximum concurrent profiles. Each takes seconds.
+const PROFILES_MAX: usize = 4;
+
+/// The components that diagnostics read from.
+#[derive(Debug)]
+pub(crate) struct DiagnosticsParts {
+    pub(crate) node_context: Arc<NodeContext>,
+    pub(crate) partitions: Arc<PartitionTable>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) listeners: Arc<Listeners>,
+    pub(crate) committers: Arc<GroupCommitters>,
+    pub(crate) request_metrics: Arc<RequestMetrics>,
+}
+
+/// Serves diagnostics queries.
+#[derive(Debug)]
+pub(crate) struct Diagnostics {
+    parts: DiagnosticsParts,
+    brokers: BrokerClient,
+    days: Mutex<MetricHistory>,
+    /// The counters at the last sample.
+    seen: Mutex<PreviousSample>,
+    watches: Semaphore,
+}
+
+/// Cumulative counters from the previous sample.
+#[derive(Debug, Default)]
+struct PreviousSample {
+    at: Option<Monotonic>,
+    /// Records written per topic since this node became leader.
+    written: BTreeMap<TopicId, i64>,
+    received: u64,
+    sent: u64,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Diagnostics {
+    pub(crate) fn new(parts: DiagnosticsParts) -> Self {
+        Self {
+            brokers: BrokerClient::new(Arc::clone(&parts.node_context), "figures", 1),
+            parts,
+            days: Mutex::new(MetricHistory::new(HISTORIES_MAX)),
+            seen: Mutex::default(),
+            watches: Semaphore::new(PROFILES_MAX),
+        }
+    }
+
+    /// Runs a query. Returns `None` if its blocking task failed.
+    pub(crate) async fn query(
+        self: &Arc<Self>,
+        query: DiagnosticsQuery,
+    ) -> Option<DiagnosticsResponse> {
+        Some(match query {
+            DiagnosticsQuery::Sizes => {
+                let (this, env) = (Arc::clone(self), &self.parts.node_context.env);
+                DiagnosticsResponse::Sizes(env.block("topic sizes", move || this.sizes()).await?)
+            }
+            DiagnosticsQuery::Slow => {
+                DiagnosticsResponse::Slow(self.parts.request_metrics.slowest())
+            }
+            DiagnosticsQuery::MetricSeries(subject) => {
+                self.sample().await;
+                DiagnosticsResponse::MetricSeries(locked(&self.days).of(&subject, self.minute()))
+            }
+            DiagnosticsQuery::Watch { subject, ms } => {
+                // The semaphore is never closed.
+                let _permit = self.watches.acquire().await.ok();
+                DiagnosticsResponse::Watch(self.watch(subject, ms).await)
+            }
+        })
+    }
+
+    /// Minutes since 1970.
+    fn minute(&self) -> i64 {
+        self.parts.node_context.env.clock.wall_ms() / MINUTE_MS
+    }
+
+    /// The size of every topic that has a local replica.
+    fn sizes(&self) -> Vec<TopicSize> {
+        let size = |topic: &Arc<TopicEntry>| {
+            let (mut led, mut records, mut written, mut bytes) = (0, 0, 0, 0);
+            for partition in topic.partitions.values() {
+                match partition.glance() {
+                    Some(stats) => {
+                        led += 1;
+                        records += stats.high_watermark - stats.log_start;
+                        written += stats.high_watermark.get();
+                        bytes += stats.bytes;
+                    }
+                    None => bytes += partition.size_bytes(),
+                }
+            }
+            let topic = topic.name.as_str().to_owned();
+            TopicSize { topic, led, records: records.max(0), written: written.max(0), bytes }
+        };
+        self.parts.partitions.topics().iter().map(size).collect()
+    }
+}
+
+/// The offset, unless it is unknown.
+fn known(offset: Offset) -> Option<i64> {
+    (offset.get() >= 0).then(|| offset.get())
+}

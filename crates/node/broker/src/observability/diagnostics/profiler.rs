@@ -1,0 +1,149 @@
+//! A sampling profiler for client waits. It inspects a topic's partitions 50 times per second and
+//! counts how often a request was waiting, and for what.
+
+use super::Diagnostics;
+use crate::network::quotas::{QuotaOwner, QuotaStats, SampleKey, SampleTotals};
+use keld_diagnostics::{
+    ClientProfile, DiskProfile, PartitionProfile, Profile, QuotaProfile, Subject,
+};
+use keld_replication::{Partition, PartitionStats};
+use keld_types::BrokerId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const PROFILE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Maximum duration of a profile.
+const PROFILE_MS_MAX: u32 = 10_000;
+
+/// Maximum partitions sampled per topic. The rest are assumed to be similar.
+const PARTITIONS_MAX: usize = 1_000;
+
+/// Quotas used at least this much are reported.
+const QUOTA_RATIO_MIN: f64 = 0.5;
+
+/// The samples of one partition.
+#[derive(Debug)]
+struct PartitionSamples {
+    partition: Arc<Partition>,
+    first: PartitionStats,
+    last: PartitionStats,
+    samples: u32,
+    awaited: u32,
+    disk: u32,
+    replicas: BTreeMap<BrokerId, u32>,
+}
+
+impl PartitionSamples {
+    fn new(partition: &Arc<Partition>) -> Option<Self> {
+        let first = partition.glance()?;
+        let last = first.clone();
+        let partition = Arc::clone(partition);
+        let (samples, awaited, disk, replicas) = (0, 0, 0, BTreeMap::new());
+        Some(Self { partition, first, last, samples, awaited, disk, replicas })
+    }
+
+    fn sample(&mut self) {
+        let Some(glance) = self.partition.glance() else { return };
+        self.samples += 1;
+        if let Some(awaited) = &glance.awaited {
+            self.awaited += 1;
+            self.disk += u32::from(awaited.is_disk);
+            for id in &awaited.replicas {
+                *self.replicas.entry(*id).or_default() += 1;
+            }
+        }
+        self.last = glance;
+    }
+
+    fn profile(&self) -> PartitionProfile {
+        let Self { first, last, .. } = self;
+        PartitionProfile {
+            partition: self.partition.topic_partition().partition.get(),
+            written: last.log_end - first.log_end,
+            end: last.log_end.get(),
+            committed: last.high_watermark.get(),
+            stable: last.last_stable.get(),
+            samples: self.samples,
+            awaited: self.awaited,
+            disk: self.disk,
+            replicas: self.replicas.iter().map(|(id, samples)| (id.get(), *samples)).collect(),
+            out_of_sync: last.out_of_sync.iter().map(|(id, ms)| (id.get(), *ms)).collect(),
+        }
+    }
+}
+
+impl Diagnostics {
+    /// Samples for `ms` milliseconds.
+    pub(super) async fn watch(&self, about: Subject, ms: u32) -> Profile {
+        let clock = &self.parts.node_context.env.clock;
+        let mut profiles: Vec<PartitionSamples> = match &about {
+            Subject::Topic(name) => {
+                let topic = self.parts.partitions.topic(name);
+                let partitions = topic.iter().flat_map(|topic| topic.partitions.values());
+                partitions.take(PARTITIONS_MAX).filter_map(PartitionSamples::new).collect()
+            }
+            Subject::Cluster | Subject::Group(_) | Subject::Client(_) => Vec::new(),
+        };
+        let sampling = self.parts.quotas.watch(about.clone());
+        let began = clock.monotonic();
+        let until = began + Duration::from_millis(ms.min(PROFILE_MS_MAX).into());
+        loop {
+            profiles.iter_mut().for_each(PartitionSamples::sample);
+            let now = clock.monotonic();
+            if now >= until || self.parts.node_context.is_stopping() {
+                break;
+            }
+            clock.sleep_until(until.min(now + PROFILE_INTERVAL)).await;
+        }
+        let watched_ms = millis(clock.monotonic() - began);
+        let clients = sampling.sampler.seen().into_iter().map(client_profile).collect();
+        drop(sampling);
+        let disks =
+            self.parts.committers.rounds().into_iter().map(|(directory, round)| DiskProfile {
+                disk: directory.display().to_string(),
+                round_us: u64::try_from(round.as_micros()).unwrap_or(u64::MAX),
+            });
+        let quotas = self.parts.quotas.stats().into_iter();
+        let quotas = quotas.filter(|stats| stats.used_ratio >= QUOTA_RATIO_MIN);
+        Profile {
+            watched_ms,
+            partitions: profiles.iter().map(PartitionSamples::profile).collect(),
+            clients,
+            disks: disks.collect(),
+            quotas: quotas.map(quota_profile).collect(),
+        }
+    }
+}
+
+fn client_profile((key, totals): (SampleKey, SampleTotals)) -> ClientProfile {
+    ClientProfile {
+        client: key.client,
+        user: key.user,
+        host: key.host,
+        api: key.api.to_owned(),
+        topic: key.topic.map(|topic| topic.as_str().to_owned()),
+        requests: totals.requests,
+        bytes: totals.bytes,
+        took_ms: millis(totals.took),
+        longest_ms: millis(totals.longest),
+        throttled_ms: millis(totals.paused),
+        quota: totals.pause.quota.to_owned(),
+        limit: totals.pause.limit,
+    }
+}
+
+fn quota_profile(stats: QuotaStats) -> QuotaProfile {
+    let (user, client, topic) = match stats.owner {
+        QuotaOwner::Client(user, client) => (user.into(), client.into(), None),
+        QuotaOwner::Topic(topic) => (String::new(), String::new(), Some(topic.into())),
+        QuotaOwner::Address(_) => (String::new(), String::new(), None),
+    };
+    let percent = (stats.used_ratio * 100.0).round();
+    QuotaProfile { quota: stats.quota.to_owned(), user, client, topic, limit: stats.limit, percent }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
