@@ -8,7 +8,7 @@ import { badge, button, dialog, field, filter, findings, input, pager, remedy, s
 const LIMIT = 100;
 
 const OPERATIONS = ['read', 'write', 'create', 'delete', 'alter', 'describe', 'describe_configs', 'alter_configs', 'idempotent_write', 'cluster_action', 'all'];
-const KINDS = [['topic', 'Topic'], ['group', 'Group'], ['transactional_id', 'Transactional id'], ['cluster', 'The cluster']];
+const KINDS = [['topic', 'Topic'], ['group', 'Group'], ['transactional_id', 'Transactional ID'], ['cluster', 'Cluster']];
 
 const openings = () => {
   let found = null;
@@ -20,8 +20,8 @@ const openings = () => {
       this.command = told.command;
     },
     view: () => [
-      found.secure && h('p.lead', badge('good', 'closed'), ' Nothing is open that should not be.'),
-      findings(found.findings.map((finding) => ({ ...finding, what: `${finding.open} is open to ${finding.to}, to ${finding.may}`, do: `\`${finding.do.replaceAll('\n', '` `')}\``, partitions: finding.places }))),
+      found.secure && h('p.lead', badge('good', 'secure'), ' The security check found no problems.'),
+      findings(found.findings.map((finding) => ({ ...finding, what: `${finding.open} is open to ${finding.to}. Possible access: ${finding.may}`, do: `\`${finding.do.replaceAll('\n', '` `')}\``, partitions: finding.places }))),
     ],
   };
 };
@@ -37,7 +37,7 @@ const list = (visit, at, columns, { label, empty, key, action }) => {
       this.command = found.command;
     },
     view: () => [
-      h('div.tools', filter(visit.given.match ?? '', (match) => visit.set({ match, skip: '' }), `Find ${label.toLowerCase()}`), h('span.quiet', counted(total, 'entry', 'entries')), action),
+      h('div.tools', filter(visit.given.match ?? '', (match) => visit.set({ match, skip: '' }), `Search ${label === 'ACLs' ? label : label.toLowerCase()}`), h('span.quiet', counted(total, 'entry', 'entries')), action),
       table(columns, rows, { label, empty, key }),
       pager({ total, skip: Number(visit.given.skip ?? 0), limit: LIMIT }, (skip) => visit.set({ skip: skip || '' })),
     ],
@@ -48,15 +48,15 @@ const about = (kind, name) => (kind === 'cluster' ? { cluster: true } : { [kind]
 
 const allow = (visit, whom) =>
   dialog({
-    heading: 'Give or deny a right',
-    action: 'Set it',
+    heading: 'Create ACL',
+    action: 'Create',
     fields: [
-      field('Whom', input('principal', { value: whom, required: true, autofocus: true, placeholder: 'anna, Role:billing, or * for everybody' })),
-      field('May', select('how', [['allow', 'do this'], ['deny', 'never do this']], 'allow')),
-      field('What', select('operations', OPERATIONS.map((one) => [one, one.replaceAll('_', ' ')]), 'read')),
-      h('div.row', field('To', select('kind', KINDS, 'topic')), field('Name', input('name', { placeholder: 'orders, or orders.*' }), '* at the end: all names that begin so')),
+      field('Principal', input('principal', { value: whom, required: true, autofocus: true, placeholder: 'anna, Role:billing, or * for all users' })),
+      field('Permission', select('how', [['allow', 'Allow'], ['deny', 'Deny']], 'allow')),
+      field('Operation', select('operations', OPERATIONS.map((one) => [one, one.replaceAll('_', ' ')]), 'read')),
+      h('div.row', field('Resource type', select('kind', KINDS, 'topic')), field('Resource name', input('name', { placeholder: 'orders, or orders.*' }), 'End with * to match a prefix.')),
     ],
-    act: ({ principal, how, operations, kind, name }) => visit.change(`rights/${how}`, { principal, operations, ...about(kind, name) }, 'The right is set'),
+    act: ({ principal, how, operations, kind, name }) => visit.change(`rights/${how}`, { principal, operations, ...about(kind, name) }, 'Created the ACL'),
   });
 
 /** The role that an entry gives, where it is no right. */
@@ -64,11 +64,11 @@ const roleOf = (row) => (row.type.toLowerCase() === 'user' && row.name.startsWit
 
 const take = (visit, role, members) =>
   dialog({
-    heading: `Take the role ${role} away`,
-    action: 'Take it away',
+    heading: `Revoke role ${role}`,
+    action: 'Revoke',
     danger: true,
-    fields: [field('From', select('member', members.map((one) => [one, one]), members[0]))],
-    act: ({ member }) => visit.change('roles/take', { role, members: member }, `${member} has lost the role ${role}`),
+    fields: [field('Principal', select('member', members.map((one) => [one, one]), members[0]))],
+    act: ({ member }) => visit.change('roles/take', { role, members: member }, `Revoked role ${role} from ${member}`),
   });
 
 const rights = (visit) => {
@@ -79,49 +79,49 @@ const rights = (visit) => {
     const isSame = (other) => ['principal', 'operation', 'type', 'name'].every((name) => other[name] === row[name]);
     const all = await look('rights', { match: row.principal, limit: 100_000 }).then((found) => found.answer.filter(isSame), () => [row]);
     return dialog({
-      heading: 'Take this away?',
-      action: 'Take it away',
+      heading: all.length === 1 ? 'Delete this ACL?' : 'Delete these ACLs?',
+      action: 'Delete',
       danger: true,
       fields: all.map((one) => h('p', `${one.principal}: ${one.permission} ${one.operation} ${one.type} ${one.name}${one.host === '*' ? '' : ` from ${one.host}`}`)),
-      act: () => visit.change('rights/remove', { principal: row.principal, operations: row.operation.toLowerCase(), ...about(kind, row.name) }, 'Taken away'),
+      act: () => visit.change('rights/remove', { principal: row.principal, operations: row.operation.toLowerCase(), ...about(kind, row.name) }, `Deleted ${counted(all.length, 'ACL')}`),
     });
   };
   return list(
     visit,
     'rights',
     [
-      { name: 'Who', main: true, of: (row) => row.principal },
-      { name: 'May', of: (row) => badge(row.permission === 'ALLOW' ? 'good' : 'critical', row.permission.toLowerCase()) },
-      { name: 'What', of: (row) => (roleOf(row) ? 'act as' : row.operation.toLowerCase().replaceAll('_', ' ')) },
-      { name: 'To', of: (row) => (roleOf(row) ? `role ${roleOf(row)}` : `${row.type.toLowerCase()} ${row.name}`) },
-      { name: 'From', of: (row) => (row.host === '*' ? 'anywhere' : row.host) },
-      { name: '', of: (row) => button('Remove', () => remove(row), { 'aria-label': `Remove the right of ${row.principal}` }) },
+      { name: 'Principal', main: true, of: (row) => row.principal },
+      { name: 'Permission', of: (row) => badge(row.permission === 'ALLOW' ? 'good' : 'critical', row.permission.toLowerCase()) },
+      { name: 'Operation', of: (row) => (roleOf(row) ? 'member of' : row.operation.toLowerCase().replaceAll('_', ' ')) },
+      { name: 'Resource', of: (row) => (roleOf(row) ? `role ${roleOf(row)}` : `${row.type.toLowerCase()} ${row.name}`) },
+      { name: 'Host', of: (row) => (row.host === '*' ? 'any' : row.host) },
+      { name: '', of: (row) => button('Delete', () => remove(row), { 'aria-label': `Delete ACL of ${row.principal}` }) },
     ],
-    { label: 'Rights', empty: 'No rights are set: `keld acl add anna read -t orders` gives one.', key: (row) => JSON.stringify(row), action: button('New right', () => allow(visit), { class: 'primary' }) },
+    { label: 'ACLs', empty: 'No ACLs. Create one with `keld acl add anna read -t orders`', key: (row) => JSON.stringify(row), action: button('Create ACL', () => allow(visit), { class: 'primary' }) },
   );
 };
 
 const roles = (visit) => {
   const give = (role) =>
     dialog({
-      heading: `Give the role ${role}`,
-      action: 'Give it',
-      fields: [field('Whom', input('member', { required: true, autofocus: true, placeholder: 'anna, Group:accounting, or * for everybody' }))],
-      act: ({ member }) => visit.change('roles/give', { role, members: member }, `${member} has the role ${role}`),
+      heading: `Grant role ${role}`,
+      action: 'Grant',
+      fields: [field('Principal', input('member', { required: true, autofocus: true, placeholder: 'anna, Group:accounting, or * for all users' }))],
+      act: ({ member }) => visit.change('roles/give', { role, members: member }, `Granted role ${role} to ${member}`),
     });
   const remove = (role) =>
     dialog({
-      heading: `Delete the role ${role}?`,
-      action: 'Delete it',
+      heading: `Delete role ${role}?`,
+      action: 'Delete',
       danger: true,
-      fields: [h('p', 'Its rights are gone then, for all who have it.')],
+      fields: [h('p', 'All members lose the permissions of this role.')],
       act: () => visit.change('roles/delete', { role }, `Deleted ${role}`),
     });
   const actions = ({ role, members }) =>
     h(
       'span.buttons',
-      button('Give…', () => give(role), { 'aria-label': `Give ${role}` }),
-      members.length > 0 && button('Take…', () => take(visit, role, members), { 'aria-label': `Take ${role}` }),
+      button('Grant…', () => give(role), { 'aria-label': `Grant ${role}` }),
+      members.length > 0 && button('Revoke…', () => take(visit, role, members), { 'aria-label': `Revoke ${role}` }),
       button('Delete', () => remove(role), { class: 'danger', 'aria-label': `Delete ${role}` }),
     );
   return list(
@@ -129,50 +129,50 @@ const roles = (visit) => {
     'roles',
     [
       { name: 'Role', main: true, of: (row) => row.role },
-      { name: 'Who has it', of: (row) => (row.members ?? []).join(', ') || '–' },
-      { name: 'What it may', of: (row) => (row.rights ?? []).join(', ') || '–' },
+      { name: 'Members', of: (row) => (row.members ?? []).join(', ') || '–' },
+      { name: 'Permissions', of: (row) => (row.rights ?? []).join(', ') || '–' },
       { name: '', of: actions },
     ],
-    { label: 'Roles', empty: "There are no roles: `keld role allow billing read -t 'orders.*'` makes one.", key: (row) => row.role, action: button('New role', () => allow(visit, 'Role:'), { class: 'primary' }) },
+    { label: 'Roles', empty: "No roles. Create one with `keld role allow billing read -t 'orders.*'`", key: (row) => row.role, action: button('Create role', () => allow(visit, 'Role:'), { class: 'primary' }) },
   );
 };
 
 const users = (visit) => {
   const set = (name) =>
     dialog({
-      heading: name ? `Another password for ${name}` : 'New user',
-      action: 'Set the password',
+      heading: name ? `Change password of ${name}` : 'Create user',
+      action: name ? 'Change password' : 'Create',
       fields: [
-        !name && field('Name', input('user', { required: true, autofocus: true })),
-        field('Password', input('password', { type: 'password', required: true, autocomplete: 'new-password' }), 'Only a hash of it reaches the brokers.'),
+        !name && field('Username', input('user', { required: true, autofocus: true })),
+        field('Password', input('password', { type: 'password', required: true, autocomplete: 'new-password' }), 'Brokers store only a salted hash of the password.'),
       ],
       act: ({ user, password }) => visit.change('users/password', { user: name ?? user, password }),
     });
   const remove = (name) =>
-    dialog({ heading: `Delete the password of ${name}?`, action: 'Delete it', danger: true, fields: [h('p', 'Nobody can log in by it then. Rights stay.')], act: () => visit.change('users/delete', { user: name }) });
+    dialog({ heading: `Delete user ${name}?`, action: 'Delete', danger: true, fields: [h('p', 'This deletes the SCRAM credentials of the user. ACLs are kept.')], act: () => visit.change('users/delete', { user: name }) });
   return list(
     visit,
     'users',
     [
       { name: 'User', main: true, of: (row) => row.user },
-      { name: 'Logs in by', of: (row) => row.mechanisms.join(', ') },
-      { name: '', of: ({ user }) => h('span.buttons', button('Password…', () => set(user), { 'aria-label': `Password of ${user}` }), button('Delete', () => remove(user), { class: 'danger', 'aria-label': `Delete ${user}` })) },
+      { name: 'SASL mechanisms', of: (row) => row.mechanisms.join(', ') },
+      { name: '', of: ({ user }) => h('span.buttons', button('Change password…', () => set(user), { 'aria-label': `Change password of ${user}` }), button('Delete', () => remove(user), { class: 'danger', 'aria-label': `Delete ${user}` })) },
     ],
-    { label: 'Users', empty: 'No user has a password here. Those of PLAIN stand in the files of nodes.', key: (row) => row.user, action: button('New user', () => set(null), { class: 'primary' }) },
+    { label: 'Users', empty: 'No SCRAM users. PLAIN users are defined in the configuration file of each node.', key: (row) => row.user, action: button('Create user', () => set(null), { class: 'primary' }) },
   );
 };
 
-const QUOTAS = [['producer_byte_rate', 'Bytes written a second'], ['consumer_byte_rate', 'Bytes read a second'], ['request_percentage', 'Percent of a thread'], ['controller_mutation_rate', 'Changes of metadata a second']];
+const QUOTAS = [['producer_byte_rate', 'Produce rate (bytes/s)'], ['consumer_byte_rate', 'Consume rate (bytes/s)'], ['request_percentage', 'Request time (% of one thread)'], ['controller_mutation_rate', 'Controller mutations per second']];
 
 const quotas = (visit) => {
   const set = (row = {}) =>
     dialog({
-      heading: row.name ? 'Change the quota' : 'New quota',
-      action: 'Set it',
+      heading: row.name ? 'Edit quota' : 'Create quota',
+      action: 'Save',
       fields: [
-        h('div.row', field('User', input('user', { value: row.user ?? '', autofocus: true }), '* is every other one'), field('Client id', input('client_id', { value: row.client_id ?? '' }))),
-        field('Of what', select('name', QUOTAS, row.name ?? 'producer_byte_rate')),
-        field('At most', input('value', { type: 'number', min: 0, step: 'any', value: row.value ?? '' }), 'nothing takes the quota away'),
+        h('div.row', field('User', input('user', { value: row.user ?? '', autofocus: true }), 'Use * for the default quota.'), field('Client ID', input('client_id', { value: row.client_id ?? '' }))),
+        field('Quota type', select('name', QUOTAS, row.name ?? 'producer_byte_rate')),
+        field('Limit', input('value', { type: 'number', min: 0, step: 'any', value: row.value ?? '' }), 'Leave empty to remove the quota.'),
       ],
       act: ({ user, client_id: client, name, value }) => visit.change('quotas/set', { user: user || null, client_id: client || null, name, value: value || null }),
     });
@@ -182,23 +182,23 @@ const quotas = (visit) => {
     'quotas',
     [
       { name: 'User', main: true, of: (row) => row.user ?? row.ip ?? '–' },
-      { name: 'Client id', of: (row) => row.client_id ?? '–' },
-      { name: 'Of what', of: (row) => (QUOTAS.find(([name]) => name === row.name)?.[1] ?? row.name) },
-      { name: 'At most', number: true, of: text },
-      { name: '', of: (row) => !row.ip && button('Change', () => set(row)) },
+      { name: 'Client ID', of: (row) => row.client_id ?? '–' },
+      { name: 'Quota type', of: (row) => (QUOTAS.find(([name]) => name === row.name)?.[1] ?? row.name) },
+      { name: 'Limit', number: true, of: text },
+      { name: '', of: (row) => !row.ip && button('Edit', () => set(row)) },
     ],
-    { label: 'Quotas', empty: 'Nobody has a quota.', key: (row) => JSON.stringify(row), action: button('New quota', () => set(), { class: 'primary' }) },
+    { label: 'Quotas', empty: 'No quotas are set.', key: (row) => JSON.stringify(row), action: button('Create quota', () => set(), { class: 'primary' }) },
   );
 };
 
-const PARTS = [['', 'What is open', openings], ['rights', 'Rights', rights], ['roles', 'Roles', roles], ['users', 'Users', users], ['quotas', 'Quotas', quotas]];
+const PARTS = [['', 'Security check', openings], ['rights', 'ACLs', rights], ['roles', 'Roles', roles], ['users', 'Users', users], ['quotas', 'Quotas', quotas]];
 
 export const access = (visit) => {
   const part = visit.parts[1] ?? '';
   const inner = (PARTS.find(([key]) => key === part) ?? PARTS[0])[2](visit);
   let refusal = null;
   return {
-    title: 'Access',
+    title: 'Security',
     every: inner.every,
     async load(signal) {
       refusal = null;
@@ -210,9 +210,9 @@ export const access = (visit) => {
       this.command = inner.command;
     },
     view: () => [
-      title('Access'),
+      title('Security'),
       tabs(part, PARTS.map(([key, text]) => [key, text, to('access', ...(key ? [key] : []))])),
-      refusal ? h('p.empty', refusal.message.includes('SECURITY_DISABLED') ? 'Everybody may do everything: no authorizer is set.' : refusal.message, h('br'), remedy(refusal.hint ?? '')) : inner.view(),
+      refusal ? h('p.empty', refusal.message.includes('SECURITY_DISABLED') ? 'No authorizer is configured, so every client has full access.' : refusal.message, h('br'), remedy(refusal.hint ?? '')) : inner.view(),
     ],
   };
 };

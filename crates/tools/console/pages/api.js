@@ -43,12 +43,12 @@ const send = async (at, { given = {}, isChange = false, signal } = {}) => {
     response = await fetch(`api/${at}${isChange ? '' : query(given)}`, options);
   } catch (error) {
     if (signal?.aborted) throw error;
-    const hint = 'It is asked again every few seconds. Other nodes have the same console.';
-    throw new Trouble('This node does not answer', hint, 0);
+    const hint = 'Retrying every few seconds. You can also open the console on another node.';
+    throw new Trouble('Cannot reach this node.', hint, 0);
   }
   if (response.ok) return response;
   const told = await response.json().catch(() => ({}));
-  throw new Trouble(told.error ?? `The node answers ${response.status}`, told.hint, response.status);
+  throw new Trouble(told.error ?? `The request failed with HTTP status ${response.status}.`, told.hint, response.status);
 };
 
 /** Learns who asks, and the token for all that follows. */

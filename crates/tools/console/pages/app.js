@@ -20,14 +20,14 @@ import { topic, topics } from './topics.js';
 const PLACES = [
   ['o', 'Overview', []],
   ['t', 'Topics', ['topics']],
-  ['g', 'Groups', ['groups']],
+  ['g', 'Consumer groups', ['groups']],
   ['d', 'Dead letters', ['letters']],
   ['s', 'Schemas', ['schemas']],
   ['p', 'Pipes', ['pipes']],
   ['b', 'Brokers', ['brokers']],
-  ['m', 'Moves', ['moves']],
-  ['a', 'Access', ['access']],
-  ['l', 'Links', ['links']],
+  ['m', 'Reassignments', ['moves']],
+  ['a', 'Security', ['access']],
+  ['l', 'Cluster links', ['links']],
   ['u', 'Audit log', ['audit']],
 ];
 
@@ -73,7 +73,7 @@ class Visit {
     Object.assign(this, { parts, given, name: parts.join('/') });
     this.left = new AbortController();
     const make = (parts.length > 1 && ONE[parts[0]]) || PAGES[parts[0] ?? ''];
-    this.page = make ? make(this) : { title: 'Not here', view: () => h('p.empty', 'There is no such page.') };
+    this.page = make ? make(this) : { title: 'Page not found', view: () => h('p.empty', 'Page not found.') };
     document.title = `${this.page.title} · Keld`;
   }
 
@@ -189,13 +189,13 @@ const frame = () => {
   fill(side, [
     h('div.brand', h('img', { src: 'icon.svg', alt: '', width: '28', height: '28' }), h('b', 'Keld'), session && h('span.quiet', `node ${session.node}`)),
     h('button.menu', { type: 'button', 'aria-label': 'Menu', on: { click: () => side.classList.toggle('open') } }, icon('menu')),
-    h('nav', { 'aria-label': 'Places' }, PLACES.map(place)),
+    h('nav', { 'aria-label': 'Main navigation' }, PLACES.map(place)),
     h(
       'footer',
       who && h('p', who),
-      h('p.quiet', { title: 'The zone in which times are shown' }, `Times: ${zone}`),
+      h('p.quiet', { title: 'Times are shown in this time zone' }, `Time zone: ${zone}`),
       session && h('p.quiet', { title: session.cluster_id }, `Cluster ${session.cluster_id.slice(0, 8)}…`),
-      h('p', button(`Colours: ${theme()}`, () => setTheme(next)), button('Keys', keys)),
+      h('p', button(`Theme: ${theme()}`, () => setTheme(next)), button('Shortcuts', keys)),
     ),
   ]);
 };
@@ -222,8 +222,8 @@ const logIn = async () => {
     'form.login',
     { 'data-key': 'login', on: { submit } },
     h('h1', 'Log in'),
-    h('p.quiet', 'With the name and the password of your Kafka clients. You may do here what they may.'),
-    field('User', input('user', { required: true, autocomplete: 'username', autofocus: true })),
+    h('p.quiet', 'Use your Kafka username and password. Your ACLs apply in the console.'),
+    field('Username', input('user', { required: true, autocomplete: 'username', autofocus: true })),
     field('Password', input('password', { type: 'password', autocomplete: 'current-password' })),
     h('div.error', { role: 'alert', hidden: true }),
     h('button.primary', { type: 'submit' }, 'Log in'),
@@ -233,12 +233,12 @@ const logIn = async () => {
 };
 
 const keys = () => {
-  const rows = [['/', 'Find in the list'], ['j, k', 'Next and previous row'], ['Enter', 'Open it'], ['r', 'Look again'], ['?', 'These keys'], ...PLACES.map(([key, text]) => [`g ${key}`, text])];
+  const rows = [['/', 'Search'], ['j, k', 'Next or previous row'], ['Enter', 'Open the selected row'], ['r', 'Refresh'], ['?', 'Show keyboard shortcuts'], ...PLACES.map(([key, text]) => [`g ${key}`, text])];
   const close = () => element.close();
   const element = h(
     'dialog',
-    { 'aria-label': 'Keys', on: { close: () => element.remove() } },
-    h('h2', 'Keys'),
+    { 'aria-label': 'Keyboard shortcuts', on: { close: () => element.remove() } },
+    h('h2', 'Keyboard shortcuts'),
     h('dl.keys', rows.map(([key, text]) => [h('dt', h('kbd', key)), h('dd', text)])),
     h('footer', button('Close', close)),
   );
@@ -292,7 +292,7 @@ const start = async () => {
     } catch (trouble) {
       warn(trouble);
       if (trouble.status !== 0) {
-        fill(main, [h('div.trouble', h('h1', 'No console'), h('p', trouble.message), trouble.hint && h('p', trouble.hint))]);
+        fill(main, [h('div.trouble', h('h1', 'Console unavailable'), h('p', trouble.message), trouble.hint && h('p', trouble.hint))]);
         return;
       }
       await new Promise((resolve) => setTimeout(resolve, 1000));

@@ -11,7 +11,7 @@ const LIMIT = 100;
 const KINDS = { change: 'note', refusal: 'critical', login: 'quiet', use: 'quiet', dropped: 'warning' };
 
 const what = (event) => {
-  const changes = (event.changes ?? []).map(({ name, before, after }) => `${name}: ${before ?? 'nothing'} → ${after ?? 'nothing'}`);
+  const changes = (event.changes ?? []).map(({ name, before, after }) => `${name}: ${before ?? 'unset'} → ${after ?? 'unset'}`);
   return [event.api, event.resource_type?.toLowerCase(), event.resource, ...changes].filter(Boolean).join(' · ');
 };
 
@@ -54,22 +54,22 @@ export const audit = (visit) => {
     view: () => [
       title('Audit log'),
       !isThere
-        ? h('p.empty', remedy('No audit log is kept in the cluster: `keld.audit.topic.enable=true` in the configuration of each node begins one.'))
+        ? h('p.empty', remedy('The audit log is disabled. To enable it, set `keld.audit.topic.enable=true` on each node.'))
         : [
-            h('div.tools', filter(visit.given.match ?? '', (match) => { events = []; visit.set({ match }); }, 'Find people, topics, changes'), h('span.quiet', counted(events.length, 'event'))),
+            h('div.tools', filter(visit.given.match ?? '', (match) => { events = []; visit.set({ match }); }, 'Search principals, topics and changes'), h('span.quiet', counted(events.length, 'event'))),
             table(
               [
                 { name: `Time (${zone})`, of: (row) => h('span.when', time(row.at.timestamp)) },
-                { name: 'Who', main: true, of: (row) => row.principal?.replace(/^User:/, '') ?? '–' },
-                { name: 'Kind', of: (row) => [badge(KINDS[row.event] ?? 'warning', row.event), (row.allowed === false || row.error) && badge('critical', 'refused')] },
-                { name: 'What', of: (row) => what(row) },
-                { name: 'From', of: (row) => [row.host, row.repeated && ` (${count(row.repeated)} times)`] },
-                { name: '', of: (row) => h('a', { href: to('topics', TOPIC, { from: 'offset', at: row.at.offset, partition: row.at.partition }) }, 'Whole') },
+                { name: 'Principal', main: true, of: (row) => row.principal?.replace(/^User:/, '') ?? '–' },
+                { name: 'Event', of: (row) => [badge(KINDS[row.event] ?? 'warning', row.event), (row.allowed === false || row.error) && badge('critical', row.allowed === false ? 'denied' : 'failed')] },
+                { name: 'Details', of: (row) => what(row) },
+                { name: 'Host', of: (row) => [row.host, row.repeated && ` (${count(row.repeated)} times)`] },
+                { name: '', of: (row) => h('a', { href: to('topics', TOPIC, { from: 'offset', at: row.at.offset, partition: row.at.partition }) }, 'View record') },
               ],
               events,
-              { label: 'Events', key: (row) => `${row.at.partition}:${row.at.offset}`, empty: 'Nothing has happened yet.' },
+              { label: 'Events', key: (row) => `${row.at.partition}:${row.at.offset}`, empty: 'No audit events found.' },
             ),
-            next && h('p.center', button('Older ones', () => read(next, visit.signal).then(() => visit.draw()))),
+            next && h('p.center', button('Load older', () => read(next, visit.signal).then(() => visit.draw()))),
           ],
     ],
   };

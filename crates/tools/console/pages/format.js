@@ -128,7 +128,7 @@ export const dump = (data, most = 2048) => {
     const letters = part.map((byte) => (byte > 31 && byte < 127 ? String.fromCharCode(byte) : '·')).join('');
     lines.push(`${at.toString(16).padStart(4, '0')}  ${digits}  ${letters}`);
   }
-  if (data.length > most) lines.push(`… ${count(data.length - most)} bytes more`);
+  if (data.length > most) lines.push(`… ${counted(data.length - most, 'more byte')}`);
   return lines.join('\n');
 };
 

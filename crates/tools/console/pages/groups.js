@@ -27,12 +27,12 @@ export const groups = (visit) => {
     lags = new Map(found.answer.map((row) => [row.group, row]));
     lags.forEach((row, name) => {
       const was = before.get(name)?.lag;
-      row.trend = was === undefined || was === row.lag ? '' : row.lag > was ? '↑ grows' : '↓ shrinks';
+      row.trend = was === undefined || was === row.lag ? '' : row.lag > was ? '↑ growing' : '↓ shrinking';
     });
     visit.draw();
   };
   return {
-    title: 'Groups',
+    title: 'Consumer groups',
     async load(signal) {
       const found = await look('groups', { ...given(), limit: LIMIT }, signal);
       [rows, total] = [found.answer, found.total];
@@ -44,19 +44,19 @@ export const groups = (visit) => {
       const change = (changes) => visit.set({ skip: '', ...changes });
       const of = (row) => lags.get(row.group);
       return [
-        title('Groups'),
-        h('div.tools', filter(match, (text) => change({ match: text }), 'Find groups'), h('span.quiet', counted(total, 'group'))),
+        title('Consumer groups'),
+        h('div.tools', filter(match, (text) => change({ match: text }), 'Search groups'), h('span.quiet', counted(total, 'group'))),
         table(
           [
             { name: 'Group', by: 'group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
             { name: 'State', by: 'state', of: (row) => state(row.state) },
-            { name: 'Kind', by: 'type', of: (row) => row.type?.toLowerCase() },
-            { name: 'Lag', number: true, of: (row) => count(of(row)?.lag) },
-            { name: 'Behind', number: true, of: (row) => (of(row) ? behind(of(row).behind_s, of(row).lag) : '–') },
+            { name: 'Type', by: 'type', of: (row) => row.type?.toLowerCase() },
+            { name: 'Consumer lag', number: true, of: (row) => count(of(row)?.lag) },
+            { name: 'Time lag', number: true, of: (row) => (of(row) ? behind(of(row).behind_s, of(row).lag) : '–') },
             { name: 'Trend', of: (row) => of(row)?.trend },
           ],
           rows,
-          { label: 'Groups', key: (row) => row.group, sort, onSort: (by) => change({ sort: by }), empty: match ? `No group has “${match}” in its name.` : 'Nobody reads as a group yet: `keld consume TOPIC -g billing` does.' },
+          { label: 'Consumer groups', key: (row) => row.group, sort, onSort: (by) => change({ sort: by }), empty: match ? `No groups match “${match}”.` : 'No consumer groups. Start one with `keld consume TOPIC -g billing`' },
         ),
         pager({ total, skip, limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
       ];
@@ -64,7 +64,7 @@ export const groups = (visit) => {
   };
 };
 
-const PLACES = [['earliest', 'The first record that is left'], ['latest', 'The end'], ['time', 'A time'], ['ago', 'So long ago'], ['offset', 'An offset; −10 is ten before the end']];
+const PLACES = [['earliest', 'Earliest'], ['latest', 'Latest'], ['time', 'Timestamp'], ['ago', 'Duration before now'], ['offset', 'Offset (negative counts from the end)']];
 
 /** Shows first what would change; sets it only if nobody moved the group meanwhile. */
 const reset = (visit, name, topics) => {
@@ -74,7 +74,7 @@ const reset = (visit, name, topics) => {
     return kind === 'earliest' || kind === 'latest' ? kind : at;
   };
   const preview = h('div.preview', { 'aria-live': 'polite' });
-  const at = input('at', { 'aria-label': 'Where', hidden: true });
+  const at = input('at', { 'aria-label': 'Position', hidden: true });
   const change = (event) => {
     const kind = event.target.value;
     at.type = kind === 'time' ? 'datetime-local' : 'text';
@@ -83,11 +83,11 @@ const reset = (visit, name, topics) => {
     at.required = !at.hidden;
   };
   dialog({
-    heading: `Where shall ${name} go on?`,
-    action: 'Show what would change',
+    heading: `Reset offsets of ${name}`,
+    action: 'Preview',
     fields: [
-      field('Topic', select('topic', [['', 'All that it has read'], ...topics.map((topic) => [topic, topic])], topics.length === 1 ? topics[0] : '')),
-      field('Go on at', select('to', PLACES, 'earliest', { on: { change } })),
+      field('Topic', select('topic', [['', 'All topics of this group'], ...topics.map((topic) => [topic, topic])], topics.length === 1 ? topics[0] : '')),
+      field('Reset to', select('to', PLACES, 'earliest', { on: { change } })),
       at,
       preview,
     ],
@@ -96,24 +96,24 @@ const reset = (visit, name, topics) => {
       const shown = await post('groups/reset', given);
       const now = JSON.stringify([given, shown.answer]);
       if (seen === now) {
-        await visit.change('groups/reset', { ...given, execute: true }, `${name} goes on elsewhere`);
+        await visit.change('groups/reset', { ...given, execute: true }, `Reset the offsets of ${name}`);
         return true;
       }
       const isMoved = seen && JSON.stringify(JSON.parse(seen)[0]) === JSON.stringify(given);
       seen = now;
       preview.replaceChildren(
-        h('p', isMoved ? 'The group has moved meanwhile. It would now change like this:' : 'It would change like this:'),
+        h('p', isMoved ? 'The offsets changed after the last preview. Review the new values:' : 'Review the new offsets:'),
         table(
           [
             { name: 'Partition', main: true, of: (row) => `${row.topic}-${row.partition}` },
-            { name: 'From', number: true, of: (row) => count(row.from) },
-            { name: 'To', number: true, of: (row) => count(row.to) },
+            { name: 'Current offset', number: true, of: (row) => count(row.from) },
+            { name: 'New offset', number: true, of: (row) => count(row.to) },
           ],
           shown.answer,
-          { label: 'What would change' },
+          { label: 'Offset changes' },
         ),
       );
-      form.querySelector('button.primary').textContent = 'Set these offsets';
+      form.querySelector('button.primary').textContent = 'Reset offsets';
       return false;
     },
   });
@@ -125,10 +125,10 @@ export const group = (visit) => {
   let isFirst = true;
   const remove = () =>
     dialog({
-      heading: `Delete ${name}?`,
-      action: 'Delete it',
+      heading: `Delete group ${name}?`,
+      action: 'Delete',
       danger: true,
-      fields: [h('p', 'What it has read is forgotten: it begins anew when somebody reads as this group again.')],
+      fields: [h('p', 'This deletes the committed offsets of the group. New consumers start at their auto.offset.reset position.')],
       act: async () => {
         await visit.change('groups/delete', { group: name }, `Deleted ${name}`);
         visit.go('groups');
@@ -154,11 +154,11 @@ export const group = (visit) => {
       const client = new Map(members.map((member) => [member.member, member]));
       const who = (id) => (client.has(id) ? `${client.get(id).client} ${client.get(id).host}` : id);
       return [
-        h('p.crumbs', h('a', { href: to('groups') }, 'Groups')),
-        title(name, state(found.state), button('Go on elsewhere…', () => reset(visit, name, topics)), button('Delete', remove, { class: 'danger' })),
+        h('p.crumbs', h('a', { href: to('groups') }, 'Consumer groups')),
+        title(name, state(found.state), button('Reset offsets…', () => reset(visit, name, topics)), button('Delete', remove, { class: 'danger' })),
         h(
           'p.lead',
-          found.lag === 0 ? 'It has read everything.' : `${counted(found.lag, 'record')} to read${found.behind_s > 0 ? `, the first of them ${duration(found.behind_s)} old` : ''}${found.trend ? `; the lag ${found.trend}` : ''}.`,
+          found.lag === 0 ? 'No consumer lag.' : `Consumer lag: ${counted(found.lag, 'record')}${found.behind_s > 0 ? ` (${duration(found.behind_s)})` : ''}.${found.trend ? ` Trend: ${found.trend}.` : ''}`,
           ` ${counted(found.members, 'member')}.`,
         ),
         why && causes(why.causes),
@@ -166,26 +166,26 @@ export const group = (visit) => {
         table(
           [
             { name: 'Partition', main: true, of: (row) => h('a', { href: to('topics', row.topic, { partition: row.partition, from: 'offset', at: row.committed ?? 0 }) }, `${row.topic}-${row.partition}`) },
-            { name: 'Read up to', number: true, of: (row) => count(row.committed) },
-            { name: 'End', number: true, of: (row) => count(row.end) },
-            { name: 'Lag', number: true, of: (row) => count(row.lag) },
-            { name: 'Behind', number: true, of: (row) => behind(row.behind_s, row.lag) },
+            { name: 'Committed offset', number: true, of: (row) => count(row.committed) },
+            { name: 'End offset', number: true, of: (row) => count(row.end) },
+            { name: 'Consumer lag', number: true, of: (row) => count(row.lag) },
+            { name: 'Time lag', number: true, of: (row) => behind(row.behind_s, row.lag) },
             { name: 'Trend', of: (row) => row.trend },
-            { name: 'Read by', of: (row) => row.member && h('span.quiet', who(row.member)) },
+            { name: 'Consumer', of: (row) => row.member && h('span.quiet', who(row.member)) },
           ],
           found.partitions,
-          { label: 'Partitions', key: (row) => `${row.topic}-${row.partition}`, empty: 'It has read nothing yet.' },
+          { label: 'Partitions', key: (row) => `${row.topic}-${row.partition}`, empty: 'This group has no committed offsets.' },
         ),
         h('h2', 'Members'),
         table(
           [
             { name: 'Member', main: true, of: (row) => row.instance ?? row.member },
-            { name: 'Client', of: (row) => row.client },
+            { name: 'Client ID', of: (row) => row.client },
             { name: 'Host', of: (row) => row.host },
             { name: 'Partitions', number: true, of: (row) => count(row.partitions) },
           ],
           members,
-          { label: 'Members', key: (row) => row.member, empty: 'Nobody reads as this group now.' },
+          { label: 'Members', key: (row) => row.member, empty: 'This group has no active members.' },
         ),
         why && day(why.day),
       ];

@@ -9,13 +9,13 @@ export const letters = (visit) => {
   let rows = [];
   const redrive = ({ group, waiting }) =>
     dialog({
-      heading: `Write them again?`,
-      action: 'Write them again',
-      fields: [h('p', `${counted(waiting, 'record')} that ${group} gave up ${waiting === 1 ? 'goes' : 'go'} back to where ${waiting === 1 ? 'it was' : 'they were'}, and the group gets ${waiting === 1 ? 'it' : 'them'} again.`)],
+      heading: 'Redrive dead letters?',
+      action: 'Redrive',
+      fields: [h('p', `${counted(waiting, 'record')} will be produced to the original topic and delivered to ${group} again.`)],
       act: async () => {
         const done = await visit.change('groups/redrive', { group }, null);
         const records = (done.answer ?? []).reduce((all, row) => all + Number(row.records), 0);
-        visit.toast(`${counted(records, 'record')} written again`);
+        visit.toast(`Redrove ${counted(records, 'record')}`);
       },
     });
   return {
@@ -27,17 +27,17 @@ export const letters = (visit) => {
     },
     view: () => [
       title('Dead letters'),
-      h('p.lead', 'Records that the members of a queue rejected, or had too often.'),
+      h('p.lead', 'Records that a share group rejected, or that reached the delivery count limit.'),
       table(
         [
-          { name: 'Queue', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
-          { name: 'Kept in', of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
-          { name: 'Letters', number: true, of: (row) => count(row.letters) },
-          { name: 'Not written again', number: true, of: (row) => (row.waiting > 0 ? badge('warning', count(row.waiting)) : count(row.waiting)) },
-          { name: '', of: (row) => row.waiting > 0 && button('Write them again…', () => redrive(row), { 'aria-label': `Write those of ${row.group} again` }) },
+          { name: 'Share group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
+          { name: 'Dead-letter topic', of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
+          { name: 'Records', number: true, of: (row) => count(row.letters) },
+          { name: 'Not redriven', number: true, of: (row) => (row.waiting > 0 ? badge('warning', count(row.waiting)) : count(row.waiting)) },
+          { name: '', of: (row) => row.waiting > 0 && button('Redrive…', () => redrive(row), { 'aria-label': `Redrive dead letters of ${row.group}` }) },
         ],
         rows,
-        { label: 'Dead letters', key: (row) => row.group, empty: 'No queue keeps dead letters: `keld config set group:workers errors.deadletterqueue.topic.name=dlq.jobs` has one do so.' },
+        { label: 'Dead letters', key: (row) => row.group, empty: 'No share group has a dead-letter topic. Set one with `keld config set group:workers errors.deadletterqueue.topic.name=dlq.jobs`' },
       ),
     ],
   };

@@ -11,39 +11,39 @@ const missing = (records) => (records === null ? 'unknown' : counted(records, 'r
 
 /** What is known of the source is as old as its last answer. */
 const loss = ({ source, topics, behind_records: records, behind_s: seconds }) => {
-  if (topics.length === 0) return `Nothing comes from ${source} now.`;
+  if (topics.length === 0) return `No topics are being mirrored from ${source}.`;
   if (records === null) {
-    const age = seconds === null ? '' : ` Records older than ${duration(seconds)} are here.`;
-    return `It is not known how many records would be lost if ${source} failed now.${age}`;
+    const age = seconds === null ? '' : ` Records older than ${duration(seconds)} have been mirrored.`;
+    return `The lag behind ${source} is unknown, so a failover could lose records.${age}`;
   }
-  const later = seconds === null ? 'it has not answered yet' : `this cluster is ${duration(seconds)} behind it`;
-  return `If ${source} were lost now, ${counted(records, 'record')} that it has told of would be lost; ${later}.`;
+  const later = seconds === null ? 'The source has not responded yet' : `This cluster is ${duration(seconds)} behind`;
+  return `A failover now would lose ${counted(records, 'record')}, based on the last response from ${source}. ${later}.`;
 };
 
 export const links = () => {
   let rows = [];
   return {
-    title: 'Links',
+    title: 'Cluster links',
     async load(signal) {
       const found = await look('links', { limit: 1000 }, signal);
       rows = found.answer;
       this.command = found.command;
     },
     view: () => [
-      title('Links'),
-      h('p.lead', 'Topics of other clusters that are here at the same offsets.'),
+      title('Cluster links'),
+      h('p.lead', 'A cluster link mirrors topics from another cluster and preserves their offsets.'),
       table(
         [
           { name: 'Link', main: true, of: (row) => h('a', { href: to('links', row.link) }, row.link) },
           { name: 'State', of: state },
           { name: 'Source', of: (row) => row.source },
           { name: 'Topics', number: true, of: (row) => count(row.topics) },
-          { name: 'Lost now', number: true, of: (row) => missing(row.behind_records) },
-          { name: 'Behind', number: true, of: (row) => duration(row.behind_s) },
+          { name: 'Lag', number: true, of: (row) => missing(row.behind_records) },
+          { name: 'Time lag', number: true, of: (row) => duration(row.behind_s) },
           { name: '', of: (row) => row.what },
         ],
         rows,
-        { label: 'Links', key: (row) => row.link, empty: "There are none: `keld link create west --from kafka-1:9092 --topics 'orders*'` makes one." },
+        { label: 'Cluster links', key: (row) => row.link, empty: "No cluster links. Create one with `keld link create west --from kafka-1:9092 --topics 'orders*'`" },
       ),
     ],
   };
@@ -56,11 +56,11 @@ export const link = (visit) => {
   const act = async (at, heading, text) => {
     const columns = [
       { name: 'Topic', main: true, of: (row) => row.topic },
-      { name: 'Missing', number: true, of: (row) => missing(row.missing_records) },
-      { name: 'Behind', number: true, of: (row) => duration(row.missing_s) },
+      { name: 'Lag', number: true, of: (row) => missing(row.missing_records) },
+      { name: 'Time lag', number: true, of: (row) => duration(row.missing_s) },
     ];
     const would = await post(`links/${at}`, { link: name, dry_run: true, limit: 1000 }).then(
-      (dry) => table(columns, dry.answer, { label: 'Topics that take records then' }),
+      (dry) => table(columns, dry.answer, { label: 'Topics that become writable' }),
       (error) => h('p.problem', error.message),
     );
     dialog({
@@ -69,7 +69,7 @@ export const link = (visit) => {
       danger: at === 'failover',
       fields: [h('p', text), would],
       // Who cancels while it waits must not find it done an hour later.
-      act: (typed, form, closed) => visit.change(`links/${at}`, { link: name }, `The topics of ${name} take records here`, closed),
+      act: (typed, form, closed) => visit.change(`links/${at}`, { link: name }, `The topics of ${name} now accept writes`, closed),
     });
   };
   const set = (at) => visit.change(`links/${at}`, { link: name }).catch((error) => visit.toast(error.message));
@@ -82,13 +82,13 @@ export const link = (visit) => {
       this.command = told.command;
     },
     view: () => [
-      h('p.crumbs', h('a', { href: to('links') }, 'Links')),
+      h('p.crumbs', h('a', { href: to('links') }, 'Cluster links')),
       title(
         name,
         state(found),
-        found.state === 'paused' ? button('Go on', () => set('resume')) : button('Pause', () => set('pause')),
-        button('Hand over…', () => act('promote', 'Hand over?', 'Waits until nothing is missing, then clients write here. Stop the producers of the source first.')),
-        button('Take over now…', () => act('failover', 'Take over now?', 'Clients write here from now on, whatever is missing.'), { class: 'danger' }),
+        found.state === 'paused' ? button('Resume', () => set('resume')) : button('Pause', () => set('pause')),
+        button('Promote…', () => act('promote', 'Promote?', 'Waits until the lag is zero, then makes the mirror topics writable. Stop the producers on the source cluster first.')),
+        button('Fail over…', () => act('failover', 'Fail over?', 'Makes the mirror topics writable immediately. Records that have not been mirrored will be missing.'), { class: 'danger' }),
       ),
       h('p.lead', loss(found)),
       found.what && h('p', found.what),
@@ -97,12 +97,12 @@ export const link = (visit) => {
           { name: 'Topic', main: true, of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
           { name: 'State', of: (row) => row.state },
           { name: 'Partitions', number: true, of: (row) => count(row.partitions) },
-          { name: 'Missing', number: true, of: (row) => count(row.behind_records) },
-          { name: 'Behind', number: true, of: (row) => duration(row.behind_s) },
+          { name: 'Lag', number: true, of: (row) => count(row.behind_records) },
+          { name: 'Time lag', number: true, of: (row) => duration(row.behind_s) },
           { name: '', of: (row) => row.what },
         ],
         found.topics,
-        { label: 'Topics', key: (row) => row.topic, empty: 'No topic is mirrored yet.' },
+        { label: 'Topics', key: (row) => row.topic, empty: 'No mirror topics yet.' },
       ),
     ],
   };

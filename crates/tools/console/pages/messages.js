@@ -13,12 +13,12 @@ const SHOWN_MAX = 1_000_000;
 // Bytes of a key or value that a node gives at most.
 const WHOLE_MAX = 64 * 1024 * 1024;
 
-const WAYS = [['newest', 'Newest first'], ['live', 'As they come'], ['beginning', 'From the beginning'], ['offset', 'From an offset'], ['time', 'From a time']];
+const WAYS = [['newest', 'Newest first'], ['live', 'Live tail'], ['beginning', 'Oldest first'], ['offset', 'From offset'], ['time', 'From timestamp']];
 
 const id = (record) => `${record.partition}:${record.offset}`;
 
 const preview = (record, name) => {
-  if (record[name] === null) return h('i.quiet', name === 'value' ? 'deleted (null)' : 'none');
+  if (record[name] === null) return h('i.quiet', name === 'value' ? 'null (tombstone)' : 'null');
   if (record[name] === '') return h('i.quiet', 'empty');
   const data = binary(record[name], record[`${name}_base64`]);
   if (!data) return line(record[name]);
@@ -30,9 +30,9 @@ const preview = (record, name) => {
 const data = (record, name) => {
   if (record[name] === null) return h('p.quiet', 'null');
   const all = binary(record[name], record[`${name}_base64`]);
-  if (all) return [asNumber(all) && !record[`${name}_problem`] && h('p', `As a number: ${asNumber(all)}`), h('pre', { tabindex: '0' }, dump(all))];
+  if (all) return [asNumber(all) && !record[`${name}_problem`] && h('p', `As an integer: ${asNumber(all)}`), h('pre', { tabindex: '0' }, dump(all))];
   const text = record[name];
-  if (text.length > SHOWN_MAX) return [h('pre', { tabindex: '0' }, visible(text.slice(0, SHOWN_MAX))), h('p.quiet', `The first ${count(SHOWN_MAX)} letters are shown; copying takes them all.`)];
+  if (text.length > SHOWN_MAX) return [h('pre', { tabindex: '0' }, visible(text.slice(0, SHOWN_MAX))), h('p.quiet', `Showing the first ${count(SHOWN_MAX)} characters. Copy includes all of them.`)];
   return h('pre', { tabindex: '0' }, json(text) ?? visible(text));
 };
 
@@ -44,7 +44,7 @@ const fetched = async (topic, record, raw, signal) => {
     trouble: (told) => { trouble = told.error; },
   };
   await read({ topic, partition: record.partition, from: record.offset, count: 1, bytes: WHOLE_MAX, raw }, on, signal);
-  if (!found) throw new Error(trouble ?? 'This record is not there any more.');
+  if (!found) throw new Error(trouble ?? 'This record no longer exists.');
   return found;
 };
 
@@ -53,7 +53,7 @@ const isCut = (record) => [record, ...record.headers].some((one) => 'key_bytes' 
 const writeAgain = async (visit, topic, record) => {
   const stored = await fetched(topic, record, true, visit.signal);
   const decoded = 'key_schema' in record || 'value_schema' in record ? await fetched(topic, record, null, visit.signal) : stored;
-  if (isCut(stored) || isCut(decoded)) throw new Error(`This record has more than ${bytes(WHOLE_MAX)}, and cannot be written from here.`);
+  if (isCut(stored) || isCut(decoded)) throw new Error(`The console cannot republish a record larger than ${bytes(WHOLE_MAX)}.`);
   write(visit, topic, { stored, decoded });
 };
 
@@ -138,7 +138,7 @@ export const messages = (visit, topic) => {
       visit.draw();
     }, failed);
 
-  const firstPart = (record, size) => size !== undefined && h('p.quiet', `The first part of ${bytes(size)}. `, button('Show all', () => showWhole(record)));
+  const firstPart = (record, size) => size !== undefined && h('p.quiet', `Truncated. Full size: ${bytes(size)}. `, button('Show all', () => showWhole(record)));
 
   const header = (record, { key, value, value_base64: base64, value_bytes: size }) => {
     const all = value === null ? null : binary(value, base64);
@@ -152,8 +152,8 @@ export const messages = (visit, topic) => {
     const size = record[`${name}_bytes`];
     return h(
       'section',
-      h('h4', name === 'key' ? 'Key' : 'Value', schema !== undefined && badge('note', `schema ${schema}`), record[name] !== null && size === undefined && copier(record[name], `Copy the ${name}`)),
-      problem && h('p.problem', icon('warning'), ` Not decoded: ${problem}. It is shown as it is stored.`),
+      h('h4', name === 'key' ? 'Key' : 'Value', schema !== undefined && badge('note', `schema ${schema}`), record[name] !== null && size === undefined && copier(record[name], `Copy ${name}`)),
+      problem && h('p.problem', icon('warning'), ` Cannot deserialize: ${problem}. Showing the raw data.`),
       data(record, name),
       firstPart(record, size),
     );
@@ -168,8 +168,8 @@ export const messages = (visit, topic) => {
       record.headers.length > 0 && h('section', h('h4', 'Headers'), h('dl', record.headers.map((one) => header(record, one)))),
       h(
         'p.actions',
-        button('Write it again…', () => writeAgain(visit, topic, record).catch(failed)),
-        h('a', { href: to('topics', topic, { from: 'offset', at: record.offset, partition: record.partition }) }, 'Link to this place'),
+        button('Republish…', () => writeAgain(visit, topic, record).catch(failed)),
+        h('a', { href: to('topics', topic, { from: 'offset', at: record.offset, partition: record.partition }) }, 'Link to this record'),
       ),
     );
   };
@@ -201,14 +201,14 @@ export const messages = (visit, topic) => {
     const { looked = 0, bytes: size = 0, left = 0, all = 0, skipped = 0 } = effort ?? {};
     const isLive = given().from === 'live';
     const done = all > 0 ? Math.round(((all - left) / all) * 100) : 100;
-    const text = `${counted(found.length, 'record')} shown, ${count(looked)} looked at (${bytes(size)})`;
+    const text = `${counted(found.length, 'record')} shown, ${count(looked)} scanned (${bytes(size)})`;
     return (effort || reading || isLive) && h(
       'div.progress',
       { role: 'status' },
-      reading && !isLive && h('progress', { max: 100, value: effort ? done : null, 'aria-label': 'Looked through' }),
-      h('span', text, skipped > 0 && `, ${count(skipped)} passed by too fast`),
+      reading && !isLive && h('progress', { max: 100, value: effort ? done : null, 'aria-label': 'Scan progress' }),
+      h('span', text, skipped > 0 && `, ${count(skipped)} skipped to keep up`),
       reading && button(isLive ? 'Pause' : 'Cancel', () => { stop(); visit.draw(); }),
-      !reading && isLive && button('Go on', () => start(end)),
+      !reading && isLive && button('Resume', () => start(end)),
     );
   };
 
@@ -219,35 +219,35 @@ export const messages = (visit, topic) => {
     }
   };
   page.leave = stop;
-  page.actions = () => button('Write a record…', () => write(visit, topic, null), { 'data-key': 'write' });
+  page.actions = () => button('Produce record…', () => write(visit, topic, null), { 'data-key': 'write' });
   page.view = () => {
     const { from, at, partition, find, where, raw, exact } = given();
     const needsPlace = from === 'offset' || from === 'time';
-    const place = input('at', { type: from === 'time' ? 'datetime-local' : 'text', value: at, step: from === 'time' ? 1 : null, 'aria-label': from === 'time' ? `Time (${zone})` : 'Offset; −10 is ten before the end', placeholder: '0 or -10' });
+    const place = input('at', { type: from === 'time' ? 'datetime-local' : 'text', value: at, step: from === 'time' ? 1 : null, 'aria-label': from === 'time' ? `Time (${zone})` : 'Offset (negative counts from the end)', placeholder: '0 or -10' });
     const form = h(
       'form.tools.search',
       { on: { submit: search } },
-      select('from', WAYS, from, { 'aria-label': 'Which records', on: { change: (event) => { Object.assign(visit.given, { from: event.target.value, at: '' }); if (['offset', 'time'].includes(event.target.value)) visit.draw(); else event.target.form.requestSubmit(); } } }),
+      select('from', WAYS, from, { 'aria-label': 'Start position', on: { change: (event) => { Object.assign(visit.given, { from: event.target.value, at: '' }); if (['offset', 'time'].includes(event.target.value)) visit.draw(); else event.target.form.requestSubmit(); } } }),
       needsPlace && place,
       input('partition', { type: 'number', min: 0, value: partition, placeholder: 'All partitions', 'aria-label': 'Partition', class: 'short' }),
-      h('label.find', icon('find'), h('input', { name: 'find', type: 'search', value: find, placeholder: 'Containing (a pattern)', 'aria-label': 'Containing (a pattern)', 'data-find': '', spellcheck: 'false' })),
-      h('label.find', h('input', { name: 'where', type: 'search', value: where, placeholder: "Where: .id = 42 and key ~ '^eu'", 'aria-label': 'Where a condition holds', spellcheck: 'false' })),
-      h('button.primary', { type: 'submit' }, 'Show'),
+      h('label.find', icon('find'), h('input', { name: 'find', type: 'search', value: find, placeholder: 'Search (regex)', 'aria-label': 'Search (regex)', 'data-find': '', spellcheck: 'false' })),
+      h('label.find', h('input', { name: 'where', type: 'search', value: where, placeholder: "Filter: .id = 42 and key ~ '^eu'", 'aria-label': 'Filter expression', spellcheck: 'false' })),
+      h('button.primary', { type: 'submit' }, 'Search'),
       h(
         'div.second',
         h('label.check', h('input', { type: 'checkbox', name: 'exact', value: 'true', checked: exact === 'true' }), 'Match case'),
-        h('label.check', { title: 'Do not decode by schemas' }, h('input', { type: 'checkbox', name: 'raw', value: 'true', checked: raw === 'true' }), 'As stored'),
+        h('label.check', { title: 'Do not deserialize with schemas' }, h('input', { type: 'checkbox', name: 'raw', value: 'true', checked: raw === 'true' }), 'Raw data'),
         progress(),
       ),
     );
     return [
       form,
-      missing.length > 0 && h('p.problem', icon('warning'), ` No leader, so no records, of ${missing.join(', ')}.`),
+      missing.length > 0 && h('p.problem', icon('warning'), ` Cannot read partitions that have no leader: ${missing.join(', ')}.`),
       trouble && h('p.problem', { role: 'alert' }, icon('warning'), ` ${trouble.error}`, trouble.hint && h('span.quiet', ` ${trouble.hint}`)),
       found.length > 0 && h('div.record.head', { 'aria-hidden': 'true' }, h('span', `Time (${zone})`), h('span', 'Partition : offset'), h('span', 'Key'), h('span', 'Value')),
       h('ol.records', { 'aria-label': 'Records' }, found.map(row)),
-      !reading && found.length === 0 && !trouble && h('p.empty', find || where ? 'Nothing there is like that.' : 'No records are there.'),
-      !reading && end && from !== 'live' && found.length > 0 && h('p.center', button(from === 'newest' ? 'Older ones' : 'Later ones', () => start(end))),
+      !reading && found.length === 0 && !trouble && h('p.empty', find || where ? 'No records match the search.' : 'No records found.'),
+      !reading && end && from !== 'live' && found.length > 0 && h('p.center', button(from === 'newest' ? 'Load older' : 'Load newer', () => start(end))),
     ];
   };
   return page;

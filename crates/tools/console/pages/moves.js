@@ -14,24 +14,24 @@ export const moves = (visit) => {
   const ids = (all) => all.join(', ') || '–';
   const start = () =>
     dialog({
-      heading: 'Even the brokers out?',
-      action: 'Begin',
+      heading: 'Rebalance partitions?',
+      action: 'Start rebalance',
       fields: [
-        h('p', `${counted(plan.leaders_total + plan.moves_total, 'partition')} ${plan.leaders_total + plan.moves_total === 1 ? 'changes' : 'change'}, and ${bytes(plan.bytes)} are copied. It goes on when this page is closed.`),
-        field('At most', input('throttle', { type: 'number', min: 1, value: 50_000_000 }), 'bytes a second at each broker; producers and consumers get the rest'),
+        h('p', `${counted(plan.leaders_total + plan.moves_total, 'partition')} will be reassigned and ${bytes(plan.bytes)} copied. The rebalance continues if you close this page.`),
+        field('Throttle', input('throttle', { type: 'number', min: 1, value: 50_000_000 }), 'Maximum replication rate per broker, in bytes per second.'),
       ],
-      act: ({ throttle }) => visit.change('moves/start', { throttle: throttle || null }, 'Begun'),
+      act: ({ throttle }) => visit.change('moves/start', { throttle: throttle || null }, 'Started the rebalance'),
     });
   const stop = () =>
     dialog({
-      heading: 'Stop?',
-      action: 'Stop it',
+      heading: 'Stop all reassignments?',
+      action: 'Stop reassignments',
       danger: true,
-      fields: [h('p', 'Partitions that are on their way stay where they were; what has arrived stays there.')],
+      fields: [h('p', 'Reassignments in progress are cancelled. Completed reassignments are kept.')],
       act: () => visit.change('moves/stop', {}),
     });
   return {
-    title: 'Moves',
+    title: 'Reassignments',
     every: 2000,
     async load(signal) {
       const [moving, carried] = await Promise.all([look('moves', { limit: SHOWN }, signal), look('moves/run', {}, signal)]);
@@ -50,38 +50,38 @@ export const moves = (visit) => {
       const isMoving = rows.length > 0 || run?.running;
       return [
         title(
-          'Moves',
-          run?.running && badge('note', `begun at ${time(run.since_ms).slice(11, 19)}${run.by ? ` by ${run.by}` : ''}`),
-          isMoving ? button('Stop', stop, { class: 'danger' }) : changes.length > 0 && button('Begin…', start, { class: 'primary' }),
+          'Reassignments',
+          run?.running && badge('note', `started at ${time(run.since_ms).slice(11, 19)}${run.by ? ` by ${run.by}` : ''}`),
+          isMoving ? button('Stop…', stop, { class: 'danger' }) : changes.length > 0 && button('Rebalance…', start, { class: 'primary' }),
         ),
-        run && !run.running && h('p.lead', run.stopped ? 'It was stopped.' : run.refused ? `${run.refused}.` : `${counted(run.changed, 'partition')} moved, ${bytes(run.bytes)} copied.`),
-        h('h2', 'Under way'),
+        run && !run.running && h('p.lead', run.stopped ? 'The rebalance was stopped.' : run.refused ? `${run.refused}.` : `${counted(run.changed, 'partition')} reassigned, ${bytes(run.bytes)} copied.`),
+        h('h2', 'In progress'),
         table(
           [
             { name: 'Partition', main: true, of: (row) => row.partition },
-            { name: 'To', of: (row) => ids(row.adding) },
-            { name: 'Away from', of: (row) => ids(row.removing) },
+            { name: 'Adding replicas', of: (row) => ids(row.adding) },
+            { name: 'Removing replicas', of: (row) => ids(row.removing) },
             { name: 'Size', number: true, of: (row) => bytes(row.bytes) },
-            { name: 'Copied', of: (row) => row.copied_percent !== null && [h('progress', { max: 100, value: row.copied_percent, 'aria-label': 'Copied' }), ` ${row.copied_percent} %`] },
+            { name: 'Progress', of: (row) => row.copied_percent !== null && [h('progress', { max: 100, value: row.copied_percent, 'aria-label': 'Progress' }), ` ${row.copied_percent}%`] },
           ],
           rows,
-          { label: 'Under way', key: (row) => row.partition, empty: run?.running ? 'It begins in a moment.' : 'Nothing is being moved.' },
+          { label: 'In progress', key: (row) => row.partition, empty: run?.running ? 'Starting…' : 'No reassignments in progress.' },
         ),
         total > rows.length && h('p.quiet', `${count(total - rows.length)} more`),
-        h('h2', 'What would make brokers hold about as much each'),
+        h('h2', 'Rebalance plan'),
         changes.length === 0
-          ? h('p.empty', 'They do: there is nothing to move.')
+          ? h('p.empty', 'The cluster is balanced.')
           : [
-              h('div.tiles', tile('partitions', count(plan.leaders_total + plan.moves_total)), tile('to copy', bytes(plan.bytes)), tile('at least', duration(plan.seconds), null, `at ${bytes(plan.bytes_per_second)}/s a broker`)),
+              h('div.tiles', tile(plan.leaders_total + plan.moves_total === 1 ? 'partition' : 'partitions', count(plan.leaders_total + plan.moves_total)), tile('to copy', bytes(plan.bytes)), tile('minimum duration', duration(plan.seconds), null, `at ${bytes(plan.bytes_per_second)}/s per broker`)),
               table(
                 [
                   { name: 'Partition', main: true, of: (row) => `${row.topic}-${row.partition}` },
-                  { name: 'From', of: (row) => ids(row.from) },
-                  { name: 'To', of: (row) => ids(row.to) },
+                  { name: 'Current replicas', of: (row) => ids(row.from) },
+                  { name: 'Proposed replicas', of: (row) => ids(row.to) },
                   { name: 'Size', number: true, of: (row) => bytes(row.bytes) },
                 ],
                 changes.slice(0, SHOWN),
-                { label: 'Plan', key: (row) => `${row.topic}-${row.partition}` },
+                { label: 'Rebalance plan', key: (row) => `${row.topic}-${row.partition}` },
               ),
             ],
       ];

@@ -23,10 +23,10 @@ export const overview = (visit) => {
   const verdict = () => {
     const open = health.findings.filter((finding) => finding.level !== 'note');
     const isCritical = open.some((finding) => finding.level === 'critical');
-    if (health.healthy) return h('div.verdict.good', icon('good'), h('div', h('h1', 'All is well'), h('p', 'Every partition is led, and every replica that should be in sync is.')));
+    if (health.healthy) return h('div.verdict.good', icon('good'), h('div', h('h1', 'The cluster is healthy'), h('p', 'No offline or under-replicated partitions.')));
     const kind = isCritical ? 'critical' : 'warning';
-    const text = isCritical ? 'Somebody cannot read or write now.' : 'Clients can read and write, but one more failure may stop them.';
-    return h(`div.verdict.${kind}`, icon(kind), h('div', h('h1', `${counted(open.length, 'thing')} to mend`), h('p', text)));
+    const text = isCritical ? 'Some clients cannot produce or consume.' : 'Clients can produce and consume, but another failure could cause an outage.';
+    return h(`div.verdict.${kind}`, icon(kind), h('div', h('h1', `${counted(open.length, 'problem')} found`), h('p', text)));
   };
   return {
     title: 'Overview',
@@ -40,16 +40,16 @@ export const overview = (visit) => {
     },
     view: () => {
       const { quorum, fenced } = health;
-      const voters = quorum ? `led by ${quorum.leader}` : 'does not answer';
+      const voters = quorum ? `leader: node ${quorum.leader}` : 'unavailable';
       return [
         verdict(),
         findings(health.findings),
         h(
           'div.tiles',
-          tile(health.brokers === 1 ? 'broker' : 'brokers', count(health.brokers), to('brokers'), fenced > 0 ? `${count(fenced)} fenced` : 'all there'),
+          tile(health.brokers === 1 ? 'broker' : 'brokers', count(health.brokers), to('brokers'), fenced > 0 ? `${count(fenced)} fenced` : 'all online'),
           tile(health.topics === 1 ? 'topic' : 'topics', count(health.topics), to('topics')),
           tile(health.partitions === 1 ? 'partition' : 'partitions', count(health.partitions), to('topics')),
-          tile(quorum?.voters.length === 1 ? 'quorum voter' : 'quorum voters', quorum ? count(quorum.voters.length) : '0', to('brokers'), voters),
+          tile(quorum?.voters.length === 1 ? 'quorum voter' : 'quorum voters', count(quorum?.voters.length), to('brokers'), voters),
         ),
         day(days, ['written', 'received', 'sent', 'out_of_sync']),
         busy && [
@@ -57,13 +57,13 @@ export const overview = (visit) => {
           table(
             [
               { name: 'Topic', main: true, of: (row) => h('a', { href: to('topics', row.topic) }, row.topic) },
-              { name: 'Written', number: true, of: (row) => rate(row.records_per_s) },
+              { name: 'Produce rate', number: true, of: (row) => rate(row.records_per_s) },
               { name: 'Growth', number: true, of: (row) => (row.bytes_per_s === null ? '–' : `${bytes(row.bytes_per_s)}/s`) },
               { name: 'Records', number: true, of: (row) => count(row.records) },
               { name: 'Size', number: true, of: (row) => bytes(row.bytes) },
             ],
             busy,
-            { label: 'Busiest topics', key: (row) => row.topic, empty: 'There are no topics yet: `keld produce greetings` makes one.' },
+            { label: 'Busiest topics', key: (row) => row.topic, empty: 'No topics. Create one with `keld topic create greetings`' },
           ),
         ],
       ];

@@ -50,14 +50,14 @@ export const copier = (text, label = 'Copy') =>
 
 /** The command that says the same as a page. */
 export const command = (text) =>
-  text && h('div.command', h('span.prompt', { 'aria-hidden': 'true' }, '$'), h('code', { tabindex: '0' }, text), copier(text, 'Copy the command'));
+  text && h('div.command', h('span.prompt', { 'aria-hidden': 'true' }, '$'), h('code', { tabindex: '0' }, text), copier(text, 'Copy command'));
 
 /** Sentences with `commands` in them, each ready to copy. */
 export const remedy = (text) =>
   text.split('`').map((part, at) => (at % 2 === 0 ? part : h('span.nowrap', h('code', part), copier(part, `Copy ${part}`))));
 
 /** A table; on narrow screens each row becomes a card that names its fields. */
-export const table = (columns, rows, { label, empty = 'Nothing is here.', key, sort, onSort } = {}) => {
+export const table = (columns, rows, { label, empty = 'No results.', key, sort, onSort } = {}) => {
   if (rows.length === 0) return h('p.empty', remedy(empty));
   const head = columns.map(({ name, number, by }) => {
     const isSorted = by && (sort === by || sort === `-${by}`);
@@ -84,7 +84,7 @@ export const pager = ({ total, skip, limit }, go) => {
   const last = Math.min(skip + limit, total);
   return h(
     'nav.pager',
-    { 'aria-label': 'Pages' },
+    { 'aria-label': 'Pagination' },
     button('Previous', () => go(Math.max(0, skip - limit)), { disabled: skip === 0 }),
     h('span', `${count(skip + 1)}–${count(last)} of ${count(total)}`),
     button('Next', () => go(skip + limit), { disabled: last >= total }),
@@ -134,10 +134,10 @@ export const spark = (values) => {
 
 /** What of a partition is where: who leads, who is in sync, who is not. */
 export const replica = (partition, broker) => {
-  if (partition.leader === broker) return h('span.replica.leader', { title: `broker ${broker} leads` }, 'L');
-  if (partition.isr.includes(broker)) return h('span.replica.sync', { title: `broker ${broker} is in sync` }, '✓');
-  if (partition.replicas.includes(broker)) return h('span.replica.out', { title: `broker ${broker} is out of sync` }, '✕');
-  return h('span.replica', { title: `nothing on broker ${broker}` }, '·');
+  if (partition.leader === broker) return h('span.replica.leader', { title: `Broker ${broker} is the leader` }, 'L');
+  if (partition.isr.includes(broker)) return h('span.replica.sync', { title: `Broker ${broker} is in sync` }, '✓');
+  if (partition.replicas.includes(broker)) return h('span.replica.out', { title: `Broker ${broker} is out of sync` }, '✕');
+  return h('span.replica', { title: `No replica on broker ${broker}` }, '·');
 };
 
 export const findings = (all, level = (finding) => finding.level) =>
@@ -147,13 +147,13 @@ export const findings = (all, level = (finding) => finding.level) =>
       h('h3', icon(level(finding)), h('span', `${level(finding)}: `), finding.what),
       finding.partitions?.length > 0 && finding.partitions.length < 5 && h('p.quiet', finding.partitions.join(', ')),
       finding.partitions?.length > 4 &&
-        h('details', h('summary', `${count(finding.partitions_total ?? finding.partitions.length)} named`), h('ul.names', finding.partitions.slice(0, 500).map((name) => h('li', name)))),
-      h('p.do', h('b', 'Do: '), remedy(finding.do ?? finding.next ?? '')),
+        h('details', h('summary', `${count(finding.partitions_total ?? finding.partitions.length)} affected`), h('ul.names', finding.partitions.slice(0, 500).map((name) => h('li', name)))),
+      h('p.do', h('b', 'Next step: '), remedy(finding.do ?? finding.next ?? '')),
     ),
   );
 
 export const tabs = (current, all) =>
-  h('nav.tabs', { 'aria-label': 'Parts' }, all.map(([key, text, href]) => h('a', { href, 'aria-current': key === current ? 'page' : null }, text)));
+  h('nav.tabs', { 'aria-label': 'Tabs' }, all.map(([key, text, href]) => h('a', { href, 'aria-current': key === current ? 'page' : null }, text)));
 
 export const title = (text, ...more) => h('header.title', h('h1', text), more);
 
@@ -161,7 +161,7 @@ export const title = (text, ...more) => h('header.title', h('h1', text), more);
 export const values = (form) => Object.fromEntries(new FormData(form));
 
 /** Asks for something: `fields` stand in a dialog; `act` gets their values, the form, and a signal of its being closed; its failure is shown there. */
-export const dialog = ({ heading, fields = [], action = 'Do it', danger = false, act }) => {
+export const dialog = ({ heading, fields = [], action = 'Confirm', danger = false, act }) => {
   const error = h('div.error', { role: 'alert', hidden: true });
   const submit = h(`button.primary${danger ? '.danger' : ''}`, { type: 'submit' }, action);
   const close = () => element.close();

@@ -12,11 +12,11 @@ const EXAMPLE = 'source=http\nsource.listen=127.0.0.1:8088\nto=web-{class}';
 /** Asks for the settings of a new pipe, or for other ones. */
 const declare = (visit, pipe, settings) =>
   dialog({
-    heading: pipe ? `Change ${pipe}` : 'New pipe',
-    action: pipe ? 'Change it' : 'Begin it',
+    heading: pipe ? `Edit pipe ${pipe}` : 'Create pipe',
+    action: pipe ? 'Save' : 'Create',
     fields: [
-      !pipe && field('Name', input('pipe', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,200}', title: 'letters, digits, dot, - and _' })),
-      field('Settings', h('textarea', { name: 'config', rows: 8, spellcheck: 'false', required: true, placeholder: EXAMPLE }, settings ?? ''), 'one a line; `keld pipe explain http` says what a source can be told'),
+      !pipe && field('Name', input('pipe', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,200}', title: 'Use letters, digits, dots, hyphens and underscores' })),
+      field('Configuration', h('textarea', { name: 'config', rows: 8, spellcheck: 'false', required: true, placeholder: EXAMPLE }, settings ?? ''), 'One name=value per line. Run "keld pipe explain http" to list the settings of a connector.'),
     ],
     act: async ({ pipe: name, config }) => {
       const lines = config.split('\n').map((line) => line.trim()).filter((line) => line && !line.startsWith('#'));
@@ -35,21 +35,21 @@ export const pipes = (visit) => {
       this.command = found.command;
     },
     view: () => [
-      title('Pipes', button('New pipe', () => declare(visit), { class: 'primary' })),
-      h('p.lead', 'They bring events from programs, files and machines into topics, and records out of them.'),
+      title('Pipes', button('Create pipe', () => declare(visit), { class: 'primary' })),
+      h('p.lead', 'A pipe is a built-in connector that moves data between topics and other systems.'),
       table(
         [
           { name: 'Pipe', main: true, of: (row) => h('a', { href: to('pipes', row.pipe) }, row.pipe) },
           { name: 'State', of: (row) => state(row.state) },
-          { name: 'From', of: (row) => row.from },
-          { name: 'To', of: (row) => row.to },
+          { name: 'Source', of: (row) => row.from },
+          { name: 'Destination', of: (row) => row.to },
           { name: 'Written', number: true, of: (row) => count(row.written) },
-          { name: 'Shed', number: true, of: (row) => count(row.shed) },
+          { name: 'Dropped', number: true, of: (row) => count(row.shed) },
           { name: 'Errors', number: true, of: (row) => count(row.errors) },
           { name: '', of: (row) => row.what_is_wrong },
         ],
         rows,
-        { label: 'Pipes', key: (row) => row.pipe, empty: 'There are none: `keld pipe create web -c source=http` makes one.' },
+        { label: 'Pipes', key: (row) => row.pipe, empty: 'No pipes. Create one with `keld pipe create web -c source=http`' },
       ),
     ],
   };
@@ -60,10 +60,10 @@ export const pipe = (visit) => {
   let found = null;
   const remove = () =>
     dialog({
-      heading: `Delete ${name}?`,
-      action: 'Delete it',
+      heading: `Delete pipe ${name}?`,
+      action: 'Delete',
       danger: true,
-      fields: [h('p', 'It ends and is forgotten; its topics stay.')],
+      fields: [h('p', 'This stops the pipe and deletes its configuration. Its topics are kept.')],
       act: async () => {
         await visit.change('pipes/delete', { pipe: name });
         visit.go('pipes');
@@ -83,9 +83,9 @@ export const pipe = (visit) => {
         name,
         state(found.state),
         found.state === 'paused'
-          ? button('Go on', () => visit.change('pipes/resume', { pipe: name }))
+          ? button('Resume', () => visit.change('pipes/resume', { pipe: name }))
           : button('Pause', () => visit.change('pipes/pause', { pipe: name })),
-        button('Change…', () => declare(visit, name, Object.entries(found.settings).map((pair) => pair.join('=')).join('\n'))),
+        button('Edit…', () => declare(visit, name, Object.entries(found.settings).map((pair) => pair.join('=')).join('\n'))),
         button('Delete', remove, { class: 'danger' }),
       ),
       found.what_is_wrong && h('article.finding.warning', h('h3', found.what_is_wrong)),
@@ -96,10 +96,10 @@ export const pipe = (visit) => {
           { name: 'State', of: (row) => state(row.state) },
           { name: 'Since', of: (row) => h('span.when', time(row.since)) },
           { name: 'Restarts', number: true, of: (row) => count(row.restarts) },
-          { name: 'Listens at', of: (row) => row.at.join(', ') },
+          { name: 'Listen address', of: (row) => row.at.join(', ') },
         ],
         found.nodes,
-        { label: 'Nodes', key: (row) => row.node, empty: 'No node runs it: those with `keld.pipes.enable=true` do.' },
+        { label: 'Nodes', key: (row) => row.node, empty: 'No node is running this pipe. Pipes run on nodes with `keld.pipes.enable=true`' },
       ),
       h('h2', 'Events'),
       table(
@@ -107,15 +107,15 @@ export const pipe = (visit) => {
           { name: 'Class', main: true, of: (row) => row.class },
           { name: 'Node', of: (row) => row.node },
           { name: 'Written', number: true, of: (row) => count(row.written) },
-          { name: 'Shed', number: true, of: (row) => count(row.shed) },
+          { name: 'Dropped', number: true, of: (row) => count(row.shed) },
           { name: 'Errors', number: true, of: (row) => count(row.errors) },
         ],
         found.counts,
-        { label: 'Events', key: (row) => `${row.class}${row.node}`, empty: 'None came yet.' },
+        { label: 'Events', key: (row) => `${row.class}${row.node}`, empty: 'No events yet.' },
       ),
-      h('h2', 'Settings'),
+      h('h2', 'Configuration'),
       h('div.detail', h('pre', Object.entries(found.settings).map((pair) => pair.join('=')).join('\n'))),
-      h('p.quiet', 'What cannot go on is in ', h('a', { href: to('topics', found.errors_topic) }, found.errors_topic), '.'),
+      h('p.quiet', 'Failed records go to the dead-letter topic ', h('a', { href: to('topics', found.errors_topic) }, found.errors_topic), '.'),
     ],
   };
 };

@@ -49,10 +49,10 @@ const register = (visit, subject, latest) => {
   area.value = latest ? lines(latest).join('\n') : '{\n  "type": "record",\n  "name": "Order",\n  "fields": [\n    { "name": "id", "type": "long" }\n  ]\n}';
   const format = (latest?.schemaType ?? 'AVRO').toLowerCase();
   return dialog({
-    heading: subject ? `New version of ${subject}` : 'New schema',
-    action: 'Check and register',
+    heading: subject ? `Register a new version of ${subject}` : 'Register schema',
+    action: 'Register',
     fields: [
-      !subject && field('Subject', input('subject', { required: true, autofocus: true, placeholder: 'orders-value' }), 'TOPIC-value or TOPIC-key for most clients'),
+      !subject && field('Subject', input('subject', { required: true, autofocus: true, placeholder: 'orders-value' }), 'Most clients use TOPIC-value or TOPIC-key.'),
       field('Format', select('format', FORMATS, format)),
       field('Schema', area),
     ],
@@ -63,8 +63,8 @@ const register = (visit, subject, latest) => {
         if (!subject) return { answer: { is_compatible: true } };
         throw error;
       });
-      if (answer?.is_compatible === false) throw new Error(`It may not follow the earlier ones: ${(answer.messages ?? []).join('; ')}`);
-      await visit.change('schemas/register', given, 'Registered');
+      if (answer?.is_compatible === false) throw new Error(`The schema is incompatible with an earlier version: ${(answer.messages ?? []).join('; ')}`);
+      await visit.change('schemas/register', given, 'Registered the schema');
       if (!subject) visit.go('schemas', typed.subject);
     },
   });
@@ -85,17 +85,17 @@ export const schemas = (visit) => {
       const { match, sort, skip } = given();
       const change = (changes) => visit.set({ skip: '', ...changes });
       return [
-        title('Schemas', button('New schema', () => register(visit, null, null), { class: 'primary' })),
-        h('div.tools', filter(match, (text) => change({ match: text }), 'Find subjects, and words in their schemas'), h('span.quiet', counted(total, 'subject'))),
+        title('Schemas', button('Register schema', () => register(visit, null, null), { class: 'primary' })),
+        h('div.tools', filter(match, (text) => change({ match: text }), 'Search subjects and schemas'), h('span.quiet', counted(total, 'subject'))),
         table(
           [
             { name: 'Subject', by: 'subject', main: true, of: (row) => h('a', { href: to('schemas', row.subject) }, row.subject) },
             { name: 'Latest version', by: 'version', number: true, of: (row) => count(row.version) },
-            { name: 'Id', by: 'id', number: true, of: (row) => count(row.id) },
+            { name: 'Schema ID', by: 'id', number: true, of: (row) => count(row.id) },
             { name: 'Format', by: 'schemaType', of: (row) => row.schemaType ?? 'AVRO' },
           ],
           rows,
-          { label: 'Subjects', key: (row) => row.subject, sort, onSort: (by) => change({ sort: by }), empty: 'There are no schemas: `keld schema register orders-value order.avsc` makes one.' },
+          { label: 'Subjects', key: (row) => row.subject, sort, onSort: (by) => change({ sort: by }), empty: match ? `No subjects match “${match}”.` : 'No schemas. Register one with `keld schema register orders-value order.avsc`' },
         ),
         pager({ total, skip, limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
       ];
@@ -142,14 +142,14 @@ export const subject = (visit) => {
         title(
           name,
           badge('note', later.schemaType ?? 'AVRO'),
-          h('span.quiet', `id ${later.id}`),
+          h('span.quiet', `ID ${later.id}`),
           button('New version', () => register(visit, name, later), { class: 'primary' }),
           button('Delete', () =>
             dialog({
-              heading: `Delete ${name}?`,
-              action: 'Delete it',
+              heading: `Delete subject ${name}?`,
+              action: 'Delete',
               danger: true,
-              fields: [h('p', 'No new version may refer to it. Records that name its schemas can still be read.')],
+              fields: [h('p', 'This is a soft delete. New schemas cannot reference the subject, but existing records can still be deserialized.')],
               act: async () => { await visit.change('schemas/delete', { subject: name }, `Deleted ${name}`); visit.go('schemas'); },
             }), { class: 'danger' }),
         ),
@@ -157,10 +157,10 @@ export const subject = (visit) => {
           'div.tools',
           earlier && pick('earlier', earlier.version, numbers),
           versions.length > 1 && [h('span', 'and'), pick('later', later.version, numbers)],
-          h('label.inline', 'What may follow: ', select('level', LEVELS.map((one) => [one, one.toLowerCase().replace('_', ', ')]), level, { 'aria-label': 'What may follow', on: { change: (event) => visit.change('schemas/level', { subject: name, level: event.target.value }, `The level of ${name} is ${event.target.value} now`).catch((error) => visit.toast(error.message)) } })),
-          copier(later.schema, 'Copy the schema'),
+          h('label.inline', 'Compatibility level: ', select('level', LEVELS.map((one) => [one, one]), level, { 'aria-label': 'Compatibility level', on: { change: (event) => visit.change('schemas/level', { subject: name, level: event.target.value }, `Set the compatibility level of ${name} to ${event.target.value}`).catch((error) => visit.toast(error.message)) } })),
+          copier(later.schema, 'Copy schema'),
         ),
-        reasons && (reasons.length === 0 ? h('p', badge('good', 'compatible'), ' Each reads what the other writes.') : h('div.finding.warning', h('h3', 'They do not read all of each other'), h('ul', reasons.map((reason) => h('li', reason))))),
+        reasons && (reasons.length === 0 ? h('p', badge('good', 'compatible'), ' These versions are backward and forward compatible.') : h('div.finding.warning', h('h3', 'These versions are not fully compatible'), h('ul', reasons.map((reason) => h('li', reason))))),
         h(
           `div.scroll.diff${earlier ? '' : '.single'}`,
           { tabindex: '0' },

@@ -44,19 +44,19 @@ const summed = (rows) => ({
 });
 
 const state = ({ leaderless, behind }) => {
-  if (leaderless > 0) return badge('critical', `${count(leaderless)} without leader`);
-  if (behind > 0) return badge('warning', `${count(behind)} out of sync`);
+  if (leaderless > 0) return badge('critical', `${count(leaderless)} offline`);
+  if (behind > 0) return badge('warning', `${count(behind)} under-replicated`);
   return badge('good', 'in sync');
 };
 
 const create = (visit) =>
   dialog({
-    heading: 'New topic',
-    action: 'Create it',
+    heading: 'Create topic',
+    action: 'Create',
     fields: [
-      field('Name', input('topic', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,249}', title: 'letters, digits, dot, - and _' })),
-      h('div.row', field('Partitions', input('partitions', { type: 'number', min: 1, placeholder: 'as brokers say' })), field('Replicas', input('replicas', { type: 'number', min: 1, placeholder: 'as brokers say' }))),
-      field('Settings', h('textarea', { name: 'config', rows: 3, spellcheck: 'false', placeholder: 'retention.ms=86400000' }), 'one a line'),
+      field('Name', input('topic', { required: true, autofocus: true, pattern: '[A-Za-z0-9._\\-]{1,249}', title: 'Use letters, digits, dots, hyphens and underscores' })),
+      h('div.row', field('Partitions', input('partitions', { type: 'number', min: 1, placeholder: 'Broker default' })), field('Replication factor', input('replicas', { type: 'number', min: 1, placeholder: 'Broker default' }))),
+      field('Configuration', h('textarea', { name: 'config', rows: 3, spellcheck: 'false', placeholder: 'retention.ms=86400000' }), 'One name=value per line.'),
     ],
     act: async ({ topic: name, partitions, replicas, config }) => {
       const lines = config.split('\n').map((line) => line.trim()).filter(Boolean);
@@ -104,17 +104,17 @@ export const topics = (visit) => {
         { name: 'Replicas', of: (row) => of(row) && [state(of(row)), h('span.quiet', ` ×${of(row).replicas}`)] },
         { name: 'Records', by: 'records', number: true, of: (row) => count(of(row)?.records ?? row.records) },
         { name: 'Size', by: 'bytes', number: true, of: (row) => bytes(sizes.get(row.topic) ?? row.bytes) },
-        { name: 'Written', number: true, of: (row) => { const kept = paces.of(row.topic); return [spark(kept), rate(kept.at(-1))]; } },
+        { name: 'Produce rate', number: true, of: (row) => { const kept = paces.of(row.topic); return [spark(kept), rate(kept.at(-1))]; } },
       ];
       return [
-        title('Topics', button('New topic', () => create(visit), { class: 'primary' })),
+        title('Topics', button('Create topic', () => create(visit), { class: 'primary' })),
         h(
           'div.tools',
-          filter(match, (text) => change({ match: text }), 'Find topics'),
-          h('label.check', h('input', { type: 'checkbox', checked: all, on: { change: (event) => change({ all: event.target.checked ? 'true' : '' }) } }), 'Internal ones too'),
+          filter(match, (text) => change({ match: text }), 'Search topics'),
+          h('label.check', h('input', { type: 'checkbox', checked: all, on: { change: (event) => change({ all: event.target.checked ? 'true' : '' }) } }), 'Show internal topics'),
           h('span.quiet', counted(total, 'topic')),
         ),
-        table(columns, rows, { label: 'Topics', key: (row) => row.topic, sort, onSort: (by) => change({ sort: by }), empty: match ? `No topic has “${match}” in its name.` : 'There are no topics yet: `keld produce greetings` makes one.' }),
+        table(columns, rows, { label: 'Topics', key: (row) => row.topic, sort, onSort: (by) => change({ sort: by }), empty: match ? `No topics match “${match}”.` : 'No topics. Create one with `keld topic create greetings`' }),
         pager({ total, skip, limit: LIMIT }, (next) => visit.set({ skip: next || '' })),
       ];
     },
@@ -127,20 +127,20 @@ const trim = (visit, name) => {
   let seen = null;
   const preview = h('div.preview', { 'aria-live': 'polite' });
   dialog({
-    heading: `Delete old records of ${name}`,
-    action: 'Show what would go',
+    heading: `Delete records from ${name}`,
+    action: 'Preview',
     danger: true,
-    fields: [field('Keep from', input('to', { required: true, autofocus: true }), 'So long ago (2h, 3d), an offset, -10 for the last ten of each partition, or latest for none'), preview],
+    fields: [field('Delete records before', input('to', { required: true, autofocus: true }), 'An age (2h, 3d), an offset, -10 to keep the last ten records of each partition, or latest to delete all.'), preview],
     act: async ({ to: place }, form) => {
       const given = { topic: name, to: place, limit: 1e6 };
       if (seen === place) {
-        await visit.change('topics/trim', { ...given, execute: true }, (rows) => `${gone(rows)} deleted`);
+        await visit.change('topics/trim', { ...given, execute: true }, (rows) => `Deleted ${gone(rows)}`);
         return true;
       }
       const { answer } = await post('topics/trim', given);
       seen = place;
-      preview.replaceChildren(h('p', `As it is now, ${gone(answer)} would be gone, for everybody.`));
-      form.querySelector('button.primary').textContent = 'Delete them';
+      preview.replaceChildren(h('p', `At the current offsets, ${gone(answer)} will be permanently deleted.`));
+      form.querySelector('button.primary').textContent = 'Delete records';
       return false;
     },
   });
@@ -151,9 +151,9 @@ const partitionsOf = (visit, name) => {
   const paces = new Paces();
   const grow = () =>
     dialog({
-      heading: `More partitions for ${name}`,
-      action: 'Add them',
-      fields: [field('Partitions', input('partitions', { type: 'number', min: total + 1, value: total + 1, required: true }), 'Records with keys go to other partitions from then on.')],
+      heading: `Add partitions to ${name}`,
+      action: 'Add partitions',
+      fields: [field('Total partitions', input('partitions', { type: 'number', min: total + 1, value: total + 1, required: true }), 'Adding partitions changes which partition each key maps to.')],
       act: ({ partitions }) => visit.change('topics/grow', { topic: name, partitions }),
     });
   return {
@@ -168,20 +168,20 @@ const partitionsOf = (visit, name) => {
       const brokers = [...new Set(rows.flatMap((row) => row.replicas))].sort((one, two) => one - two);
       const map = brokers.map((id) => ({ name: `Broker ${id}`, of: (row) => replica(row, id) }));
       return [
-        h('p.legend', h('span.replica.leader', 'L'), ' leads ', h('span.replica.sync', '✓'), ' in sync ', h('span.replica.out', '✕'), ' out of sync'),
+        h('p.legend', h('span.replica.leader', 'L'), ' leader ', h('span.replica.sync', '✓'), ' in sync ', h('span.replica.out', '✕'), ' out of sync'),
         table(
           [
             { name: 'Partition', main: true, of: (row) => h('a', { href: to('topics', name, { partition: row.partition }) }, count(row.partition)) },
             ...map,
-            { name: 'First offset', number: true, of: (row) => count(row.start) },
-            { name: 'Next offset', number: true, of: (row) => count(row.end) },
-            { name: 'Written', number: true, of: (row) => rate(paces.of(row.partition).at(-1)) },
+            { name: 'Start offset', number: true, of: (row) => count(row.start) },
+            { name: 'End offset', number: true, of: (row) => count(row.end) },
+            { name: 'Produce rate', number: true, of: (row) => rate(paces.of(row.partition).at(-1)) },
           ],
           rows,
           { label: 'Partitions', key: (row) => row.partition },
         ),
         pager({ total, skip: Number(visit.given.skip ?? 0), limit: PARTITIONS }, (skip) => visit.set({ skip: skip || '' })),
-        h('p.buttons', button('Add partitions', grow), button('Delete old records…', () => trim(visit, name), { class: 'danger' })),
+        h('p.buttons', button('Add partitions…', grow), button('Delete records…', () => trim(visit, name), { class: 'danger' })),
       ];
     },
   };
@@ -200,13 +200,13 @@ const readersOf = (visit, name) => {
       table(
         [
           { name: 'Group', main: true, of: (row) => h('a', { href: to('groups', row.group) }, row.group) },
-          { name: 'Kind', of: (row) => row.type },
+          { name: 'Type', of: (row) => row.type },
           { name: 'State', of: (row) => row.state },
           { name: 'Members', number: true, of: (row) => count(row.members) },
-          { name: 'Lag', number: true, of: (row) => count(row.lag) },
+          { name: 'Consumer lag', number: true, of: (row) => count(row.lag) },
         ],
         rows,
-        { label: 'Groups that read it', key: (row) => row.group, empty: `No group reads it: \`keld consume ${name} -g billing\` begins one.` },
+        { label: 'Consumer groups', key: (row) => row.group, empty: `No consumer groups read this topic. Start one with \`keld consume ${name} -g billing\`` },
       ),
   };
 };
@@ -219,12 +219,12 @@ export const settingsOf = (visit, resource) => {
     const meaning = told?.answer?.[0];
     dialog({
       heading: row.name,
-      action: 'Set it',
+      action: 'Save',
       fields: [
         meaning && h('p', remedy(meaning.what)),
-        meaning && h('p.quiet', `Default ${meaning.default ?? 'none'}${meaning.valid ? `, valid ${meaning.valid}` : ''}`),
+        meaning && h('p.quiet', `Default: ${meaning.default ?? 'none'}${meaning.valid ? `. Valid values: ${meaning.valid}` : ''}`),
         field('Value', input('value', { value: row.value ?? '', autofocus: true })),
-        row.source.startsWith('DYNAMIC') && h('label.check', h('input', { type: 'checkbox', name: 'unset' }), 'Back to the default'),
+        row.source.startsWith('DYNAMIC') && h('label.check', h('input', { type: 'checkbox', name: 'unset' }), 'Reset to default'),
       ],
       act: ({ value, unset }) =>
         unset
@@ -242,18 +242,18 @@ export const settingsOf = (visit, resource) => {
     view: () => [
       h(
         'div.tools',
-        filter(visit.given.match ?? '', (match) => visit.set({ match }), 'Find settings'),
-        h('label.check', h('input', { type: 'checkbox', checked: isAll, on: { change: (event) => { isAll = event.target.checked; visit.load(); } } }), 'Defaults too'),
+        filter(visit.given.match ?? '', (match) => visit.set({ match }), 'Search configuration'),
+        h('label.check', h('input', { type: 'checkbox', checked: isAll, on: { change: (event) => { isAll = event.target.checked; visit.load(); } } }), 'Show defaults'),
       ),
       table(
         [
-          { name: 'Setting', main: true, of: (row) => row.name },
+          { name: 'Name', main: true, of: (row) => row.name },
           { name: 'Value', of: (row) => (row.sensitive ? h('i', 'hidden') : h('code.value', row.value ?? 'null')) },
-          { name: 'From', of: (row) => h('span.quiet', row.source.toLowerCase().replaceAll('_', ' ')) },
-          { name: '', of: (row) => !row.read_only && button('Change', () => edit(row), { 'aria-label': `Change ${row.name}` }) },
+          { name: 'Source', of: (row) => h('span.quiet', row.source.toLowerCase().replaceAll('_', ' ')) },
+          { name: '', of: (row) => !row.read_only && button('Edit', () => edit(row), { 'aria-label': `Edit ${row.name}` }) },
         ],
         rows,
-        { label: 'Settings', key: (row) => row.name, empty: 'Nothing differs from the defaults.' },
+        { label: 'Configuration', key: (row) => row.name, empty: visit.given.match ? `No settings match “${visit.given.match}”.` : 'All settings have their default values.' },
       ),
     ],
   };
@@ -267,12 +267,12 @@ export const topic = (visit) => {
   let usage = null;
   const remove = () =>
     dialog({
-      heading: `Delete ${name}?`,
-      action: 'Delete it',
+      heading: `Delete topic ${name}?`,
+      action: 'Delete',
       danger: true,
-      fields: [h('p', 'All its records are gone then, for everybody.'), field('Type its name', input('name', { required: true, autofocus: true }))],
+      fields: [h('p', 'This permanently deletes the topic and all its records.'), field('Type the topic name to confirm', input('name', { required: true, autofocus: true }))],
       act: async ({ name: typed }) => {
-        if (typed !== name) throw new Error(`That is not ${name}.`);
+        if (typed !== name) throw new Error(`The name does not match. Type ${name} to confirm.`);
         await visit.change('topics/delete', { topic: name }, `Deleted ${name}`);
         visit.go('topics');
       },
@@ -297,7 +297,7 @@ export const topic = (visit) => {
           inner.actions?.(),
           button('Delete', remove, { class: 'danger', 'data-key': 'delete' }),
         ),
-        tabs(part, [['', 'Records', at('')], ['partitions', 'Partitions', at('partitions')], ['readers', 'Groups', at('readers')], ['why', 'What holds it up', at('why')], ['settings', 'Settings', at('settings')]]),
+        tabs(part, [['', 'Records', at('')], ['partitions', 'Partitions', at('partitions')], ['readers', 'Consumer groups', at('readers')], ['why', 'Diagnostics', at('why')], ['settings', 'Configuration', at('settings')]]),
         inner.view(),
       ];
     },

@@ -8,7 +8,15 @@ import { findings, icon, table, to } from './parts.js';
 const WIDTH = 720;
 const HEIGHT = 90;
 
-const UNITS = { sync_us: 'µs for a sync', received: 'bytes received a minute', sent: 'bytes sent a minute' };
+const UNITS = {
+  written: 'records produced per minute',
+  lag: 'consumer lag (records)',
+  quota_percent: 'quota usage (%)',
+  sync_us: 'fsync latency (µs)',
+  received: 'bytes received per minute',
+  sent: 'bytes sent per minute',
+  out_of_sync: 'under-replicated partitions',
+};
 
 /** A day as a curve, with its highest point and how it is now. */
 const curve = ({ figure, unit, from_ms: from, step_ms: step, values: seen }) => {
@@ -26,7 +34,7 @@ const curve = ({ figure, unit, from_ms: from, step_ms: step, values: seen }) => 
   }
   const name = UNITS[figure] ?? unit;
   const shown = name.startsWith('bytes') ? bytes : count;
-  const figures = `now ${shown(values.at(-1))}, most ${shown(Math.max(...values))}${at >= 0 ? ` at ${time(from + at * step).slice(0, 16)}` : ''}`;
+  const figures = `now ${shown(values.at(-1))}, peak ${shown(Math.max(...values))}${at >= 0 ? ` at ${time(from + at * step).slice(0, 16)}` : ''}`;
   return h(
     'figure.day',
     { 'data-key': `day${figure}` },
@@ -49,7 +57,7 @@ export const day = (days, only) => {
 /** What is waited for, each with what to do. */
 export const causes = (all) => findings(all.map((cause) => ({ ...cause, what: cause.since_ms ? `${cause.what}; since ${time(cause.since_ms).slice(0, 19)}` : cause.what })), () => 'warning');
 
-const PARTS = { queue: 'earlier requests', handled: 'processor', disk: 'disk', replicas: 'replicas', others: 'other nodes', data: 'records to come', quota: 'quota', sent: 'the client' };
+const PARTS = { queue: 'request queue', handled: 'CPU', disk: 'disk', replicas: 'replication', others: 'other nodes', data: 'waiting for records', quota: 'throttling', sent: 'sending the response' };
 
 /** What a request waited for, the longest first. */
 const spent = (parts) =>
@@ -62,15 +70,15 @@ const spent = (parts) =>
 /** The slowest requests of the last hour. */
 export const slow = (requests) =>
   requests?.length > 0 && [
-    h('h2', 'Slowest requests of the last hour'),
+    h('h2', 'Slowest requests in the last hour'),
     table(
       [
         { name: 'Request', main: true, of: (row) => row.api },
-        { name: 'Took', number: true, of: (row) => `${count(Math.round(row.took_ms))} ms` },
-        { name: 'Time went to', of: (row) => spent(row.spent_ms) },
+        { name: 'Latency', number: true, of: (row) => `${count(Math.round(row.took_ms))} ms` },
+        { name: 'Breakdown', of: (row) => spent(row.spent_ms) },
         { name: 'Client', of: (row) => row.client || row.user },
         { name: 'Topics', of: (row) => row.topics.map((topic, place) => [place > 0 && ', ', h('a', { href: to('topics', topic) }, topic)]) },
-        { name: 'When', of: (row) => time(row.at_ms).slice(0, 19) },
+        { name: 'Time', of: (row) => time(row.at_ms).slice(0, 19) },
         { name: 'Broker', number: true, of: (row) => count(row.broker) },
       ],
       requests,
@@ -91,7 +99,7 @@ export const whyOf = (visit, name) => {
     view: () => [
       found.causes.length > 0
         ? causes(found.causes)
-        : h('div.verdict.good', icon('good'), h('div', h('h2', 'Nothing holds it up'), h('p', found.summary))),
+        : h('div.verdict.good', icon('good'), h('div', h('h2', 'No bottlenecks found'), h('p', found.summary))),
       slow(found.slow),
       day(found.day),
     ],

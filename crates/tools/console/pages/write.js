@@ -30,11 +30,11 @@ const headerOf = (text) => {
     try {
       return JSON.parse(text);
     } catch (error) {
-      throw new Error(`“${text.slice(0, 80)}” is no header: ${error.message}`);
+      throw new Error(`“${text.slice(0, 80)}” is not a valid header: ${error.message}`);
     }
   }
   const at = text.indexOf(':');
-  if (at < 1) throw new Error(`“${text.slice(0, 80)}” is no header: write name: value`);
+  if (at < 1) throw new Error(`“${text.slice(0, 80)}” is not a valid header. Use the form name: value.`);
   return { key: text.slice(0, at).trim(), value: text.slice(at + 1).trim() };
 };
 
@@ -47,13 +47,13 @@ const part = (label, rows, { stored, decoded }) => {
   const isLong = (data ? data.length * 3 : text.length) > EDITED_MAX;
   const shown = () => (data ? [...data].map((byte) => byte.toString(16).padStart(2, '0')).join(' ') : text);
   const element = area(name, isLong ? 1 : rows, isLong ? '' : shown());
-  if (isLong) element.placeholder = `${bytes(data?.length ?? new Blob([text]).size)}, too long to show: it stays unless you write another`;
+  if (isLong) element.placeholder = `${bytes(data?.length ?? new Blob([text]).size)}, too large to edit. Leave empty to keep it, or type to replace it.`;
   // Such a field knows only line feeds.
   const first = element.value;
   const ending = text.includes('\r\n') && !/(?<!\r)\n/.test(text) ? '\r\n' : '\n';
   const isHex = data && !isLong;
   return {
-    field: field(label, element, isHex && 'No text: bytes in hexadecimal'),
+    field: field(label, element, isHex && 'Binary data, in hexadecimal.'),
     hasSchema,
     isEdited: () => element.value !== first,
     /** What is sent, and whether it is yet to be written by a schema. */
@@ -75,17 +75,17 @@ export const write = (visit, topic, record) => {
   const [key, value] = [part('Key', 1, { stored, decoded }), part('Value', 8, { stored, decoded })];
   const headers = area('headers', Math.min(6, Math.max(2, stored.headers.length)), stored.headers.map(lineOf).join('\n'));
   return dialog({
-    heading: record ? `Write it again, to ${topic}` : `Write to ${topic}`,
-    action: 'Write it',
+    heading: record ? `Republish record to ${topic}` : `Produce record to ${topic}`,
+    action: 'Produce',
     fields: [
-      record && h('p.quiet', 'What you do not change is written byte for byte as it is stored.'),
-      h('div.row', field('Partition', input('partition', { type: 'number', min: 0, placeholder: 'by the key' })), check('hasKey', stored.key !== null, 'With a key')),
+      record && h('p.quiet', 'Fields that you do not edit are copied byte for byte.'),
+      h('div.row', field('Partition', input('partition', { type: 'number', min: 0, placeholder: 'Automatic' })), check('hasKey', stored.key !== null, 'Include a key')),
       key.field,
-      key.hasSchema && check('keyBySchema', true, `A changed key by the latest schema of ${topic}-key, from JSON`),
+      key.hasSchema && check('keyBySchema', true, `Serialize an edited JSON key with the latest schema of ${topic}-key`),
       value.field,
-      check('isNull', Boolean(record) && stored.value === null, 'No value: marks the key as deleted'),
-      field('Headers', headers, 'One a line: name: value, or {"key": "name", "value": null}'),
-      check('bySchema', value.hasSchema, `${value.hasSchema ? 'A changed value' : 'The value'} by the latest schema of ${topic}-value, from JSON`),
+      check('isNull', Boolean(record) && stored.value === null, 'Null value (tombstone)'),
+      field('Headers', headers, 'One per line: name: value, or {"key": "name", "value": null}'),
+      check('bySchema', value.hasSchema, `Serialize ${value.hasSchema ? 'an edited' : 'the'} JSON value with the latest schema of ${topic}-value`),
     ],
     act: async (typed) => {
       // Who types a key or value where there was none wants one.
@@ -99,7 +99,7 @@ export const write = (visit, topic, record) => {
         ...ownValue,
         headers: headers.value.split('\n').filter((text) => text.trim()).map(headerOf),
       };
-      const said = ({ offset, partition }) => `It is record ${count(offset)} of partition ${partition}`;
+      const said = ({ offset, partition }) => `Produced to partition ${partition} at offset ${count(offset)}`;
       await visit.change('record', { topic, record: sent, by_schema: bySchema, key_by_schema: keyBySchema }, said);
     },
   });

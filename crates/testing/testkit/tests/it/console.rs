@@ -2,11 +2,10 @@
 //! failures. Screenshots of all pages, in two widths and both colour schemes, go to
 //! `target/console`.
 
-mod errands;
+mod workflows;
 
 use crate::registry::{call, registry};
 use crate::support::unique;
-use errands::{bear_much, follow_links, leaf_through, see_clients, write_again};
 use keld_testkit::{
     Broker, ClusterPlan, Driver, NodeOptions, TestCluster, TestNode, eventually, free_port, setup,
     start_browser,
@@ -18,6 +17,7 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use workflows::{handle_large_records, manage_links, page_records, republish, show_clients};
 
 /// The console's path behind a proxy.
 const PREFIXED: &str = "/some/where/console/";
@@ -136,7 +136,7 @@ fn pictures() -> PathBuf {
 }
 
 /// Records that contain markup, terminal escapes, binary data or an unknown schema ID.
-fn strange() -> String {
+fn unusual_records() -> String {
     let markup = "<script>window.hacked = 1</script><img src=x onerror='window.hacked = 1'>";
     let lines = [
         json!({ "key": markup, "value": markup, "headers": [{ "key": markup, "value": markup }] }),
@@ -162,7 +162,7 @@ fn fill(bootstrap: &str, registry: &str) {
         })
         .collect();
     keld(bootstrap, &["produce", "orders", "-J"], &orders);
-    keld(bootstrap, &["produce", "strange", "-J"], &strange());
+    keld(bootstrap, &["produce", "strange", "-J"], &unusual_records());
     let schema = |fields: Value| {
         let schema = json!({ "type": "record", "name": "Order", "fields": fields });
         json!({ "schema": schema.to_string() })
@@ -200,7 +200,7 @@ fn fill(bootstrap: &str, registry: &str) {
 }
 
 #[test]
-fn every_page_shows_data_and_does_what_it_offers() {
+fn every_page_shows_data_and_its_actions_work() {
     let options = NodeOptions::default()
         .with("keld.registry.listeners", "http://127.0.0.1:0")
         .with("keld.audit.topic.enable", "true")
@@ -211,28 +211,28 @@ fn every_page_shows_data_and_does_what_it_offers() {
     // `/` redirects to the console.
     let mut visitor = Visitor::at(&format!("http://{}/", http(&node)));
     for (name, place, texts) in [
-        ("overview", "", &["all there", "keld cluster health", "Busiest topics"][..]),
+        ("overview", "", &["all online", "keld cluster health", "Busiest topics"][..]),
         ("topics", "topics", &["orders", "in sync", "keld topic list"]),
         ("records", "topics/orders", &["50 records shown", "customer", "--last 50"]),
-        ("partitions", "topics/orders/partitions", &["Broker 1", "Next offset"]),
+        ("partitions", "topics/orders/partitions", &["Broker 1", "End offset"]),
         ("readers", "topics/orders/readers", &["billing/eu #1 ☃"]),
         ("settings", "topics/orders/settings", &["min.insync.replicas"]),
-        ("why", "topics/orders/why", &["Nothing holds it up", "Last 24 hours", "keld why orders"]),
+        ("why", "topics/orders/why", &["No bottlenecks found", "Last 24 hours", "keld why orders"]),
         ("groups", "groups", &["billing/eu #1 ☃", "300", "keld group list"]),
         (
             "group",
             "groups/billing%2Feu%20%231%20%E2%98%83",
-            &["300 records to read", "has no members, and 300 records wait", "records not read"],
+            &["Consumer lag: 300 records", "Next step:", "consumer lag (records)"],
         ),
         ("letters", "letters", &["dlq.jobs", "keld group letters"]),
-        ("pipes", "pipes", &["There are none"]),
-        ("brokers", "brokers", &["alive", "free", "Quorum"]),
-        ("moves", "moves", &["Nothing is being moved", "there is nothing to move"]),
+        ("pipes", "pipes", &["No pipes"]),
+        ("brokers", "brokers", &["online", "free", "Controller quorum"]),
+        ("moves", "moves", &["No reassignments in progress", "The cluster is balanced"]),
         ("schemas", "schemas", &["decoded-value", "AVRO"]),
-        ("schema", "schemas/decoded-value", &["Each reads what the other writes", "\"note\""]),
-        ("access", "access", &["is open to every program of this machine"]),
-        ("rights", "access/rights", &["no authorizer is set"]),
-        ("quotas", "access/quotas", &["Nobody has a quota"]),
+        ("schema", "schemas/decoded-value", &["backward and forward compatible", "\"note\""]),
+        ("access", "access", &["Possible access:", "127.0.0.1"]),
+        ("rights", "access/rights", &["No authorizer is configured"]),
+        ("quotas", "access/quotas", &["No quotas are set"]),
         ("links", "links", &["keld link create"]),
         ("audit", "audit", &["CreateTopics"]),
     ] {
@@ -240,7 +240,7 @@ fn every_page_shows_data_and_does_what_it_offers() {
         texts.iter().for_each(|text| visitor.see(text));
         visitor.picture(name);
     }
-    choose_colours(&mut visitor);
+    choose_theme(&mut visitor);
 
     // Unusual data is shown exactly, as plain text.
     visitor.go("topics/strange");
@@ -253,10 +253,11 @@ fn every_page_shows_data_and_does_what_it_offers() {
         "<script>window.hacked = 1</script>",
         r"\x1b[31mred",
         "⟨U+202E⟩backwards",
-        "As a number: 5",
-        "Not decoded: schema 9999 is not known",
+        "As an integer: 5",
+        "Cannot deserialize:",
+        "9999",
         "9223372036854775807",
-        "The first part of 879 KiB",
+        "Full size: 879 KiB",
     ] {
         visitor.see(text);
     }
@@ -266,7 +267,7 @@ fn every_page_shows_data_and_does_what_it_offers() {
 
     // Search by pattern and by condition, both given in the URL.
     visitor.go("topics/orders?find=customer 3&where=.id > 390");
-    visitor.see("1 record shown, 400 looked at");
+    visitor.see("1 record shown, 400 scanned");
     visitor.see("--where='.id > 390'");
 
     // Live tail.
@@ -281,28 +282,28 @@ fn every_page_shows_data_and_does_what_it_offers() {
     visitor.see(&text);
     visitor.press("Pause");
     keld(&bootstrap, &["produce", "orders"], "while it paused");
-    visitor.press("Go on");
+    visitor.press("Resume");
     visitor.see("while it paused");
     visitor.see(&text);
 
-    leaf_through(&mut visitor, &bootstrap);
-    write_things(&mut visitor, &bootstrap);
-    write_again(&mut visitor, &bootstrap, &registry(&node));
-    bear_much(&mut visitor, &bootstrap, &http(&node));
-    see_clients(&mut visitor, &bootstrap);
-    bring_things(&mut visitor, &bootstrap);
+    page_records(&mut visitor, &bootstrap);
+    change_cluster(&mut visitor, &bootstrap);
+    republish(&mut visitor, &bootstrap, &registry(&node));
+    handle_large_records(&mut visitor, &bootstrap, &http(&node));
+    show_clients(&mut visitor, &bootstrap);
+    redrive_and_run_pipe(&mut visitor, &bootstrap);
     // The remaining steps use a path prefix, as behind a proxy.
     let url = format!("http://{}{}", http(&node), PREFIXED.trim_end_matches('/'));
     visitor.act("go", json!({ "url": url }));
     visitor.see("Busiest topics");
-    follow_links(&mut visitor, &node);
+    manage_links(&mut visitor, &node);
     assert_eq!(visitor.act("evaluate", json!({ "script": "location.pathname" })), PREFIXED);
     visitor.is_content();
-    refuses_others(&http(&node));
+    rejects_cross_site_requests(&http(&node));
 }
 
 /// The user's colour scheme overrides the system's.
-fn choose_colours(visitor: &mut Visitor) {
+fn choose_theme(visitor: &mut Visitor) {
     let ground = |visitor: &mut Visitor, dark: bool| {
         visitor.act("look", json!({ "width": 1280, "height": 800, "dark": dark }));
         let script = "getComputedStyle(document.documentElement).backgroundColor";
@@ -312,7 +313,7 @@ fn choose_colours(visitor: &mut Visitor) {
     assert_ne!(light, dark);
     let own = [[&light, &light], [&dark, &dark], [&light, &dark]];
     for (now, [in_light, in_dark]) in ["auto", "light", "dark"].into_iter().zip(own) {
-        let button = format!("Colours: {now}");
+        let button = format!("Theme: {now}");
         visitor.act("press", json!({ "name": button, "within": "#side" }));
         assert_eq!(&ground(visitor, true), in_dark, "after {button}");
         assert_eq!(&ground(visitor, false), in_light, "after {button}");
@@ -320,59 +321,59 @@ fn choose_colours(visitor: &mut Visitor) {
 }
 
 /// Performs each action that changes the cluster, starting with keyboard navigation.
-fn write_things(visitor: &mut Visitor, bootstrap: &str) {
+fn change_cluster(visitor: &mut Visitor, bootstrap: &str) {
     visitor.act("evaluate", json!({ "script": "document.activeElement.blur()" }));
     visitor.act("key", json!({ "key": "g" }));
     visitor.act("key", json!({ "key": "t" }));
-    visitor.see("New topic");
-    visitor.press("New topic");
+    visitor.see("Create topic");
+    visitor.press("Create topic");
     visitor.fill("Name", "from-here");
     visitor.fill("Partitions", "2");
     visitor.picture("new-topic");
-    visitor.answer("Create it");
-    visitor.see("No records are there");
-    visitor.press("Write a record");
+    visitor.answer("Create");
+    visitor.see("No records found");
+    visitor.press("Produce record");
     visitor.fill("Key", "k");
     visitor.fill("Value", "{\"n\": 9007199254740993}");
-    visitor.answer("Write it");
-    visitor.see("It is record 0 of partition");
+    visitor.answer("Produce");
+    visitor.see("at offset 0");
     assert_eq!(
         keld(bootstrap, &["consume", "from-here", "-o", "beginning", "-e", "-f", "%k %s"], ""),
         "k {\"n\": 9007199254740993}"
     );
 
     visitor.go("topics/from-here/settings?match=retention.ms");
-    visitor.press("Change retention.ms");
+    visitor.press("Edit retention.ms");
     visitor.fill("Value", "86400000");
-    visitor.answer("Set it");
-    visitor.see("changed: topic:from-here retention.ms");
+    visitor.answer("Save");
+    visitor.see("dynamic topic config");
     let settings = keld(bootstrap, &["config", "get", "topic:from-here", "-o", "json"], "");
     assert!(settings.contains("86400000"), "{settings}");
 
     visitor.go("topics/from-here/partitions");
     visitor.press("Add partitions");
-    visitor.fill("Partitions", "5");
-    visitor.answer("Add them");
-    visitor.see("topic from-here has 5 partitions");
+    visitor.fill("Total partitions", "5");
+    visitor.answer("Add partitions");
+    visitor.see("5 partitions · 1 record");
 
     visitor.go("brokers/1?match=log.retention.ms");
-    visitor.press("Change log.retention.ms");
+    visitor.press("Edit log.retention.ms");
     visitor.fill("Value", "987654321");
-    visitor.answer("Set it");
+    visitor.answer("Save");
     visitor.see("dynamic broker config");
     let settings = keld(bootstrap, &["config", "get", "broker:1", "-o", "json"], "");
     assert!(settings.contains("987654321"), "{settings}");
 
     visitor.go("groups/billing%2Feu%20%231%20%E2%98%83");
-    visitor.press("Go on elsewhere");
-    visitor.choose("Go on at", "latest");
-    visitor.answer("Show what would change");
-    visitor.see("It would change like this");
+    visitor.press("Reset offsets");
+    visitor.choose("Reset to", "latest");
+    visitor.answer("Preview");
+    visitor.see("Review the new offsets");
     // Changing the form gives a new preview, not a concurrent modification warning.
     visitor.act("evaluate", json!({ "script": "document.querySelector('.preview p').remove()" }));
     visitor.choose("Topic", "");
-    visitor.answer("Set these offsets");
-    visitor.see("It would change like this");
+    visitor.answer("Reset offsets");
+    visitor.see("Review the new offsets");
     let lag = |bootstrap: &str| {
         let lag = keld(bootstrap, &["group", "lag", "billing/eu #1 ☃", "-o", "json"], "");
         let rows: Value = serde_json::from_str(&lag).expect("rows");
@@ -382,13 +383,13 @@ fn write_things(visitor: &mut Visitor, bootstrap: &str) {
     visitor.picture("reset");
     // Another client changes the offsets first.
     keld(bootstrap, &["group", "reset", "billing/eu #1 ☃", "--to", "earliest", "--execute"], "");
-    visitor.answer("Set these offsets");
-    visitor.see("The group has moved meanwhile");
-    visitor.answer("Set these offsets");
-    visitor.see("goes on elsewhere");
+    visitor.answer("Reset offsets");
+    visitor.see("The offsets changed after the last preview");
+    visitor.answer("Reset offsets");
+    visitor.see("Reset the offsets of billing");
     assert_eq!(lag(bootstrap), 0);
     visitor.press("Delete");
-    visitor.answer("Delete it");
+    visitor.answer("Delete");
     visitor.see("Deleted billing");
     let groups = keld(bootstrap, &["group", "list"], "");
     assert!(groups.contains("workers") && !groups.contains("billing"), "{groups}");
@@ -397,68 +398,68 @@ fn write_things(visitor: &mut Visitor, bootstrap: &str) {
     visitor.press("New version");
     let wrong = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"string"}]}"#;
     visitor.fill("Schema", wrong);
-    visitor.answer("Check and register");
-    visitor.see("It may not follow the earlier ones");
+    visitor.answer("Register");
+    visitor.see("The schema is incompatible with an earlier version");
     visitor.answer("Cancel");
-    visitor.choose("What may follow", "NONE");
-    visitor.see("is NONE now");
+    visitor.choose("Compatibility level", "NONE");
+    visitor.see("decoded-value to NONE");
     visitor.press("New version");
     visitor.fill("Schema", wrong);
-    visitor.answer("Check and register");
-    visitor.see("They do not read all of each other");
+    visitor.answer("Register");
+    visitor.see("These versions are not fully compatible");
     visitor.go("schemas");
-    visitor.press("New schema");
+    visitor.press("Register schema");
     visitor.fill("Subject", "from-here-value");
-    visitor.answer("Check and register");
+    visitor.answer("Register");
     visitor.see("New version");
     let subjects = || keld(bootstrap, &["schema", "list"], "");
     assert!(subjects().contains("from-here-value"));
     visitor.press("Delete");
-    visitor.answer("Delete it");
+    visitor.answer("Delete");
     visitor.see("Deleted from-here-value");
     assert!(!subjects().contains("from-here-value"));
 
     visitor.go("access/quotas");
-    visitor.press("New quota");
-    visitor.fill("Client id", "loader");
-    visitor.fill("At most", "1048576");
-    visitor.answer("Set it");
+    visitor.press("Create quota");
+    visitor.fill("Client ID", "loader");
+    visitor.fill("Limit", "1048576");
+    visitor.answer("Save");
     visitor.see("1 MiB/s");
 
     visitor.go("topics/from-here");
     visitor.press("Delete");
-    visitor.fill("Type its name", "from-there");
-    visitor.answer("Delete it");
-    visitor.see("That is not from-here");
-    visitor.fill("Type its name", "from-here");
-    visitor.answer("Delete it");
-    visitor.see("New topic");
+    visitor.fill("Type the topic name to confirm", "from-there");
+    visitor.answer("Delete");
+    visitor.see("The name does not match");
+    visitor.fill("Type the topic name to confirm", "from-here");
+    visitor.answer("Delete");
+    visitor.see("Create topic");
     let topics = keld(bootstrap, &["topic", "list"], "");
     assert!(!topics.contains("from-here"), "{topics}");
 }
 
 /// Redrives dead-letter records and ingests events through a pipe.
-fn bring_things(visitor: &mut Visitor, bootstrap: &str) {
+fn redrive_and_run_pipe(visitor: &mut Visitor, bootstrap: &str) {
     visitor.go("letters");
     visitor.see("1");
-    visitor.press("Write those of workers again");
-    visitor.answer("Write them again");
-    visitor.see("1 record written again");
+    visitor.press("Redrive dead letters of workers");
+    visitor.answer("Redrive");
+    visitor.see("Redrove 1 record");
     let jobs = keld(bootstrap, &["consume", "jobs", "-o", "beginning", "-e"], "");
     assert_eq!(jobs, "first\nfailed\n");
 
     visitor.go("pipes");
-    visitor.press("New pipe");
+    visitor.press("Create pipe");
     visitor.fill("Name", "made-up");
-    visitor.fill("Settings", "source=generate\nto=made-up");
-    visitor.answer("Begin it");
+    visitor.fill("Configuration", "source=generate\nto=made-up");
+    visitor.answer("Create");
     visitor.see("running");
     visitor.picture("pipe");
     visitor.press("Pause");
     visitor.see("paused");
     visitor.press("Delete");
-    visitor.answer("Delete it");
-    visitor.see("There are none");
+    visitor.answer("Delete");
+    visitor.see("No pipes");
 }
 
 /// Sends a raw HTTP request, and returns the status line and the body.
@@ -484,13 +485,13 @@ fn token(address: &str) -> String {
 }
 
 /// The console rejects cross-site requests, DNS rebinding and requests without a token.
-fn refuses_others(address: &str) {
+fn rejects_cross_site_requests(address: &str) {
     let session = "GET /console/api/session HTTP/1.1";
     let token = token(address);
     let delete = format!("POST /console/api/topics/delete HTTP/1.1\r\nHost: {address}\r\n{token}");
     let topic = r#"{"topic":"orders"}"#;
     for (head, body, reason) in [
-        (format!("{session}\r\nHost: evil.example"), "", "not known as evil.example"),
+        (format!("{session}\r\nHost: evil.example"), "", "evil.example"),
         (format!("{session}\r\nHost: {address}\r\nSec-Fetch-Site: cross-site"), "", "another site"),
         (format!("{delete}\r\nOrigin: http://evil.example"), topic, "another site"),
         (format!("{delete}x"), topic, "x-keld-token"),
@@ -507,7 +508,7 @@ fn refuses_others(address: &str) {
 }
 
 /// Starts, stops and restarts a reassignment of partitions that are all on one broker.
-fn move_things(visitor: &mut Visitor, bootstrap: &str, ports: &[u16]) {
+fn rebalance(visitor: &mut Visitor, bootstrap: &str, ports: &[u16]) {
     let has_lag = |port: &u16| {
         let request = format!("GET /metrics/kafka HTTP/1.0\r\nHost: 127.0.0.1:{port}");
         let (_, text) = ask(&format!("127.0.0.1:{port}"), &request, "");
@@ -526,24 +527,24 @@ fn move_things(visitor: &mut Visitor, bootstrap: &str, ports: &[u16]) {
     }
     visitor.go("moves");
     visitor.see("to copy");
-    visitor.press("Begin");
-    visitor.fill("At most", "1000");
-    visitor.answer("Begin");
-    visitor.see("begun at");
-    visitor.picture("moves-under-way");
+    visitor.press("Rebalance");
+    visitor.fill("Throttle", "1000");
+    visitor.answer("Start rebalance");
+    visitor.see("started at");
+    visitor.picture("reassignments-in-progress");
     await_lag(true);
     visitor.press("Stop");
-    visitor.answer("Stop it");
-    visitor.see("It was stopped");
-    visitor.press("Begin");
-    visitor.answer("Begin");
+    visitor.answer("Stop reassignments");
+    visitor.see("The rebalance was stopped");
+    visitor.press("Rebalance");
+    visitor.answer("Start rebalance");
     visitor.see("copied.");
     await_lag(false);
-    visitor.see("there is nothing to move");
+    visitor.see("The cluster is balanced");
 }
 
 #[test]
-fn a_page_tells_of_nodes_that_die_and_outlives_its_own() {
+fn pages_report_node_failures_and_survive_a_restart() {
     let ports: Vec<u16> = (0..3).map(|_| free_port().expect("a port")).collect();
     let mut plan = ClusterPlan::keld(3);
     for (node, port) in (1..).zip(&ports) {
@@ -556,7 +557,7 @@ fn a_page_tells_of_nodes_that_die_and_outlives_its_own() {
     let leader = cluster.await_leader("orders", 0, None);
     let own = (1..=3).find(|id| *id != leader).expect("another node");
     let mut visitor = Visitor::at(&console(cluster.node(own)));
-    visitor.see("all there");
+    visitor.see("all online");
     visitor.go("topics/orders?from=live");
     visitor.see("0 records shown");
 
@@ -571,21 +572,22 @@ fn a_page_tells_of_nodes_that_die_and_outlives_its_own() {
     visitor.see("✕");
     visitor.picture("partitions-of-three");
     visitor.go("");
-    visitor.see(&format!("broker {leader} is fenced"));
-    visitor.see("Do:");
+    visitor.see("1 fenced");
+    visitor.act("see", json!({ "text": format!("broker {leader}"), "within": ".finding h3" }));
+    visitor.see("Next step:");
     visitor.picture("overview-of-three");
 
     // The node that serves the page.
     cluster.restart(leader);
     cluster.await_whole("orders");
-    visitor.see("all there");
-    move_things(&mut visitor, &bootstrap, &ports);
+    visitor.see("all online");
+    rebalance(&mut visitor, &bootstrap, &ports);
     visitor.go("");
-    visitor.see("all there");
+    visitor.see("all online");
     cluster.kill(own);
-    visitor.see("This node does not answer");
+    visitor.see("Cannot reach this node");
     cluster.restart(own);
-    visitor.act("miss", json!({ "text": "This node does not answer", "within": "#notice" }));
-    visitor.see("all there");
+    visitor.act("miss", json!({ "text": "Cannot reach this node", "within": "#notice" }));
+    visitor.see("all online");
     visitor.is_content();
 }

@@ -47,12 +47,12 @@ fn whoever_may_not_read_a_topic_by_the_protocol_does_not_read_it_in_the_console(
     let anna = ["--entity-type", "users", "--entity-name", "anna"];
     keld(&bootstrap, &[&configs[..], &anna, &scram].concat(), "");
     visitor.go("topics");
-    visitor.see("With the name and the password of your Kafka clients");
+    visitor.see("Use your Kafka username and password");
     visitor.is_content();
 }
 
 fn log_in(visitor: &mut Visitor, user: &str, password: &str) {
-    visitor.fill("User", user);
+    visitor.fill("Username", user);
     visitor.fill("Password", password);
     visitor.press("Log in");
 }
@@ -60,7 +60,7 @@ fn log_in(visitor: &mut Visitor, user: &str, password: &str) {
 /// Logs out and resets the console to its first page.
 fn log_out(visitor: &mut Visitor) {
     visitor.act("press", json!({ "name": "Log out", "within": "#side" }));
-    visitor.see("With the name and the password of your Kafka clients");
+    visitor.see("Use your Kafka username and password");
     let script = "fetch('api/session').then((it) => it.json()).then((it) => it.user)";
     assert_eq!(visitor.act("evaluate", json!({ "script": script })), json!(null));
     visitor.go("");
@@ -72,45 +72,45 @@ fn govern(visitor: &mut Visitor, bootstrap: &str) {
     let before = rights();
     visitor.see("Busiest topics");
     visitor.go("access/users");
-    visitor.press("New user");
-    visitor.fill("Name", "ben");
+    visitor.press("Create user");
+    visitor.fill("Username", "ben");
     visitor.fill("Password", "his-own-horse");
-    visitor.answer("Set the password");
+    visitor.answer("Create");
     visitor.act("wait", json!({ "selector": "[data-key=rben]" }));
     visitor.picture("users");
 
     visitor.go("access/roles");
-    visitor.press("New role");
-    visitor.fill("Whom", "Role:billing");
-    visitor.fill("Name", "clo*");
-    visitor.answer("Set it");
+    visitor.press("Create role");
+    visitor.fill("Principal", "Role:billing");
+    visitor.fill("Resource name", "clo*");
+    visitor.answer("Create");
     visitor.see("may READ topic clo...");
     for member in ["ben", "carl", "dora"] {
-        visitor.press("Give billing");
-        visitor.fill("Whom", member);
-        visitor.answer("Give it");
+        visitor.press("Grant billing");
+        visitor.fill("Principal", member);
+        visitor.answer("Grant");
         visitor.see(&format!("User:{member}"));
     }
     visitor.picture("roles");
-    visitor.press("Take billing");
-    visitor.choose("From", "User:carl");
-    visitor.answer("Take it away");
+    visitor.press("Revoke billing");
+    visitor.choose("Principal", "User:carl");
+    visitor.answer("Revoke");
     visitor.see("User:ben, User:dora");
 
     visitor.go("access/rights");
-    visitor.press("New right");
-    visitor.fill("Whom", "eve");
-    visitor.choose("May", "deny");
-    visitor.fill("Name", "open");
-    visitor.answer("Set it");
+    visitor.press("Create ACL");
+    visitor.fill("Principal", "eve");
+    visitor.choose("Permission", "deny");
+    visitor.fill("Resource name", "open");
+    visitor.answer("Create");
     visitor.see("User:eve");
     assert!(rights().contains("User:eve"));
     visitor.picture("rights-with-data");
     // One entry is an ACL and the other is a role binding.
-    for whom in ["User:eve", "User:dora"] {
-        visitor.press(&format!("Remove the right of {whom}"));
-        visitor.answer("Take it away");
-        visitor.miss(whom);
+    for (principal, action) in [("User:eve", "Delete"), ("User:dora", "Revoke")] {
+        visitor.press(&format!("Delete ACL of {principal}"));
+        visitor.answer(action);
+        visitor.miss(principal);
     }
     log_out(visitor);
 
@@ -124,12 +124,12 @@ fn govern(visitor: &mut Visitor, bootstrap: &str) {
     visitor.see("Busiest topics");
     visitor.go("access/roles");
     visitor.press("Delete billing");
-    visitor.answer("Delete it");
-    visitor.see("There are no roles");
+    visitor.answer("Delete");
+    visitor.see("No roles");
     assert_eq!(rights(), before);
     visitor.go("access/users");
     visitor.press("Delete ben");
-    visitor.answer("Delete it");
+    visitor.answer("Delete");
     visitor.act("miss", json!({ "text": "ben", "within": "#main tbody" }));
     log_out(visitor);
 }

@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// Pages to older records, seeks by offset and by time, then deletes the oldest records.
-pub(super) fn leaf_through(visitor: &mut Visitor, bootstrap: &str) {
+pub(super) fn page_records(visitor: &mut Visitor, bootstrap: &str) {
     // One record per minute from 2026-01-01T00:00Z, which is 01:00 in the browser's time zone.
     let record = |number: i64| {
         let timestamp = 1_767_225_600_000 + number * 60_000;
@@ -21,40 +21,46 @@ pub(super) fn leaf_through(visitor: &mut Visitor, bootstrap: &str) {
     keld(bootstrap, &["produce", "dated", "-J"], &(0..120).map(record).collect::<String>());
     visitor.go("topics/dated");
     for shown in ["100 records shown", "120 records shown"] {
-        visitor.press("Older ones");
+        visitor.press("Load older");
         visitor.see(shown);
     }
     visitor.see("number 0.");
     for (way, label, place, shown, first) in [
-        ("offset", "Offset; −10 is ten before the end", "115", "5 records shown", "number 115."),
+        (
+            "offset",
+            "Offset (negative counts from the end)",
+            "115",
+            "5 records shown",
+            "number 115.",
+        ),
         ("time", "Time (Europe/Zurich)", "2026-01-01T02:50", "10 records shown", "number 110."),
     ] {
-        visitor.choose("Which records", way);
+        visitor.choose("Start position", way);
         visitor.fill(label, place);
-        visitor.press("Show");
+        visitor.press("Search");
         visitor.see(shown);
         assert_eq!(visitor.act("read", json!({ "selector": ".record .data" })), first);
     }
 
     visitor.go("topics/dated/partitions");
-    visitor.press("Delete old records");
-    visitor.fill("Keep from", "-2");
-    visitor.answer("Show what would go");
-    visitor.see("118 records would be gone");
+    visitor.press("Delete records");
+    visitor.fill("Delete records before", "-2");
+    visitor.answer("Preview");
+    visitor.see("118 records will be permanently deleted");
     let left = || keld(bootstrap, &["consume", "dated", "-o", "beginning", "-e"], "");
     assert_eq!(left().lines().count(), 120, "a preview changes nothing");
-    visitor.answer("Delete them");
-    visitor.see("118 records deleted");
+    visitor.answer("Delete records");
+    visitor.see("Deleted 118 records");
     assert_eq!(left(), "number 118.\nnumber 119.\n");
 }
 
 /// Opens the dialog that resends a record of a single-partition topic.
 #[track_caller]
-fn open_again(visitor: &mut Visitor, topic: &str, offset: usize) {
+fn open_republish_dialog(visitor: &mut Visitor, topic: &str, offset: usize) {
     visitor.go(&format!("topics/{topic}?from=offset&at={offset}"));
     visitor.see(&format!("-o {offset} "));
     visitor.act("click", json!({ "selector": format!("[data-key='m0:{offset}'] > button") }));
-    visitor.press("Write it again");
+    visitor.press("Republish");
     visitor.see("byte for byte");
 }
 
@@ -68,7 +74,7 @@ fn stored(bootstrap: &str, topic: &str, offset: usize) -> Value {
 }
 
 /// A resent record is byte-identical except for the edited parts.
-pub(super) fn write_again(visitor: &mut Visitor, bootstrap: &str, registry: &str) {
+pub(super) fn republish(visitor: &mut Visitor, bootstrap: &str, registry: &str) {
     let register = |fields: Value| {
         let schema = json!({ "type": "record", "name": "Key", "fields": fields }).to_string();
         let body = json!({ "schema": schema });
@@ -94,25 +100,25 @@ pub(super) fn write_again(visitor: &mut Visitor, bootstrap: &str, registry: &str
     keld(bootstrap, &["topic", "create", "again"], "");
     keld(bootstrap, &["produce", "again", "-J"], &records.map(|it| format!("{it}\n")).concat());
     let written = |visitor: &mut Visitor, offset: usize| {
-        visitor.answer("Write it");
-        visitor.see(&format!("It is record {offset} of partition 0"));
+        visitor.answer("Produce");
+        visitor.see(&format!("Produced to partition 0 at offset {offset}"));
         stored(bootstrap, "again", offset)
     };
     for offset in 0..3 {
-        open_again(visitor, "again", offset);
+        open_republish_dialog(visitor, "again", offset);
         if offset == 1 {
             visitor.picture("again");
         }
         assert_eq!(written(visitor, offset + 3), stored(bootstrap, "again", offset), "{offset}");
     }
 
-    open_again(visitor, "again", 1);
+    open_republish_dialog(visitor, "again", 1);
     visitor.fill("Value", "ff 01");
     let mut wanted = stored(bootstrap, "again", 1);
     (wanted["value"], wanted["value_base64"]) = (json!("\u{fffd}\u{1}"), json!("/wE="));
     assert_eq!(written(visitor, 6), wanted);
 
-    open_again(visitor, "again", 2);
+    open_republish_dialog(visitor, "again", 2);
     visitor.fill("Key", r#"{"id":7,"note":"n"}"#);
     let mut wanted = stored(bootstrap, "again", 2);
     let latest = char::from(u8::try_from(latest).expect("few schemas"));
@@ -121,7 +127,7 @@ pub(super) fn write_again(visitor: &mut Visitor, bootstrap: &str, registry: &str
 }
 
 /// A 10 MB record fits the layout and can be resent. Abandoned searches release their slots.
-pub(super) fn bear_much(visitor: &mut Visitor, bootstrap: &str, address: &str) {
+pub(super) fn handle_large_records(visitor: &mut Visitor, bootstrap: &str, address: &str) {
     keld(bootstrap, &["topic", "create", "large", "-c", "max.message.bytes=20000000"], "");
     keld(bootstrap, &["produce", "large"], &"small\n".repeat(10_000));
     let head =
@@ -145,19 +151,19 @@ pub(super) fn bear_much(visitor: &mut Visitor, bootstrap: &str, address: &str) {
     drop([0, 1, 2, 3].map(begun));
     drop([4, 5, 6, 7].map(begun));
 
-    open_again(visitor, "large", 10_000);
-    visitor.answer("Write it");
-    visitor.see("It is record 10,001 of partition 0");
+    open_republish_dialog(visitor, "large", 10_000);
+    visitor.answer("Produce");
+    visitor.see("Produced to partition 0 at offset 10,001");
     let again = keld(bootstrap, &["consume", "large", "-o", "10001", "-c", "1", "-e"], "");
     assert!(again.trim_end() == value, "{} bytes", again.len());
-    visitor.see("The first part of 9.5");
+    visitor.see("Full size: 9.5");
     visitor.press("Show all");
-    visitor.see("The first 1,000,000 letters are shown");
+    visitor.see("Showing the first 1,000,000 characters");
     assert_eq!(visitor.act("flaws", json!({})), json!([]));
 }
 
 /// Shows groups of each protocol with their members, and an open transaction.
-pub(super) fn see_clients(visitor: &mut Visitor, bootstrap: &str) {
+pub(super) fn show_clients(visitor: &mut Visitor, bootstrap: &str) {
     let mut driver = start(Client::FranzGo, bootstrap);
     for protocol in ["classic", "consumer"] {
         let group = format!("by-{protocol}");
@@ -191,13 +197,13 @@ pub(super) fn see_clients(visitor: &mut Visitor, bootstrap: &str) {
     visitor.go("groups");
     visitor.see("keld group list");
     let script =
-        "[...document.querySelectorAll('td[data-label=Kind]')].map((it) => it.textContent)";
+        "[...document.querySelectorAll('td[data-label=Type]')].map((it) => it.textContent)";
     let kinds = visitor.act("evaluate", json!({ "script": script }));
     assert_eq!(kinds, json!(["classic", "consumer", "share"]));
 }
 
 /// Creates two links to another cluster. One is paused and promoted, and the other is failed over.
-pub(super) fn follow_links(visitor: &mut Visitor, node: &TestNode) {
+pub(super) fn manage_links(visitor: &mut Visitor, node: &TestNode) {
     let west = alone("d2VzdC13ZXN0LXdlc3QtMQ");
     let (there, here) = (west.bootstrap(), node.bootstrap());
     keld(&there, &["topic", "create", "planned", "sudden"], "");
@@ -211,10 +217,10 @@ pub(super) fn follow_links(visitor: &mut Visitor, node: &TestNode) {
     visitor.act("press", json!({ "role": "link", "name": "west-planned" }));
     visitor.see("mirrored");
     visitor.press("Pause");
-    visitor.see("paused west-planned");
-    visitor.press("Go on");
-    visitor.see("resumed west-planned");
-    for (topic, button) in [("planned", "Hand over"), ("sudden", "Take over now")] {
+    visitor.act("see", json!({ "text": "paused", "within": "header.title" }));
+    visitor.press("Resume");
+    visitor.act("see", json!({ "text": "active", "within": "header.title" }));
+    for (topic, button) in [("planned", "Promote"), ("sudden", "Fail over")] {
         let read = || keld(&here, &["consume", topic, "-o", "beginning", "-e"], "");
         eventually("the record is here", || (!read().is_empty()).then_some(()).ok_or("not yet"));
         eventually("the source confirms that nothing is missing", || {
@@ -226,10 +232,10 @@ pub(super) fn follow_links(visitor: &mut Visitor, node: &TestNode) {
         visitor.press(button);
         visitor.act("see", json!({ "text": "0 records", "within": "dialog td" }));
         if topic == "sudden" {
-            visitor.picture("take-over");
+            visitor.picture("failover");
         }
         visitor.answer(button);
-        visitor.see(&format!("The topics of west-{topic} take records here"));
+        visitor.see(&format!("The topics of west-{topic} now accept writes"));
         keld(&here, &["produce", topic], "from here");
         assert_eq!(read(), "from there\nfrom here\n");
     }
