@@ -1,0 +1,130 @@
+//! Compaction.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::ensure;
+
+use super::support::{bytes_of, segments};
+use crate::arena::{Arena, derive, run_client};
+use crate::metric::Figures;
+use crate::proc::Cpu;
+use crate::raw::{Client, NewTopic, Replicas};
+use crate::scenario::{Case, Comparison, Plan, Scenario, case};
+use crate::server::{Server, now, pause};
+use crate::subject::Subject;
+
+/// The compaction scenario.
+pub(crate) const SCENARIO: Scenario = Scenario { id: "compaction", title: "Log compaction", cases };
+
+const METRICS: &[&str] =
+    &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "seconds", "peak_rss_mb", "kept_mb"];
+
+const LIKE: [Comparison; 1] =
+    [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
+
+const TOPIC: &str = "compacted";
+
+/// Compaction is finished after this long without activity. It exceeds the cleaner's backoff.
+const QUIET: Duration = Duration::from_secs(6);
+
+/// Timeout for each wait, including the whole compaction.
+const PATIENCE: Duration = Duration::from_mins(3);
+
+const STEP: Duration = Duration::from_millis(10);
+
+fn cases(plan: Plan) -> Vec<Case> {
+    let records = plan.amount(5_000_000);
+    let run = move |arena: &mut Arena, subject| compact(arena, subject, records);
+    vec![
+        case("500,000 keys, lz4", false, &LIKE, METRICS, run)
+            .goal("mb_s", 4.0)
+            .goal("cpu_s_gb", 0.33)
+            .half_the_rounds(plan)
+            .foremost()
+            .takes(75)
+            .with_own_servers()
+            .memory(records * 700),
+    ]
+}
+
+fn compact(arena: &mut Arena, subject: Subject, records: u64) -> anyhow::Result<Figures> {
+    let options = [("log.cleaner.backoff.ms", "100")];
+    let mut server = Server::start(subject.program(), arena.tools(), &options)?;
+    let mut client = Client::connect(server.address())?;
+    let own = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
+    let configs = subject
+        .topic_options()
+        .iter()
+        .copied()
+        .chain([("cleanup.policy", "delete"), ("segment.bytes", "67108864")])
+        .map(own)
+        .collect();
+    client
+        .create_topics(&[NewTopic {
+            name: TOPIC.to_owned(),
+            partitions: 1,
+            replicas: Replicas::Count(1),
+            configs,
+        }])?
+        .none()?;
+    client.wait_for_leaders(&[TOPIC.to_owned()], PATIENCE)?;
+    client.wait_until_served(TOPIC, 1, PATIENCE)?;
+    let mut fill = arena.tools().raw("keyed", server.address(), TOPIC)?;
+    fill.args(["--count", &records.to_string(), "--keys", "500000"]);
+    run_client(fill)?;
+    super::startup::rest(&|| server.cpu())?;
+    let bytes = bytes_of(&segments(&server.data_directory(), TOPIC, 0)?);
+    client.alter_topic(
+        TOPIC,
+        &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")],
+    )?;
+    let (seconds, used) = watch(&server)?;
+    let mut figures = Figures::new();
+    crate::arena::describe(server.footprint()?, used, &mut figures);
+    let kept = bytes_of(&segments(&server.data_directory(), TOPIC, 0)?);
+    ensure!(kept < bytes * 3 / 4, "{kept} of {bytes} bytes are left: that was no compaction");
+    figures.insert("bytes".to_owned(), bytes as f64);
+    figures.insert("seconds".to_owned(), seconds);
+    figures.insert("kept_mb".to_owned(), kept as f64 / 1e6);
+    derive(&mut figures);
+    server.kill()?;
+    Ok(figures)
+}
+
+/// Returns the seconds and CPU time from now until the last cleaner activity.
+fn watch(server: &Server) -> anyhow::Result<(f64, Cpu)> {
+    let data = server.data_directory();
+    let before = server.cpu()?;
+    let began = now();
+    let mut last = sign(&data)?;
+    let (mut last_at, mut used) = (None, Cpu::default());
+    loop {
+        pause(STEP);
+        let seen = sign(&data)?;
+        if seen != last {
+            last = seen;
+            last_at = Some(now());
+            used = server.cpu()? - before;
+        }
+        match last_at {
+            Some(at) if at.elapsed() > QUIET => {
+                return Ok((at.saturating_duration_since(began).as_secs_f64(), used));
+            }
+            _ => ensure!(began.elapsed() < PATIENCE, "not compacted within {PATIENCE:?}"),
+        }
+    }
+}
+
+/// The partition's files and their sizes, which change during compaction.
+fn sign(data: &std::path::Path) -> anyhow::Result<Vec<(PathBuf, u64)>> {
+    let directory = data.join(format!("{TOPIC}-0"));
+    let mut files: Vec<(PathBuf, u64)> = std::fs::read_dir(directory)?
+        .flatten()
+        .map(|entry| (entry.path(), entry.metadata().map_or(0, |one| one.len())))
+        // Files awaiting deletion do not indicate cleaner activity.
+        .filter(|(path, _)| !path.to_string_lossy().ends_with(".deleted"))
+        .collect();
+    files.sort();
+    Ok(files)
+}

@@ -1,0 +1,48 @@
+//! The `produce` scenario with Kafka tuned for this machine, to check whether its default thread counts limit it.
+
+use super::produce::raw_load;
+use super::producers::{Librdkafka, METRICS, RAW_METRICS};
+use crate::scenario::{Case, Comparison, Plan, Scenario, case};
+use crate::subject::Subject;
+
+/// The `produce` scenario against a tuned Kafka.
+pub(crate) const SCENARIO: Scenario =
+    Scenario { id: "tuned-kafka", title: "Kafka with tuned thread counts", cases };
+
+const COMPARISONS: [Comparison; 2] = [
+    Comparison { ours: Subject::KeldReplicated, theirs: Subject::KafkaTuned },
+    Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka },
+];
+
+fn cases(plan: Plan) -> Vec<Case> {
+    const PROPERTIES: &[(&str, &str)] =
+        &[("acks", "1"), ("linger.ms", "5"), ("batch.size", "1000000")];
+    let load = Librdkafka {
+        partitions: 1,
+        records: plan.amount(1_000_000),
+        size: 1024,
+        properties: PROPERTIES,
+        arguments: &[],
+    };
+    let raw = raw_load(63, plan.amount(12_000));
+    vec![
+        case(
+            "librdkafka, 1 MB batches, acks=1",
+            true,
+            &COMPARISONS,
+            METRICS,
+            move |arena, subject| load.run(arena, subject),
+        )
+        .half_the_rounds(plan)
+        .memory(load.bytes()),
+        case(
+            "raw driver, batches of 63 records, acks=1",
+            true,
+            &COMPARISONS,
+            RAW_METRICS,
+            move |arena, subject| raw.run(arena, subject),
+        )
+        .half_the_rounds(plan)
+        .memory(raw.bytes()),
+    ]
+}
