@@ -10,7 +10,7 @@ mod responses;
 mod serve;
 mod url;
 
-pub use body::whole_body;
+pub use body::{BodyError, read_body, whole_body};
 pub use dry_run::{DRY_RUN_UNSUPPORTED, is_dry_run, is_dry_run_flag};
 pub use responses::{OPEN_METRICS_TYPE, readiness};
 pub use serve::{ListenError, Site, serve};

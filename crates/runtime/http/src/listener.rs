@@ -56,7 +56,7 @@ impl Connection {
             match timer::until(&*clock, deadline, tls.accept(stream)).await {
                 Ok(Ok(stream)) => Ok(Box::new(stream) as Box<dyn Stream>),
                 Ok(Err(error)) => {
-                    tracing::debug!(%error, "an HTTP connection ended in its handshake");
+                    tracing::debug!(%error, "TLS handshake of an HTTP connection failed");
                     Err(error)
                 }
                 Err(_) => Err(io::ErrorKind::TimedOut.into()),
@@ -87,7 +87,7 @@ impl Listener for ReservingListener {
                     if number.is_none_or(|number| number < self.descriptors_max) {
                         return (Connection::new(stream, self.tls.clone(), &self.clock), peer);
                     }
-                    tracing::debug!(%peer, "refused: too few descriptors are left");
+                    tracing::debug!(%peer, "rejected an HTTP connection: too few file descriptors are free");
                 }
                 Err(error) => {
                     tracing::debug!(%error, "cannot accept an HTTP connection");

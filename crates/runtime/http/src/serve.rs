@@ -1,7 +1,8 @@
 //! Serves routes on the configured HTTP listeners.
 
 use crate::listener::ReservingListener;
-use axum::Router;
+use axum::http::uri::Scheme;
+use axum::{Extension, Router};
 use keld_config::{HttpConfig, HttpListener};
 use keld_env::{Address, Env};
 use keld_transport::tls::TlsAcceptor;
@@ -40,7 +41,8 @@ pub struct ListenError {
 /// Serves `site` on every configured address and returns the bound addresses.
 ///
 /// A port in use is an error only if the option was set explicitly, so that a second node on the
-/// same machine does not fail on a default port.
+/// same machine does not fail on a default port. Each request carries its listener's [`Scheme`] as
+/// an extension.
 pub async fn serve(
     env: &Env,
     config: &HttpConfig,
@@ -58,18 +60,19 @@ pub async fn serve(
             Ok(listener) => listener,
             Err(error) if config.explicit => return Err(ListenError { option, error }),
             Err(error) => {
-                tracing::warn!(%error, "no {name}: set {option} to a free address");
+                tracing::warn!(%error, "not serving {name}: set {option} to a free address");
                 continue;
             }
         };
         listening.push(listener.local_address());
+        let scheme = if tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
         let tls = tls.map(Arc::new);
         let listener =
             ReservingListener { tls, listener, clock: Arc::clone(&env.clock), descriptors_max };
-        let routes = routes.clone();
+        let routes = routes.clone().layer(Extension(scheme));
         let serving = async move {
             if let Err(error) = axum::serve(listener, routes).await {
-                tracing::error!(%error, "{name} ended");
+                tracing::error!(%error, "stopped serving {name}");
             }
         };
         env.spawn.spawn("http", Box::pin(serving));
@@ -91,8 +94,12 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::TcpStream;
 
+    async fn greet(Extension(scheme): Extension<Scheme>) -> String {
+        format!("hello over {scheme}\n")
+    }
+
     fn site() -> Site {
-        let routes = Router::new().route("/greeting", get(async || "hello\n"));
+        let routes = Router::new().route("/greeting", get(greet));
         Site { name: "greeting", option: "greeting.listeners", routes }
     }
 
@@ -103,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_site_answers_where_it_says_that_it_listens() {
+    fn a_site_responds_on_the_returned_address() {
         let runtime = OsRuntime::start(1, 1).expect("threads");
         let env = runtime.env();
         let served = runtime.block_on(async move { serve(&env, &at(0, true), site()).await });
@@ -116,14 +123,14 @@ mod tests {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("an answer");
         assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
-        assert!(answer.ends_with("\r\n\r\nhello\n"), "{answer}");
+        assert!(answer.ends_with("\r\n\r\nhello over http\n"), "{answer}");
     }
 
     /// In 2096.
     const UNTIL_MS: i64 = 4_000_000_000_000;
 
     #[test]
-    fn a_site_of_https_answers_by_tls_only() {
+    fn an_https_listener_responds_over_tls() {
         let random = SystemRandom::new();
         let hosts = ["127.0.0.1".to_owned()];
         let request = Request { name: "site", hosts: &hosts, from_ms: 0, until_ms: UNTIL_MS };
@@ -167,23 +174,23 @@ mod tests {
             }
         });
         let answer = asked.expect("no panic");
-        assert!(answer.ends_with("\r\n\r\nhello\n"), "{answer}");
+        assert!(answer.ends_with("\r\n\r\nhello over https\n"), "{answer}");
     }
 
     #[test]
-    fn a_port_in_use_is_an_error_only_where_somebody_asked_for_it() {
+    fn a_port_in_use_is_an_error_only_if_the_option_was_set() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");
         let port = taken.local_addr().expect("address").port();
         let runtime = OsRuntime::start(1, 1).expect("threads");
         let env = runtime.env();
         let outcomes = runtime.block_on(async move {
-            let asked_for = serve(&env, &at(port, true), site()).await;
-            (asked_for, serve(&env, &at(port, false), site()).await)
+            let explicit = serve(&env, &at(port, true), site()).await;
+            (explicit, serve(&env, &at(port, false), site()).await)
         });
-        let (asked_for, by_default) = outcomes.expect("no panic");
-        let message = asked_for.expect_err("refused").to_string();
+        let (explicit, by_default) = outcomes.expect("no panic");
+        let message = explicit.expect_err("refused").to_string();
         let expected = format!("greeting.listeners: cannot listen on 127.0.0.1:{port}: ");
         assert!(message.starts_with(&expected), "{message}");
-        assert_eq!(by_default.expect("goes on"), []);
+        assert_eq!(by_default.expect("only a warning"), []);
     }
 }

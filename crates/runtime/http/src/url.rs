@@ -1,22 +1,11 @@
 //! Percent-decoding of URL paths and query strings.
 
+use percent_encoding::percent_decode_str;
+
 /// Percent-decodes `text`. Set `plus_is_space` for query strings, where `+` encodes a space.
 pub fn unescaped(text: &str, plus_is_space: bool) -> String {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let digit = |place: usize| after.get(place).and_then(|byte| char::from(*byte).to_digit(16));
-        let (byte, left) = match (first, digit(0), digit(1)) {
-            (b'%', Some(high), Some(low)) => {
-                (u8::try_from(high * 16 + low).unwrap_or_default(), after.get(2..))
-            }
-            (b'+', ..) if plus_is_space => (b' ', Some(after)),
-            _ => (*first, Some(after)),
-        };
-        bytes.push(byte);
-        rest = left.unwrap_or_default();
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    if plus_is_space { decode(&text.replace('+', " ")) } else { decode(text) }
 }
 
 /// Parses a query string into decoded name-value pairs, in order.
@@ -33,14 +22,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pairs_keep_their_order_and_may_come_twice() {
+    fn pairs_keep_their_order_and_duplicates() {
         let found: Vec<_> = pairs("b=1%262&&a&b=x+y").collect();
         let wanted = [("b", "1&2"), ("a", ""), ("b", "x y")];
         assert_eq!(found, wanted.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
 
     #[test]
-    fn slashes_colons_and_letters_of_all_kinds_pass_through_addresses() {
+    fn valid_escapes_are_decoded_and_invalid_ones_are_kept() {
         for (text, expected) in [
             ("a%2Fb%3Ac", "a/b:c"),
             ("za%C5%BC", "zaż"),

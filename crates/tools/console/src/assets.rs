@@ -52,7 +52,7 @@ mod tests {
     const BYTES_MAX: usize = 300 * 1024;
 
     #[test]
-    fn pages_are_small_and_ask_nobody_else() {
+    fn pages_are_small_and_contact_no_other_host() {
         let all: usize = ASSETS.iter().map(|asset| asset.bytes.len()).sum();
         assert!(all < BYTES_MAX, "{all} bytes");
         for asset in &ASSETS {
@@ -60,10 +60,11 @@ mod tests {
             // An XML namespace is not a URL that gets fetched.
             let text = text.replace("http://www.w3.org/2000/svg", "");
             assert!(!text.contains("http://") && !text.contains("https://"), "{}", asset.name);
-            for way in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("] {
+            for sink in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval("]
+            {
                 assert!(
-                    !text.contains(way),
-                    "{}: {way} makes pages of what people wrote",
+                    !text.contains(sink),
+                    "{}: {sink} could turn user data into markup",
                     asset.name
                 );
             }

@@ -1,17 +1,18 @@
 //! The console's worker thread, its blocking pool, and the state shared by all requests.
 
 use std::sync::Arc;
+use std::{io, thread};
 
 use axum::http::StatusCode;
 use keld_env::Env;
 use keld_env::os::OsRuntime;
+use keld_rest_proxy::RestProxy;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::broker_access::BrokerAccess;
 use crate::http_error::HttpError;
 use crate::rebalance::Rebalances;
 use crate::sessions::{Session, Sessions, secret};
-use keld_rest_proxy::{Consumers, SchemaCaches};
 
 const BLOCKING_THREADS_MAX: usize = 2;
 
@@ -31,18 +32,26 @@ pub(crate) struct ConsoleRuntime {
     pub(crate) searches: Arc<Semaphore>,
     pub(crate) tails: Arc<Semaphore>,
     pub(crate) rebalances: Rebalances,
-    /// Consumer instances of the REST proxy.
-    pub(crate) consumers: Arc<Consumers>,
-    /// Schema caches of the REST proxy.
-    pub(crate) schemas: SchemaCaches,
+    pub(crate) rest_proxy: Arc<RestProxy>,
     /// Dropping it stops the threads.
     _runtime: OsRuntime,
 }
 
+/// Starts a runtime with one worker thread. Unlike [`OsRuntime::start`], it is safe in async code.
+///
+/// If the worker cannot start, its Tokio runtime is dropped, and Tokio panics if that happens inside
+/// another runtime. So a short-lived plain thread does the starting.
+pub(crate) fn start_worker(blocking_threads_max: usize) -> io::Result<OsRuntime> {
+    let start = move || OsRuntime::start(1, blocking_threads_max);
+    let starter = thread::Builder::new().name("keld-starter".to_owned()).spawn(start)?;
+    starter.join().unwrap_or_else(|_| Err(io::Error::other("the starting thread panicked")))
+}
+
 impl ConsoleRuntime {
     pub(crate) fn start(broker_access: &BrokerAccess) -> Result<Self, String> {
-        let runtime = OsRuntime::start(1, BLOCKING_THREADS_MAX)
-            .map_err(|error| format!("cannot start a thread: {error}"))?;
+        let runtime = start_worker(BLOCKING_THREADS_MAX).map_err(|error| {
+            format!("cannot start a thread: {error}; check the node's memory and process limits")
+        })?;
         let env = runtime.env();
         let anonymous = if broker_access.has_login() {
             None
@@ -56,8 +65,7 @@ impl ConsoleRuntime {
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
             tails: Arc::new(Semaphore::new(TAILS_MAX)),
             rebalances: Rebalances::default(),
-            consumers: Arc::default(),
-            schemas: SchemaCaches::default(),
+            rest_proxy: Arc::default(),
             _runtime: runtime,
         })
     }
@@ -67,7 +75,7 @@ impl ConsoleRuntime {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, HttpError> {
-        let (mut done, answer) = oneshot::channel();
+        let (mut done, result) = oneshot::channel();
         let task = async move {
             let value = tokio::select! {
                 value = work => Some(value),
@@ -79,8 +87,8 @@ impl ConsoleRuntime {
             }
         };
         self.env.spawn.spawn_on(0, "console", Box::pin(task));
-        answer.await.map_err(|_| {
-            let error = "this request ended a task of the console: the node's log says how";
+        result.await.map_err(|_| {
+            let error = "internal error while handling the request: see the node's log";
             HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, error)
         })
     }

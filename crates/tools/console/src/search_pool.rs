@@ -6,6 +6,8 @@
 use keld_env::Env;
 use keld_env::os::{OsRuntime, run_when_idle};
 
+use crate::runtime::start_worker;
+
 /// One worker thread and one blocking thread, stopped on drop.
 #[derive(Debug)]
 pub(crate) struct SearchPool {
@@ -17,14 +19,14 @@ pub(crate) struct SearchPool {
 impl SearchPool {
     /// Starts the threads and returns an environment that spawns onto them.
     pub(crate) fn start(home: &Env) -> std::io::Result<(Self, Env)> {
-        let runtime = OsRuntime::start(1, 1)?;
+        let runtime = start_worker(1)?;
         let env = Env { spawn: runtime.spawn(), ..home.clone() };
         Ok((Self { runtime: Some(runtime), home: home.clone() }, env))
     }
 
     /// Lowers both threads to idle priority. Call it from a task on them, with their `env`.
     pub(crate) async fn lower_priority(env: &Env) {
-        env.block("give way", run_when_idle).await;
+        env.block("lower priority", run_when_idle).await;
         run_when_idle();
     }
 }
@@ -32,7 +34,7 @@ impl SearchPool {
 impl Drop for SearchPool {
     fn drop(&mut self) {
         let runtime = self.runtime.take();
-        drop(self.home.spawn.blocking("end a search", Box::new(move || drop(runtime))));
+        drop(self.home.spawn.blocking("stop search threads", Box::new(move || drop(runtime))));
     }
 }
 
@@ -51,16 +53,16 @@ mod tests {
     }
 
     #[test]
-    fn the_threads_of_a_search_give_way_and_no_others() {
+    fn only_search_threads_drop_to_idle_priority() {
         let home = OsRuntime::start(1, 1).expect("threads");
-        let (aside, env) = SearchPool::start(&home.env()).expect("threads");
-        let policies = aside.runtime.as_ref().expect("it runs").block_on(async move {
+        let (pool, env) = SearchPool::start(&home.env()).expect("threads");
+        let policies = pool.runtime.as_ref().expect("it runs").block_on(async move {
             SearchPool::lower_priority(&env).await;
             [Some(policy()), env.block("policy", policy).await]
         });
         assert_eq!(policies, Some([Some(IDLE); 2]));
-        let (told, spare) = std::sync::mpsc::channel();
-        home.env().spawn.spare("policy", Box::new(move || told.send(policy()).expect("heard")));
+        let (sender, spare) = std::sync::mpsc::channel();
+        home.env().spawn.spare("policy", Box::new(move || sender.send(policy()).expect("sent")));
         assert_eq!(spare.recv(), Ok(IDLE));
         assert_ne!(home.block_on(async { policy() }), Some(IDLE));
     }

@@ -1,201 +1,235 @@
-//! Serialises keys and values with the schema that a request names, and deserialises them by schema
-//! id.
+//! Resolves the schema that a request selects, and converts between JSON and the Schema Registry
+//! wire format.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use axum::http::StatusCode;
 use bytes::Bytes;
 use keld_client::{Client, SchemaFault, Schemas};
-use keld_ops::registry::{OpenRegistry, RegistryCall, SchemaRegistry};
+use keld_registry::{ApiRequest, Registry, ResponseBody, ServerInfo};
 use keld_schemas::json::Json;
-use keld_schemas::{Format, Schema, message_indexes};
-use serde_json::{Value, json};
+use keld_schemas::{Format, Schema};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use tokio::sync::Mutex as AsyncMutex;
 
-use crate::RestError;
+use crate::error::{RestError, Result};
+use crate::json::compact;
 
-/// Maximum number of cached sessions, and of cached registrations per session.
-const USERS_MAX: usize = 100;
-const TEXTS_MAX: usize = 1_000;
+/// Maximum number of sessions with a schema cache.
+const SESSIONS_MAX: usize = 100;
+
+/// Maximum number of cached registrations per session.
+const REGISTRATIONS_MAX: usize = 1_000;
+
+/// Length of the wire format's header: a zero byte and the schema ID.
+const HEADER_BYTES: usize = 5;
 
 /// Schema caches by session. Each has its own client, so a new password gets new connections.
 #[derive(Debug, Default)]
-pub struct SchemaCaches(Mutex<BTreeMap<String, Arc<SchemaCache>>>);
+pub(crate) struct SchemaCaches(Mutex<BTreeMap<String, Arc<SchemaCache>>>);
 
-/// One user's access to the schema registry, with a cache.
-pub struct SchemaCache {
+/// One session's view of the `_schemas` topic.
+#[derive(Debug)]
+pub(crate) struct SchemaCache {
     client: Client,
-    open: OpenRegistry,
-    known: AsyncMutex<Schemas>,
-    registry: OnceLock<Arc<dyn SchemaRegistry>>,
-    /// Schema ids by subject and schema text.
-    registered: Mutex<BTreeMap<(String, String), i64>>,
+    schemas: AsyncMutex<Schemas>,
+    /// An in-process registry, started on first use, so that no node needs to serve its API.
+    registry: OnceLock<Arc<Registry>>,
+    /// Schema IDs by subject, format and schema text.
+    registered: Mutex<BTreeMap<(String, Format, String), i32>>,
 }
 
-impl fmt::Debug for SchemaCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Catalogue").finish_non_exhaustive()
-    }
+/// Serializes keys or values with one registered schema.
+#[derive(Clone, Debug)]
+pub(crate) struct Serializer {
+    pub(crate) id: i32,
+    pub(crate) schema: Arc<Schema>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+#[derive(Serialize)]
+struct RegisterRequest<'a> {
+    schema: &'a str,
+    #[serde(rename = "schemaType")]
+    schema_type: &'static str,
+}
+
+#[derive(Deserialize)]
+struct SchemaId {
+    id: i32,
+}
+
+#[derive(Deserialize)]
+struct SubjectVersion {
+    subject: String,
+    version: i32,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// The error for a schema that is invalid, unknown or of the wrong format.
+pub(crate) fn invalid_schema(message: impl Into<String>) -> RestError {
+    RestError::unprocessable(42205, message)
+}
+
+fn lookup_error(fault: SchemaFault) -> RestError {
+    match fault {
+        SchemaFault::Client(error) => error.into(),
+        SchemaFault::Value(reason) => invalid_schema(reason),
+    }
+}
+
 impl SchemaCaches {
-    pub fn of(&self, login: &str, client: &Client, open: OpenRegistry) -> Arc<SchemaCache> {
-        let mut all = locked(&self.0);
-        if all.len() >= USERS_MAX && !all.contains_key(login) {
-            all.clear();
+    /// Returns the session's cache, and creates it if necessary.
+    pub(crate) fn for_session(&self, session: &str, client: &Client) -> Arc<SchemaCache> {
+        let mut caches = lock(&self.0);
+        if caches.len() >= SESSIONS_MAX && !caches.contains_key(session) {
+            caches.clear();
         }
-        let begin = || {
+        let create = || {
             Arc::new(SchemaCache {
                 client: client.clone(),
-                open,
-                known: AsyncMutex::new(Schemas::new(client)),
+                schemas: AsyncMutex::new(Schemas::new(client)),
                 registry: OnceLock::new(),
                 registered: Mutex::default(),
             })
         };
-        Arc::clone(all.entry(login.to_owned()).or_insert_with(begin))
-    }
-}
-
-/// How a request identifies a schema. If all fields are `None`, the latest version is used.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct SchemaSelector<'a> {
-    pub(crate) id: Option<i64>,
-    pub(crate) text: Option<&'a str>,
-    pub(crate) version: Option<i64>,
-}
-
-/// Serialises values with one schema.
-#[derive(Clone, Debug)]
-pub(crate) struct Writer {
-    pub(crate) id: i64,
-    schema: Arc<Schema>,
-}
-
-/// The format's name in the v3 API.
-pub(crate) fn name_of(format: Format) -> &'static str {
-    match format {
-        Format::Avro => "AVRO",
-        Format::Json => "JSONSCHEMA",
-        Format::Protobuf => "PROTOBUF",
-    }
-}
-
-fn refused(fault: SchemaFault) -> RestError {
-    match fault {
-        SchemaFault::Client(error) => error.into(),
-        SchemaFault::Value(reason) => RestError::unprocessable(42205, reason),
+        Arc::clone(caches.entry(session.to_owned()).or_insert_with(create))
     }
 }
 
 impl SchemaCache {
-    fn registry(&self) -> &Arc<dyn SchemaRegistry> {
-        self.registry.get_or_init(|| (self.open)(self.client.env(), self.client.clone()))
+    /// The schema with this ID.
+    pub(crate) async fn by_id(&self, id: i32) -> Result<Serializer> {
+        let schema = self.schemas.lock().await.schema(id.into()).await.map_err(lookup_error)?;
+        Ok(Serializer { id, schema })
     }
 
-    /// Resolves the selected schema. Schema text that is new is registered.
-    pub(crate) async fn writer(
+    /// A version of a subject.
+    pub(crate) async fn by_version(&self, subject: &str, version: i32) -> Result<Serializer> {
+        let path = ["subjects", subject, "versions", &version.to_string()];
+        let SchemaId { id } = self.call("GET", &path, Vec::new()).await?;
+        self.by_id(id).await
+    }
+
+    /// The subject's latest version as of now, or `None` if the user can see no version of it.
+    pub(crate) async fn latest(&self, subject: &str) -> Result<Option<Serializer>> {
+        let id = {
+            let mut schemas = self.schemas.lock().await;
+            schemas.catch_up().await?;
+            schemas.latest(subject).await.map_err(lookup_error)?
+        };
+        match id.and_then(|id| i32::try_from(id).ok()) {
+            Some(id) => self.by_id(id).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Registers a schema, unless the subject already has it.
+    pub(crate) async fn register(
         &self,
         subject: &str,
         format: Format,
-        selector: SchemaSelector<'_>,
-    ) -> Result<Writer, RestError> {
-        let id = match selector {
-            SchemaSelector { id: Some(id), .. } => id,
-            SchemaSelector { text: Some(text), .. } => self.register(subject, format, text).await?,
-            SchemaSelector { version: Some(version), .. } => {
-                let path = ["subjects", subject, "versions", &version.to_string()];
-                self.ask("GET", &path, Value::Null).await?
-            }
-            SchemaSelector { .. } => {
-                let latest = self.known.lock().await.latest(subject).await.map_err(refused)?;
-                let missing = || format!("{subject} has no schema: send one, or its id");
-                latest.ok_or_else(|| RestError::unprocessable(42205, missing()))?
-            }
-        };
-        let schema = self.known.lock().await.schema(id).await.map_err(refused)?;
-        if schema.format() != format {
-            let reason = format!("schema {id} is {}, and not {format}", schema.format());
-            return Err(RestError::unprocessable(42205, reason));
+        text: &str,
+    ) -> Result<Serializer> {
+        let key = (subject.to_owned(), format, text.to_owned());
+        let cached = lock(&self.registered).get(&key).copied();
+        if let Some(id) = cached {
+            return self.by_id(id).await;
         }
-        Ok(Writer { id, schema })
+        let body = RegisterRequest { schema: text, schema_type: format.name() };
+        let body = serde_json::to_vec(&body).map_err(|error| invalid_schema(error.to_string()))?;
+        let SchemaId { id } = self.call("POST", &["subjects", subject, "versions"], body).await?;
+        {
+            let mut registered = lock(&self.registered);
+            if registered.len() >= REGISTRATIONS_MAX {
+                registered.clear();
+            }
+            registered.insert(key, id);
+        }
+        self.by_id(id).await
     }
 
-    async fn register(&self, subject: &str, format: Format, text: &str) -> Result<i64, RestError> {
-        let key = (subject.to_owned(), text.to_owned());
-        if let Some(id) = locked(&self.registered).get(&key) {
-            return Ok(*id);
-        }
-        let body = json!({ "schema": text, "schemaType": format.name() });
-        let id = self.ask("POST", &["subjects", subject, "versions"], body).await?;
-        let mut registered = locked(&self.registered);
-        if registered.len() >= TEXTS_MAX {
-            registered.clear();
-        }
-        registered.insert(key, id);
-        Ok(id)
+    /// The version under which `subject` has the schema `id`, if it has it.
+    pub(crate) async fn version(&self, subject: &str, id: i32) -> Option<i32> {
+        let path = ["schemas", "ids", &id.to_string(), "versions"];
+        // The version is only reported to the client, so a failure must not stop the record.
+        let uses: Vec<SubjectVersion> = self.call("GET", &path, Vec::new()).await.ok()?;
+        uses.iter().filter(|used| used.subject == subject).map(|used| used.version).max()
     }
 
-    /// Calls the registry and returns the `id` of its response.
-    async fn ask(
+    async fn call<T: DeserializeOwned>(
         &self,
-        method: &'static str,
+        method: &str,
         path: &[&str],
-        body: Value,
-    ) -> Result<i64, RestError> {
-        let path = path.iter().map(|part| (*part).to_owned()).collect();
-        let call = RegistryCall { method, path, query: Vec::new(), body };
-        let answer = self.registry().call(call).await.map_err(|refusal| match refusal.code {
-            409 => RestError::new(StatusCode::CONFLICT, 409, refusal.message),
-            _ => RestError::unprocessable(42205, refusal.message),
-        })?;
-        answer["id"].as_i64().ok_or_else(|| RestError::unprocessable(42205, "the schema has no id"))
+        body: Vec<u8>,
+    ) -> Result<T> {
+        let registry = self.registry.get_or_init(|| {
+            Registry::start(self.client.env(), self.client.clone(), ServerInfo::default())
+        });
+        let request = ApiRequest {
+            method: method.to_owned(),
+            path: path.iter().map(|segment| (*segment).to_owned()).collect(),
+            query: BTreeMap::new(),
+            body,
+        };
+        let response =
+            registry.call(&request).await.map_err(|error| match error.reason.status() {
+                409 => RestError::from_status(StatusCode::CONFLICT, error.message),
+                _ => invalid_schema(error.message),
+            })?;
+        let parsed = match response {
+            ResponseBody::Json(value) => serde_json::from_value(value).ok(),
+            ResponseBody::Text(_) | ResponseBody::Empty => None,
+        };
+        parsed.ok_or_else(|| invalid_schema("unexpected response from the Schema Registry"))
     }
 
-    /// Deserialises a key or value to JSON, using the schema id in its header.
-    pub(crate) async fn read(&self, data: &[u8]) -> Result<Value, RestError> {
-        let nameless = || {
-            RestError::unprocessable(
-                42203,
-                "a key or value names no schema: ask for application/vnd.kafka.binary.v2+json",
-            )
+    /// Converts a key or value in the wire format to JSON text.
+    pub(crate) async fn deserialize(&self, data: &[u8]) -> Result<Vec<u8>> {
+        let id = Schemas::id_of(data).ok_or_else(|| {
+            let message = "the data has no schema ID: consume it in the binary format";
+            RestError::unprocessable(42203, message)
+        })?;
+        let payload = data.get(HEADER_BYTES..).unwrap_or_default();
+        let decoded = match &*self.by_id(id).await?.schema {
+            // Parsing and printing would round numbers.
+            Schema::Json(_) => return Ok(payload.to_vec()),
+            Schema::Avro(schema) => schema.read_named(payload),
+            protobuf => protobuf.read_data(payload),
         };
-        let id = Schemas::id_of(data).ok_or_else(nameless)?;
-        let payload = data.get(5..).unwrap_or_default();
-        let schema = self.known.lock().await.schema(id.into()).await.map_err(refused)?;
-        let wrong = |error| RestError::unprocessable(42203, format!("schema {id}: {error}"));
-        let text = match &*schema {
-            Schema::Avro(schema) => schema.read_named(payload).map_err(wrong)?.to_text(),
-            Schema::Json(_) => String::from_utf8_lossy(payload).into_owned(),
-            Schema::Protobuf(schema) => {
-                let (indexes, payload) = message_indexes(payload).ok_or_else(nameless)?;
-                schema.read(&indexes, payload).map_err(wrong)?.to_text()
-            }
-        };
-        serde_json::from_str(&text).map_err(|_| nameless())
+        decoded.map(|json| json.to_text().into_bytes()).map_err(|error| mismatch(id, &error))
     }
 }
 
-impl Writer {
-    /// Serialises a value in the registry's wire format: magic byte, schema id, payload. Null stays
-    /// null.
-    pub(crate) fn write(&self, value: Option<&Value>) -> Result<Option<Bytes>, RestError> {
-        let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
-        let wrong = |reason: String| {
-            RestError::unprocessable(
-                42203,
-                format!("{value} is not as schema {} has it: {reason}", self.id),
-            )
-        };
-        let read = Json::parse(&value.to_string()).map_err(|error| wrong(error.to_string()))?;
-        let data = self.schema.write_data(&read).map_err(|error| wrong(error.to_string()))?;
-        let id = i32::try_from(self.id).unwrap_or_default().to_be_bytes();
-        Ok(Some([&[0], &id[..], &data].concat().into()))
+fn mismatch(id: i32, reason: &dyn std::fmt::Display) -> RestError {
+    RestError::unprocessable(42203, format!("the data does not match schema {id}: {reason}"))
+}
+
+impl Serializer {
+    /// Fails unless the schema has the format that the request names.
+    pub(crate) fn require_format(self, expected: Format) -> Result<Self> {
+        let (id, format) = (self.id, self.schema.format());
+        if format != expected {
+            let message = format!("schema {id} has type {format}, but the request is {expected}");
+            return Err(invalid_schema(message));
+        }
+        Ok(self)
+    }
+
+    /// Converts JSON to the wire format: a zero byte, the schema ID and the payload.
+    pub(crate) fn serialize(&self, data: &RawValue) -> Result<Bytes> {
+        let json = Json::parse(data.get()).map_err(|error| mismatch(self.id, &error))?;
+        let mut payload =
+            self.schema.write_data(&json).map_err(|error| mismatch(self.id, &error))?;
+        if self.schema.format() == Format::Json {
+            // The data is valid. Store the client's numbers instead of their nearest doubles.
+            payload = compact(data).into_bytes();
+        }
+        Ok([&[0], &self.id.to_be_bytes()[..], &payload].concat().into())
     }
 }

@@ -7,18 +7,19 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::{StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use keld_client::{Consumer, ConsumerConfig, ConsumerRecord, OffsetSpec};
 use keld_types::base64;
 use keld_types::{Offset, TopicPartition};
-use serde_json::{Value, json};
+use serde::Serialize;
 use tokio::sync::mpsc;
 
-use crate::v2::described;
-use crate::{RestError, RestRequest};
+use crate::error::{RestError, Result};
+use crate::lookup;
+use crate::request::Request;
 
 /// Events buffered for a slow client. Consumption pauses while the buffer is full.
 const BUFFERED_EVENTS_MAX: usize = 64;
@@ -29,20 +30,56 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The next offset of each partition.
 type Positions = BTreeMap<i32, i64>;
 
-pub(crate) async fn answer(request: RestRequest) -> Result<Response, RestError> {
-    let topic = described(&request.admin(), &request.topic(0)?).await?;
+/// The data of a record's event.
+#[derive(Serialize)]
+struct RecordEvent<'a> {
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+    #[serde(flatten)]
+    key: Key<'a>,
+    #[serde(flatten)]
+    value: Value<'a>,
+}
+
+/// A key as text, or as base64 if it is not UTF-8.
+#[derive(Serialize)]
+enum Key<'a> {
+    #[serde(rename = "key")]
+    Text(Option<&'a str>),
+    #[serde(rename = "key_base64")]
+    Base64(String),
+}
+
+/// A value as text, or as base64 if it is not UTF-8.
+#[derive(Serialize)]
+enum Value<'a> {
+    #[serde(rename = "value")]
+    Text(Option<&'a str>),
+    #[serde(rename = "value_base64")]
+    Base64(String),
+}
+
+#[derive(Serialize)]
+struct ErrorEvent {
+    message: String,
+}
+
+pub(crate) async fn records(request: &Request) -> Result<Response> {
+    let topic = lookup::topic(&request.admin(), &request.topic()?).await?;
     let indexes = topic.partitions.iter().map(|partition| partition.index);
     let partitions: Vec<TopicPartition> =
         indexes.map(|index| TopicPartition::new(topic.name.clone(), index)).collect();
-    let after = request.last_event.as_deref().filter(|id| !id.is_empty());
-    let mut positions = after.map(read).transpose()?.unwrap_or_default();
-    let from = request.query.iter().find(|(name, _)| name == "from").map(|(_, from)| &**from);
-    let spec = match from {
+    let mut positions = match request.header("last-event-id") {
+        "" => Positions::new(),
+        id => parse_event_id(id)?,
+    };
+    let spec = match request.query("from") {
         Some("earliest" | "beginning") => OffsetSpec::Earliest,
         None | Some("latest" | "end") => OffsetSpec::Latest,
         Some(other) => {
-            let message = format!("`from` is earliest or latest, and not {other}");
-            return Err(RestError::new(StatusCode::BAD_REQUEST, 400, message));
+            let message = format!("`from` must be earliest or latest, not {other}");
+            return Err(RestError::bad_request(message));
         }
     };
     let config =
@@ -63,10 +100,9 @@ pub(crate) async fn answer(request: RestRequest) -> Result<Response, RestError> 
     }
     let (events, mut received) = mpsc::channel::<Bytes>(BUFFERED_EVENTS_MAX);
     let task = async move {
-        let gone = events.clone();
         tokio::select! {
             () = follow(&mut consumer, positions, &events) => {}
-            () = gone.closed() => {}
+            () = events.closed() => {}
         }
     };
     request.client.env().spawn.spawn("stream of records", Box::pin(task));
@@ -81,7 +117,7 @@ pub(crate) async fn answer(request: RestRequest) -> Result<Response, RestError> 
 
 async fn follow(consumer: &mut Consumer, mut positions: Positions, events: &mpsc::Sender<Bytes>) {
     // Gives a client that has not received a record yet an id to resume from.
-    let begin = format!("id: {}\nevent: begin\ndata: {{}}\n\n", written(&positions));
+    let begin = format!("id: {}\nevent: begin\ndata: {{}}\n\n", event_id(&positions));
     let mut is_connected = events.send(begin.into()).await.is_ok();
     while is_connected {
         match consumer.poll(KEEP_ALIVE_INTERVAL).await {
@@ -92,13 +128,16 @@ async fn follow(consumer: &mut Consumer, mut positions: Positions, events: &mpsc
                 for record in records {
                     let next = record.offset.next().get();
                     positions.insert(record.partition.partition.get(), next);
-                    let event =
-                        format!("id: {}\ndata: {}\n\n", written(&positions), shown(&record));
+                    let event = format!(
+                        "id: {}\ndata: {}\n\n",
+                        event_id(&positions),
+                        to_json(&RecordEvent::new(&record))
+                    );
                     is_connected = is_connected && events.send(event.into()).await.is_ok();
                 }
             }
             Err(error) => {
-                let body = json!({ "message": error.to_string() });
+                let body = to_json(&ErrorEvent { message: error.to_string() });
                 // End the stream. The client reconnects with the last id.
                 events.send(format!("event: error\ndata: {body}\n\n").into()).await.ok();
                 return;
@@ -107,38 +146,39 @@ async fn follow(consumer: &mut Consumer, mut positions: Positions, events: &mpsc
     }
 }
 
-fn written(positions: &Positions) -> String {
+fn event_id(positions: &Positions) -> String {
     let positions = positions.iter().map(|(partition, offset)| format!("{partition}:{offset}"));
     positions.collect::<Vec<_>>().join(",")
 }
 
-fn read(text: &str) -> Result<Positions, RestError> {
+fn parse_event_id(text: &str) -> Result<Positions> {
     let position = |part: &str| {
         let (partition, offset) = part.split_once(':')?;
         Some((partition.parse().ok()?, offset.parse::<i64>().ok().filter(|offset| *offset >= 0)?))
     };
     let positions: Option<Positions> = text.split(',').map(position).collect();
     positions.ok_or_else(|| {
-        let message = format!("{text} is no id of an event from here");
-        RestError::new(StatusCode::BAD_REQUEST, 400, message)
+        RestError::bad_request(format!("Last-Event-ID `{text}` is not an event ID of this stream"))
     })
 }
 
-/// A record as JSON. Keys and values that are not UTF-8 are base64-encoded.
-fn shown(record: &ConsumerRecord) -> Value {
-    let mut shown = json!({
-        "partition": record.partition.partition.get(), "offset": record.offset.get(),
-        "timestamp": record.timestamp,
-    });
-    for (name, data) in [("key", &record.key), ("value", &record.value)] {
-        match data.as_deref().map(std::str::from_utf8) {
-            None => shown[name] = Value::Null,
-            Some(Ok(text)) => shown[name] = json!(text),
-            Some(Err(_)) => {
-                let bytes = data.as_deref().unwrap_or_default();
-                shown[format!("{name}_base64")] = json!(base64::encode(bytes));
-            }
+fn to_json(event: &impl Serialize) -> String {
+    // Events consist of numbers and strings, which always serialize.
+    serde_json::to_string(event).unwrap_or_default()
+}
+
+impl<'a> RecordEvent<'a> {
+    fn new(record: &'a ConsumerRecord) -> Self {
+        let text_or_base64 = |data: &'a Option<Bytes>| {
+            let text = |data| std::str::from_utf8(data).map_err(|_| base64::encode(data));
+            data.as_deref().map(text).transpose()
+        };
+        Self {
+            partition: record.partition.partition.get(),
+            offset: record.offset.get(),
+            timestamp: record.timestamp,
+            key: text_or_base64(&record.key).map_or_else(Key::Base64, Key::Text),
+            value: text_or_base64(&record.value).map_or_else(Value::Base64, Value::Text),
         }
     }
-    shown
 }

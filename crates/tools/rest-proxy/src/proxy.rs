@@ -1,0 +1,82 @@
+//! The proxy's state on one node, and the entry point for requests.
+
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::http::uri::Scheme;
+use axum::http::{Method, header};
+use axum::response::Response;
+use keld_client::Client;
+
+use crate::dry_run::is_validate_only;
+use crate::error::{RestError, Result};
+use crate::request::Request;
+use crate::routes::Route;
+use crate::schemas::SchemaCaches;
+use crate::v2::consumers::Consumers;
+
+/// The consumer instances and schema caches of one node.
+#[derive(Debug, Default)]
+pub struct RestProxy {
+    consumers: Consumers,
+    schemas: SchemaCaches,
+}
+
+/// The authenticated sender of a request.
+#[derive(Debug)]
+pub struct Caller {
+    /// A Kafka client that connects with the caller's credentials.
+    pub client: Client,
+    /// The user name, or `None` for the anonymous user. Consumer instances belong to their creator.
+    pub user: Option<String>,
+    /// Identifies the credentials. Requests of one session share a schema cache.
+    pub session: String,
+    /// The ID of the cluster that `client` connects to.
+    pub cluster_id: String,
+}
+
+impl RestProxy {
+    /// Handles a request. Dropping the future cancels it.
+    pub async fn handle(
+        &self,
+        route: Route,
+        caller: Caller,
+        head: Parts,
+        body: Vec<u8>,
+    ) -> Result<Response> {
+        let Route { operation, params } = route;
+        let query = head.uri.query().unwrap_or_default();
+        let request = Request {
+            validate_only: is_validate_only(operation, query, &body)?,
+            query: keld_http::pairs(query).collect(),
+            schemas: self.schemas.for_session(&caller.session, &caller.client),
+            client: caller.client,
+            user: caller.user,
+            cluster_id: caller.cluster_id,
+            base_url: base_url(&head),
+            params,
+            headers: head.headers,
+            body,
+        };
+        // Browsers send text and form bodies cross-site without a CORS preflight.
+        let content_type = request.header("content-type").to_ascii_lowercase();
+        let essence = content_type.split(';').next().unwrap_or_default();
+        if head.method != Method::GET && !content_type.is_empty() && !essence.contains("json") {
+            let message =
+                format!("unsupported Content-Type {content_type}: send a JSON media type");
+            return Err(RestError::from_status(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
+        }
+        if let Some(id) = request.optional_param("cluster").filter(|id| *id != request.cluster_id) {
+            let message = format!("cluster {id} not found: this is cluster {}", request.cluster_id);
+            return Err(RestError::not_found(404, message));
+        }
+        (operation.handler)(&request, &self.consumers).await
+    }
+}
+
+/// The scheme and host that the client used. HTTP/2 has the host in the URI instead of a header.
+fn base_url(head: &Parts) -> String {
+    let scheme = head.extensions.get::<Scheme>().map_or("http", Scheme::as_str);
+    let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    let host = host.or(head.uri.authority().map(|authority| authority.as_str()));
+    format!("{scheme}://{}", host.unwrap_or_default())
+}

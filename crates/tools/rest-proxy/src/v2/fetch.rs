@@ -1,0 +1,119 @@
+//! Builds responses from consumed records, and fetches from a partition without a consumer instance.
+
+use std::time::Duration;
+
+use axum::response::Response;
+use keld_client::{Consumer, ConsumerConfig, ConsumerRecord};
+use keld_types::Offset;
+use serde::Serialize;
+
+use crate::error::{RestError, Result};
+use crate::format::{Embedded, Format};
+use crate::lookup;
+use crate::request::{Request, ok};
+use crate::schemas::SchemaCache;
+
+/// Default and maximum time to wait for records.
+pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
+const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+
+/// Default and maximum bytes of keys and values in a response.
+const BYTES_DEFAULT: usize = 1 << 20;
+const BYTES_MAX: usize = 64 << 20;
+
+/// The `timeout` and `max_bytes` parameters.
+pub(super) struct PollLimits {
+    pub(super) timeout: Duration,
+    pub(super) bytes_max: usize,
+}
+
+/// A record in a response.
+#[derive(Serialize)]
+pub(super) struct Record {
+    topic: String,
+    key: Option<Embedded>,
+    value: Option<Embedded>,
+    partition: i32,
+    offset: i64,
+}
+
+impl PollLimits {
+    /// Reads the limits from the query. A negative value selects the default.
+    pub(super) fn parse(request: &Request, default_timeout: Duration) -> Result<Self> {
+        let timeout = request.query_integer("timeout")?.and_then(|ms| u64::try_from(ms).ok());
+        let bytes = request.query_integer("max_bytes")?.and_then(|n| usize::try_from(n).ok());
+        Ok(Self {
+            timeout: timeout.map_or(default_timeout, Duration::from_millis).min(TIMEOUT_MAX),
+            bytes_max: bytes.unwrap_or(BYTES_DEFAULT).clamp(1, BYTES_MAX),
+        })
+    }
+}
+
+impl Record {
+    async fn new(record: &ConsumerRecord, format: Format, schemas: &SchemaCache) -> Result<Self> {
+        let location = |part| format!("{part} of {} at offset {}", record.partition, record.offset);
+        let key = match &record.key {
+            Some(key) => Some(format.embed_key(key, schemas).await),
+            None => None,
+        };
+        let value = match &record.value {
+            Some(value) => Some(format.embed(value, schemas).await),
+            None => None,
+        };
+        Ok(Self {
+            topic: record.partition.topic.to_string(),
+            key: key.transpose().map_err(|error| error.at(location("key")))?,
+            value: value.transpose().map_err(|error| error.at(location("value")))?,
+            partition: record.partition.partition.get(),
+            offset: record.offset.get(),
+        })
+    }
+}
+
+/// Converts the leading records that fit into `bytes_max`, and at least one.
+///
+/// The page ends before a record that cannot be converted, so the error comes with the next request.
+pub(super) async fn page(
+    records: &[ConsumerRecord],
+    format: Format,
+    bytes_max: usize,
+    schemas: &SchemaCache,
+) -> Result<Vec<Record>> {
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    for record in records {
+        bytes += record.key.iter().chain(&record.value).map(|data| data.len()).sum::<usize>();
+        if bytes > bytes_max && !page.is_empty() {
+            break;
+        }
+        match Record::new(record, format, schemas).await {
+            Ok(record) => page.push(record),
+            Err(error) if page.is_empty() => return Err(error),
+            Err(_) => break,
+        }
+    }
+    Ok(page)
+}
+
+/// Fetches from one partition, for clients that track their own offset.
+pub(crate) async fn records(request: &Request) -> Result<Response> {
+    let (partition, format) =
+        (request.partition()?, Format::from_header(request.header("accept"))?);
+    let limits = PollLimits::parse(request, TIMEOUT_DEFAULT)?;
+    let (start, end) = lookup::offset_range(&request.admin(), &partition).await?;
+    let offset = request.query_integer("offset")?.unwrap_or(start);
+    if !(start..=end).contains(&offset) {
+        let message = format!("offset {offset} is out of range: {partition} has {start} to {end}");
+        return Err(RestError::not_found(40402, message));
+    }
+    let config = ConsumerConfig {
+        auto_commit: false,
+        create_topics: false,
+        partition_fetch_bytes_max: i32::try_from(limits.bytes_max).unwrap_or(i32::MAX),
+        ..ConsumerConfig::default()
+    };
+    let mut consumer = Consumer::new(&request.client, config)?;
+    consumer.assign([partition.clone()])?;
+    consumer.seek(&partition, Offset::new(offset))?;
+    let records = consumer.poll(limits.timeout).await?;
+    ok(page(&records, format, limits.bytes_max, &request.schemas).await?)
+}

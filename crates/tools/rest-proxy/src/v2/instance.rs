@@ -1,0 +1,148 @@
+//! One consumer instance: a Kafka consumer, and the polled records that no response has had yet.
+//!
+//! A commit must never include those buffered records. The consumer auto-commits only in `poll`,
+//! which runs with an empty buffer, and in `close`. Everything else that depends on the
+//! consumer's positions goes through [`Instance::rewound`].
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use keld_client::{Client, Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata};
+use keld_types::{TopicName, TopicPartition};
+use regex::bytes::{Regex, RegexBuilder};
+
+use super::fetch::{self, PollLimits, Record};
+use crate::error::{RestError, Result};
+use crate::format::Format;
+use crate::schemas::SchemaCache;
+
+/// How long a consumer may take to commit and leave its group.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Maximum length of a topic pattern. Parsing takes up to a few thousand bytes of memory per input
+/// byte.
+const PATTERN_BYTES_MAX: usize = 8 << 10;
+
+/// Maximum size of a compiled pattern, which every consumer may hold. Typical patterns need a few
+/// kilobytes.
+const COMPILED_BYTES_MAX: usize = 256 << 10;
+
+/// A consumer instance.
+#[derive(Debug)]
+pub(super) struct Instance {
+    consumer: Consumer,
+    config: ConsumerConfig,
+    pub(super) format: Format,
+    /// How long a poll without the `timeout` parameter waits.
+    pub(super) default_timeout: Duration,
+    /// The subscribed topics, or `None` for a pattern.
+    topics: Option<Vec<TopicName>>,
+    buffered: VecDeque<ConsumerRecord>,
+}
+
+impl Instance {
+    pub(super) fn new(
+        client: &Client,
+        config: ConsumerConfig,
+        format: Format,
+        default_timeout: Duration,
+    ) -> Result<Self> {
+        let consumer = Consumer::new(client, config.clone())?;
+        let (topics, buffered) = (Some(Vec::new()), VecDeque::new());
+        Ok(Self { consumer, config, format, default_timeout, topics, buffered })
+    }
+
+    pub(super) fn consumer(&self) -> &Consumer {
+        &self.consumer
+    }
+
+    /// Returns the consumer, positioned at the first records that the client has not received.
+    pub(super) fn rewound(&mut self) -> Result<&mut Consumer> {
+        // Backwards, so that the last seek of each partition goes to its first buffered record.
+        while let Some(record) = self.buffered.pop_back() {
+            self.consumer.seek(&record.partition, record.offset)?;
+        }
+        Ok(&mut self.consumer)
+    }
+
+    /// The subscribed topics. For a pattern, these are the topics of the assigned partitions.
+    pub(super) fn topics(&self) -> Vec<TopicName> {
+        self.topics.clone().unwrap_or_else(|| {
+            let assigned = self.consumer.assignment().into_iter();
+            let mut topics: Vec<_> = assigned.map(|partition| partition.topic).collect();
+            topics.dedup();
+            topics
+        })
+    }
+
+    pub(super) fn subscribe(&mut self, topics: Vec<TopicName>) -> Result<()> {
+        self.rewound()?.subscribe(topics.clone())?;
+        self.topics = Some(topics);
+        Ok(())
+    }
+
+    pub(super) fn subscribe_to_pattern(&mut self, pattern: &str) -> Result<()> {
+        let pattern = compile(pattern)?;
+        let matches = move |topic: &TopicName| pattern.is_match(topic.as_str().as_bytes());
+        self.rewound()?.subscribe_matching(matches)?;
+        self.topics = None;
+        Ok(())
+    }
+
+    /// Leaves the group at once. The instance can then subscribe again or be assigned partitions.
+    pub(super) async fn unsubscribe(&mut self, client: &Client) -> Result<()> {
+        let mut fresh = Self::new(client, self.config.clone(), self.format, self.default_timeout)?;
+        // An empty assignment makes a poll return no records instead of an error.
+        fresh.consumer.assign([])?;
+        std::mem::replace(self, fresh).close().await
+    }
+
+    /// Returns the next records. If the future is dropped, they stay buffered.
+    pub(super) async fn poll(
+        &mut self,
+        limits: PollLimits,
+        schemas: &SchemaCache,
+    ) -> Result<Vec<Record>> {
+        if self.buffered.is_empty() {
+            self.buffered.extend(self.consumer.poll(limits.timeout).await?);
+        }
+        let buffered = self.buffered.make_contiguous();
+        let page = fetch::page(buffered, self.format, limits.bytes_max, schemas).await?;
+        self.buffered.drain(..page.len());
+        Ok(page)
+    }
+
+    /// Commits explicit offsets. The buffer is kept, because the positions are not involved.
+    pub(super) async fn commit_offsets(
+        &mut self,
+        offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
+    ) -> Result<()> {
+        Ok(self.consumer.commit_offsets(offsets).await?)
+    }
+
+    /// Commits the returned records if auto-commit is on, and leaves the group.
+    pub(super) async fn close(mut self) -> Result<()> {
+        self.rewound()?;
+        Ok(self.consumer.close(CLOSE_TIMEOUT).await?)
+    }
+}
+
+/// Compiles a pattern that must match the whole topic name.
+fn compile(pattern: &str) -> Result<Regex> {
+    let invalid = |reason: String| {
+        RestError::unprocessable(422, format!("invalid `topic_pattern`: {reason}"))
+    };
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Err(invalid(format!("it is longer than {PATTERN_BYTES_MAX} bytes")));
+    }
+    let anchored = format!("^(?:{pattern})$");
+    let build = |is_unicode| {
+        RegexBuilder::new(&anchored)
+            .unicode(is_unicode)
+            .size_limit(COMPILED_BYTES_MAX)
+            .dfa_size_limit(COMPILED_BYTES_MAX)
+            .build()
+    };
+    // Topic names are ASCII, and most patterns compile much smaller without Unicode support.
+    build(false).or_else(|_| build(true)).map_err(|error| invalid(error.to_string()))
+}
