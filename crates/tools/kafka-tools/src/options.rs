@@ -22,8 +22,11 @@ pub enum Argument {
 /// An option of a script.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionSpec {
+    /// The name, without dashes.
     pub name: &'static str,
+    /// Whether the option takes a value.
     pub argument: Argument,
+    /// The description in `--help`.
     pub help: &'static str,
 }
 
@@ -53,8 +56,11 @@ pub const fn maybe(
 /// A subcommand of a script, in the style of argparse4j: a positional word among the options.
 #[derive(Clone, Copy, Debug)]
 pub struct CommandSpec {
+    /// The word that selects the subcommand.
     pub name: &'static str,
+    /// The options that only this subcommand has.
     pub options: &'static [OptionSpec],
+    /// The description in `--help`.
     pub help: &'static str,
 }
 
@@ -67,6 +73,8 @@ pub struct Options {
     /// The subcommand, if the script has any.
     pub command: &'static str,
     values: BTreeMap<&'static str, Vec<String>>,
+    /// Every option with its value, in command-line order.
+    sequence: Vec<(&'static str, Option<String>)>,
     /// The arguments as they were given, for messages.
     pub line: String,
 }
@@ -105,6 +113,7 @@ impl Options {
                 (Argument::Optional(_), None) if next_is_value => arguments.next().cloned(),
                 (Argument::Optional(_), None) => None,
             };
+            options.sequence.push((spec.name, value.clone()));
             options.values.entry(spec.name).or_default().extend(value);
         }
         Ok(options)
@@ -163,6 +172,22 @@ impl Options {
     /// All values of the option.
     pub fn all(&self, name: &str) -> &[String] {
         self.values.get(name).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Every option with its value, in command-line order.
+    pub(crate) fn in_order(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
+        self.sequence.iter().map(|(name, value)| (*name, value.as_deref()))
+    }
+
+    /// Fails if one of `names` was given with different values.
+    pub(crate) fn reject_repeated(&self, names: &[&str]) -> Result<(), Failure> {
+        let is_repeated = |name: &&&str| self.all(name).windows(2).any(|pair| pair[0] != pair[1]);
+        match names.iter().find(is_repeated) {
+            None => Ok(()),
+            Some(name) => Err(Failure::usage(format!(
+                "Found multiple arguments for option {name}, but you asked for only one"
+            ))),
+        }
     }
 
     /// The option's value, parsed as a number.
@@ -281,7 +306,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_command_stands_among_options_and_has_its_own() {
+    fn a_subcommand_may_appear_between_options() {
         let parse = |words: &[&str]| {
             let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
             let common = [value("server", "host", "Where."), flag("help", "Help.")];
@@ -322,6 +347,14 @@ mod tests {
         let options = parse(&["--state", "--list"]).expect("valid");
         assert!(options.has("state") && options.get("state").is_none());
         assert_eq!(parse(&["--state", "stable"]).expect("valid").get("state"), Some("stable"));
+    }
+
+    #[test]
+    fn conflicting_values_of_a_single_valued_option_are_rejected() {
+        let check = |arguments| parse(arguments).expect("valid").reject_repeated(&["topic"]);
+        assert!(check(&["--topic", "a", "--topic", "a"]).is_ok());
+        let failure = check(&["--topic", "a", "--list", "--topic", "b"]).expect_err("a conflict");
+        assert!(failure.message().starts_with("Found multiple arguments for option topic"));
     }
 
     #[test]

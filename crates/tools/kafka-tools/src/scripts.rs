@@ -54,39 +54,73 @@ use keld_terminal::console::Terminal;
 /// A supported Kafka script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Script {
+    /// `kafka-topics`
     Topics,
+    /// `kafka-console-producer`
     ConsoleProducer,
+    /// `kafka-console-consumer`
     ConsoleConsumer,
+    /// `kafka-console-share-consumer`
     ConsoleShareConsumer,
+    /// `kafka-consumer-groups`
     ConsumerGroups,
+    /// `kafka-share-groups`
     ShareGroups,
+    /// `kafka-streams-groups`
     StreamsGroups,
+    /// `kafka-configs`
     Configs,
+    /// `kafka-get-offsets`
     GetOffsets,
+    /// `kafka-dump-log`
     DumpLog,
+    /// `kafka-reassign-partitions`
     ReassignPartitions,
+    /// `kafka-leader-election`
     LeaderElection,
+    /// `kafka-metadata-quorum`
     MetadataQuorum,
+    /// `kafka-features`
     Features,
+    /// `kafka-cluster`
     Cluster,
+    /// `kafka-log-dirs`
     LogDirs,
+    /// `kafka-broker-api-versions`
     BrokerApiVersions,
+    /// `kafka-transactions`
     Transactions,
+    /// `kafka-delete-records`
     DeleteRecords,
+    /// `kafka-groups`
     Groups,
+    /// `kafka-client-metrics`
     ClientMetrics,
+    /// `kafka-producer-perf-test`
     ProducerPerformance,
+    /// `kafka-consumer-perf-test`
     ConsumerPerformance,
+    /// `kafka-e2e-latency`
     EndToEndLatency,
+    /// `kafka-verifiable-producer`
     VerifiableProducer,
+    /// `kafka-verifiable-consumer`
     VerifiableConsumer,
+    /// `kafka-acls`
     Acls,
+    /// `kafka-share-consumer-perf-test`
     ShareConsumerPerformance,
+    /// `kafka-streams-application-reset`
     StreamsApplicationReset,
+    /// `kafka-jmx`
     Jmx,
+    /// `kafka-metadata-shell`
     MetadataShell,
+    /// `kafka-replica-verification`
     ReplicaVerification,
+    /// `kafka-verifiable-share-consumer`
     VerifiableShareConsumer,
+    /// `kafka-delegation-tokens`
     DelegationTokens,
 }
 
@@ -240,12 +274,35 @@ impl Script {
         }
     }
 
+    /// The single-valued options that select what the script reads or changes.
+    ///
+    /// Kafka rejects them if repeated. Using the last value would silently skip the other targets.
+    const fn target_options(self) -> &'static [&'static str] {
+        match self {
+            Self::Topics => &["topic", "topic-id"],
+            Self::Configs => configs::SINGLE_VALUED,
+            Self::ConsoleProducer | Self::ConsoleShareConsumer => &["topic"],
+            Self::ConsoleConsumer => &["topic", "include", "partition"],
+            Self::GetOffsets => &["topic", "partitions", "topic-partitions"],
+            Self::DumpLog => &["files"],
+            Self::ReassignPartitions => {
+                &["reassignment-json-file", "topics-to-move-json-file", "broker-list"]
+            }
+            Self::LeaderElection => &["topic", "partition", "path-to-json-file"],
+            Self::LogDirs => &["topic-list", "broker-list"],
+            Self::DeleteRecords => &["offset-json-file"],
+            Self::ClientMetrics => &["name"],
+            Self::StreamsApplicationReset => &["application-id"],
+            _ => &[],
+        }
+    }
+
     /// Runs the script and returns the exit code.
     pub async fn run(self, console: &mut Terminal, env: &Env, arguments: &[String]) -> i32 {
         let arguments = &match self {
-            Self::ProducerPerformance => performance::single(arguments),
-            Self::EndToEndLatency => performance::named(console, arguments),
-            Self::MetadataShell => metadata_shell::worded(arguments),
+            Self::ProducerPerformance => performance::expand_multi_value_options(arguments),
+            Self::EndToEndLatency => performance::name_positionals(console, arguments),
+            Self::MetadataShell => metadata_shell::positionals_as_options(arguments),
             _ => arguments.to_vec(),
         };
         let (purpose, specs) = self.line();
@@ -259,7 +316,6 @@ impl Script {
         let outcome = match parsed {
             Err(failure) => Err(failure),
             Ok(options) if arguments.is_empty() || options.has("help") => {
-                let _ = options;
                 Err(Failure::usage(purpose))
             }
             Ok(options) if options.has("version") => {
@@ -288,6 +344,7 @@ impl Script {
     }
 
     async fn execute(self, console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+        options.reject_repeated(self.target_options())?;
         match self {
             Self::Topics => topics::run(console, env, options).await,
             Self::ConsoleProducer => console_producer::run(console, env, options).await,
@@ -329,6 +386,20 @@ impl Script {
                 verifiable::run_share_consumer(console, env, options).await
             }
             Self::DelegationTokens => delegation_tokens::run(console, env, options).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn target_options_exist() {
+        for (name, script) in Script::ALL {
+            for option in script.target_options() {
+                assert!(script.line().1.iter().any(|spec| spec.name == *option), "{name} {option}");
+            }
         }
     }
 }

@@ -21,31 +21,32 @@ pub(super) const PURPOSE: &str = "This tool helps to manage acls on kafka.";
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port", "The broker to connect to."),
     value("bootstrap-controller", "host:port", "The controller to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
     flag("add", "Add ACLs."),
     flag("remove", "Remove ACLs."),
-    flag("list", "List ACLs, of all resources or of those that are named."),
-    value("topic", "topic", "The topic; '*' is every one."),
-    value("group", "group", "The group; '*' is every one."),
+    flag("list", "List the ACLs of the given resources, or of all resources."),
+    value("topic", "topic", "Topic, or '*' for all topics."),
+    value("group", "group", "Group, or '*' for all groups."),
     flag("cluster", "The cluster."),
-    value("transactional-id", "id", "The transactional id; '*' is every one."),
-    value("delegation-token", "token", "The delegation token; '*' is every one."),
-    value("user-principal", "user", "A user, for the right to his tokens."),
+    value("transactional-id", "id", "Transactional ID, or '*' for all."),
+    value("delegation-token", "token", "Delegation token, or '*' for all."),
+    value("user-principal", "user", "User whose delegation tokens the ACL applies to."),
     value(
         "resource-pattern-type",
         "type",
-        "How names are read: literal (default) or prefixed; to list and remove also any, match.",
+        "Pattern type: literal (default) or prefixed. --list and --remove also accept any and \
+         match.",
     ),
-    value("operation", "operation", "What is allowed or denied; default: All."),
-    value("allow-principal", "User:name", "Who is allowed; User:* is everybody."),
-    value("deny-principal", "User:name", "Who is denied, whatever others allow."),
-    value("allow-host", "address", "From where, for --allow-principal; default: everywhere."),
-    value("deny-host", "address", "From where, for --deny-principal; default: everywhere."),
+    value("operation", "operation", "Operation to allow or deny (default: All)."),
+    value("allow-principal", "User:name", "Principal to allow. User:* matches all users."),
+    value("deny-principal", "User:name", "Principal to deny. Deny takes precedence over allow."),
+    value("allow-host", "address", "Client host for --allow-principal (default: *)."),
+    value("deny-host", "address", "Client host for --deny-principal (default: *)."),
     value("principal", "User:name", "With --list: only ACLs of this principal."),
-    flag("producer", "What a producer needs: Write, Describe and Create on the topic."),
-    flag("consumer", "What a consumer needs: Read and Describe on the topic, Read on the group."),
+    flag("producer", "Producer ACLs: Write, Describe and Create on the topic."),
+    flag("consumer", "Consumer ACLs: Read and Describe on the topic, and Read on the group."),
     flag("idempotent", "With --producer: IdempotentWrite on the cluster."),
-    flag("force", "Ask nothing."),
+    flag("force", "Do not ask for confirmation."),
 ];
 
 /// A resource pattern from the options.
@@ -139,12 +140,12 @@ impl Resource {
 pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = check(options)?;
     // Report usage errors before connecting.
-    let wanted = if action == "list" { ByResource::new() } else { wanted(options)? };
+    let requested = if action == "list" { ByResource::new() } else { requested(options)? };
     let file = properties(options.get("command-config"))?;
     let admin = admin_by_options(env, options, &file, "adminclient-1").await?;
     let outcome = match action {
-        "add" => add(console, &admin, &wanted).await,
-        "remove" => remove(console, &admin, &wanted, options.has("force")).await,
+        "add" => add(console, &admin, &requested).await,
+        "remove" => remove(console, &admin, &requested, options.has("force")).await,
         _ => list(console, &admin, options).await,
     };
     outcome.map_err(|failure| match failure {
@@ -202,7 +203,7 @@ fn check(options: &Options) -> Result<&'static str, Failure> {
 }
 
 /// The entries that the options describe, by resource.
-fn wanted(options: &Options) -> Result<ByResource, Failure> {
+fn requested(options: &Options) -> Result<ByResource, Failure> {
     let resources = resources(options)?;
     if resources.is_empty() {
         return Err(Failure::usage(
@@ -210,11 +211,11 @@ fn wanted(options: &Options) -> Result<ByResource, Failure> {
              <group> or --delegation-token <Delegation Token ID>",
         ));
     }
-    let mut wanted = ByResource::new();
+    let mut requested = ByResource::new();
     let mut give = |of: ResourceType, operations: &[AclOperation]| -> Outcome {
         let entries = entries(options, operations)?;
         for resource in resources.iter().filter(|resource| resource.resource_type == of) {
-            wanted.entry(resource.clone()).or_default().extend(entries.iter().cloned());
+            requested.entry(resource.clone()).or_default().extend(entries.iter().cloned());
         }
         Ok(())
     };
@@ -236,7 +237,7 @@ fn wanted(options: &Options) -> Result<ByResource, Failure> {
             give(*of, &operations)?;
         }
     }
-    for (resource, entries) in &wanted {
+    for (resource, entries) in &requested {
         let of = resource.resource_type;
         let valid =
             |operation| operation == AclOperation::All || of.operations().contains(&operation);
@@ -248,12 +249,12 @@ fn wanted(options: &Options) -> Result<ByResource, Failure> {
         }
     }
     let is_new = options.has("add");
-    if is_new && wanted.values().any(BTreeSet::is_empty) {
+    if is_new && requested.values().any(BTreeSet::is_empty) {
         return Err(Failure::usage(
             "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.",
         ));
     }
-    Ok(wanted)
+    Ok(requested)
 }
 
 fn pattern(options: &Options) -> Result<PatternFilter, Failure> {
@@ -315,7 +316,7 @@ pub fn operation(text: &str) -> Result<AclOperation, Failure> {
     let name = text.trim().replace(['_', '-'], "");
     AclOperation::from_name(&name).ok_or_else(|| {
         let names = joined(AclOperation::WORDS.iter().map(|word| word.name()), ", ");
-        Failure::usage(format!("{text} is no operation; there are {names}"))
+        Failure::usage(format!("Unknown operation {text}. Valid operations: {names}"))
     })
 }
 
@@ -360,8 +361,8 @@ fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
     joined(entries.into_iter().map(|entry| format!("\t{entry}")), "\n")
 }
 
-async fn add(console: &mut Terminal, admin: &Admin, wanted: &ByResource) -> Outcome {
-    for (resource, entries) in wanted {
+async fn add(console: &mut Terminal, admin: &Admin, requested: &ByResource) -> Outcome {
+    for (resource, entries) in requested {
         let PatternFilter::Is(pattern) = resource.pattern else { continue };
         let known = admin.describe_acls(&resource.filter()).await?;
         let known: BTreeSet<Entry> = known.iter().map(Entry::of).collect();
@@ -372,8 +373,8 @@ async fn add(console: &mut Terminal, admin: &Admin, wanted: &ByResource) -> Outc
         if new.is_empty() {
             continue;
         }
-        let told = lines(new.iter().copied());
-        console.line(format!("Adding ACLs for resource `{resource}`: \n {told}\n"));
+        let formatted = lines(new.iter().copied());
+        console.line(format!("Adding ACLs for resource `{resource}`: \n {formatted}\n"));
         let acls: Vec<Acl> = new.iter().map(|entry| entry.on(resource, pattern)).collect();
         for created in admin.create_acls(&acls).await? {
             created?;
@@ -385,11 +386,11 @@ async fn add(console: &mut Terminal, admin: &Admin, wanted: &ByResource) -> Outc
 async fn remove(
     console: &mut Terminal,
     admin: &Admin,
-    wanted: &ByResource,
+    requested: &ByResource,
     is_sure: bool,
 ) -> Outcome {
     let mut input = None;
-    for (resource, entries) in wanted {
+    for (resource, entries) in requested {
         let question = if entries.is_empty() {
             format!(
                 "Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)"
@@ -405,7 +406,7 @@ async fn remove(
             console.line(question);
             console.flush();
             let input = input.get_or_insert_with(|| console.take_input());
-            if !says_yes(input)? {
+            if !confirm(input)? {
                 continue;
             }
         }
@@ -430,7 +431,7 @@ async fn remove(
 }
 
 /// Reads a line and returns whether it is `y`.
-fn says_yes(input: &mut Option<Box<dyn BufRead + Send + Sync>>) -> Result<bool, Failure> {
+fn confirm(input: &mut Option<Box<dyn BufRead + Send + Sync>>) -> Result<bool, Failure> {
     let Some(input) = input else { return Ok(false) };
     let mut line = String::new();
     input.read_line(&mut line)?;
@@ -450,25 +451,26 @@ async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outco
         }
     }
     if !options.has("principal") {
-        tell(console, &known, None);
+        print_acls(console, &known, None);
         return Ok(());
     }
     let principals = options.all("principal").iter().map(|text| principal(text));
     for principal in principals.collect::<Result<BTreeSet<_>, _>>()? {
         console.line(format!("ACLs for principal `{principal}`"));
-        tell(console, &known, Some(&principal));
+        print_acls(console, &known, Some(&principal));
     }
     Ok(())
 }
 
 /// Prints entries by resource, those of one principal or all.
-fn tell(console: &mut Terminal, known: &ByResource, principal: Option<&str>) {
+fn print_acls(console: &mut Terminal, known: &ByResource, principal: Option<&str>) {
     for (resource, entries) in known {
-        let wanted = |entry: &&Entry| principal.is_none_or(|wanted| entry.principal == wanted);
-        let entries: Vec<&Entry> = entries.iter().filter(wanted).collect();
+        let requested =
+            |entry: &&Entry| principal.is_none_or(|requested| entry.principal == requested);
+        let entries: Vec<&Entry> = entries.iter().filter(requested).collect();
         if !entries.is_empty() {
-            let told = lines(entries);
-            console.line(format!("Current ACLs for resource `{resource}`:\n{told}\n"));
+            let formatted = lines(entries);
+            console.line(format!("Current ACLs for resource `{resource}`:\n{formatted}\n"));
         }
     }
 }
@@ -479,26 +481,26 @@ mod tests {
 
     fn parse(line: &str) -> Result<ByResource, String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let told = |failure: Failure| failure.message().to_owned();
-        let options = Options::parse(SPECS, &words).map_err(told)?;
-        check(&options).map_err(told)?;
-        wanted(&options).map_err(told)
+        let formatted = |failure: Failure| failure.message().to_owned();
+        let options = Options::parse(SPECS, &words).map_err(formatted)?;
+        check(&options).map_err(formatted)?;
+        requested(&options).map_err(formatted)
     }
 
     #[test]
     fn roles_are_what_kafka_gives_them() {
-        let told = |line: &str| {
-            let wanted = parse(&format!("--bootstrap-server a:1 --add {line}")).expect("valid");
-            let lines = wanted.iter().flat_map(|(resource, entries)| {
+        let formatted = |line: &str| {
+            let requested = parse(&format!("--bootstrap-server a:1 --add {line}")).expect("valid");
+            let lines = requested.iter().flat_map(|(resource, entries)| {
                 let name = format!("{} {}", resource.resource_type, resource.name);
                 entries.iter().map(move |entry| format!("{name} {}", entry.operation))
             });
             lines.collect::<Vec<_>>()
         };
         let producer = "--producer --topic t --allow-principal User:a";
-        assert_eq!(told(producer), ["TOPIC t WRITE", "TOPIC t CREATE", "TOPIC t DESCRIBE"]);
+        assert_eq!(formatted(producer), ["TOPIC t WRITE", "TOPIC t CREATE", "TOPIC t DESCRIBE"]);
         assert_eq!(
-            told(&format!("{producer} --idempotent --transactional-id x")),
+            formatted(&format!("{producer} --idempotent --transactional-id x")),
             [
                 "TOPIC t WRITE",
                 "TOPIC t CREATE",
@@ -509,10 +511,10 @@ mod tests {
             ]
         );
         assert_eq!(
-            told("--consumer --topic t --group g --allow-principal User:a"),
+            formatted("--consumer --topic t --group g --allow-principal User:a"),
             ["TOPIC t READ", "TOPIC t DESCRIBE", "GROUP g READ"]
         );
-        assert_eq!(told("--cluster --deny-principal User:a"), ["CLUSTER kafka-cluster ALL"]);
+        assert_eq!(formatted("--cluster --deny-principal User:a"), ["CLUSTER kafka-cluster ALL"]);
     }
 
     #[test]

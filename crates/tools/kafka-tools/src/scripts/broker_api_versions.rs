@@ -18,7 +18,7 @@ pub(super) const PURPOSE: &str = "This tool helps to retrieve broker version inf
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
 ];
 
 pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
@@ -43,12 +43,12 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
 }
 
 /// A broker's API versions, or the request's error.
-type Answer = Result<Vec<ApiVersion>, ClientError>;
+type BrokerVersions = Result<Vec<ApiVersion>, ClientError>;
 
 /// Queries the API versions of every broker.
 pub async fn of_all_brokers(
     admin: &Admin,
-) -> Result<Vec<(DescribeClusterBroker, Answer)>, Failure> {
+) -> Result<Vec<(DescribeClusterBroker, BrokerVersions)>, Failure> {
     let mut found = Vec::new();
     for broker in admin.describe_cluster(false).await?.brokers {
         let versions = admin.describe_features(Some(BrokerId::new(broker.broker_id))).await;

@@ -13,16 +13,16 @@ pub(super) const PURPOSE: &str =
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
-    flag("alter", "Change a subscription, or make it."),
+    value("command-config", "file", "Properties file with client configs."),
+    flag("alter", "Create or alter a subscription."),
     flag("delete", "Delete a subscription."),
     flag("describe", "Show subscriptions."),
     flag("list", "List the names of subscriptions."),
     value("name", "name", "The subscription's name."),
-    flag("generate-name", "Draw a name."),
-    value("interval", "ms", "How often clients push; empty for the default."),
-    value("match", "k1=v1,k2=v2", "Which clients; selectors are client_id and its like."),
-    value("metrics", "m1,m2", "Which metrics, by the beginnings of their names."),
+    flag("generate-name", "Generate a random name."),
+    value("interval", "ms", "Push interval in milliseconds. An empty value resets it."),
+    value("match", "k1=v1,k2=v2", "Client selectors, such as client_id=PATTERN."),
+    value("metrics", "m1,m2", "Prefixes of the metric names to collect."),
 ];
 
 const ACTIONS: [&str; 4] = ["alter", "delete", "describe", "list"];

@@ -16,8 +16,8 @@ pub(super) const PURPOSE: &str = "The Kafka cluster tool.";
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "The brokers to connect to."),
     value("bootstrap-controller", "host:port,...", "The controllers to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
-    value("config", "file", "The same, as it was called before 4.2."),
+    value("command-config", "file", "Properties file with client configs."),
+    value("config", "file", "Deprecated name of --command-config."),
 ];
 
 pub(super) const SHORT: &[Short] =
@@ -101,7 +101,10 @@ async fn unregister(console: &mut Terminal, admin: &Admin, id: BrokerId) -> Outc
         Err(ClientError::Api { error, .. }) => {
             let failure = Failure::failed(words(&error));
             Err(if error.code == ErrorCode::BROKER_ID_NOT_REGISTERED {
-                failure.with_hint("`kafka-cluster list-endpoints --include-fenced-brokers` shows the brokers there are")
+                failure.with_hint(
+                    "list the registered brokers with `kafka-cluster list-endpoints \
+         --include-fenced-brokers`",
+                )
             } else {
                 failure
             })

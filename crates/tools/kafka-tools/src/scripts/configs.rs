@@ -10,9 +10,9 @@ use keld_client::{
 };
 use keld_env::Env;
 
-pub use self::users::OF_CLIENTS as QUOTAS_OF_CLIENTS;
+pub use self::users::CLIENT_QUOTAS as QUOTAS_OF_CLIENTS;
 use self::users::QuotaTarget;
-pub(super) use self::users::in_java;
+pub(super) use self::users::format_java_double;
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::shared::{
@@ -26,10 +26,10 @@ pub(super) const PURPOSE: &str = "This tool helps to manipulate and describe ent
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port", "The broker to connect to."),
     value("bootstrap-controller", "host:port", "The controller to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
-    flag("alter", "Change settings."),
-    flag("describe", "Show settings."),
-    flag("all", "With --describe: all settings, static and default ones too."),
+    value("command-config", "file", "Properties file with client configs."),
+    flag("alter", "Alter configs."),
+    flag("describe", "Describe configs."),
+    flag("all", "With --describe: include static and default configs."),
     value(
         "entity-type",
         "type",
@@ -38,24 +38,38 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value(
         "entity-name",
         "name",
-        "The topic, broker id, group, subscription, user, client or address.",
+        "Entity name. Names and defaults pair with entity types in the order given.",
     ),
-    flag("entity-default", "The defaults of all brokers, users, clients or addresses."),
-    value("add-config", "k=v,k=[v,v]", "Settings to set."),
-    value("add-config-file", "file", "Properties file with settings to set."),
-    value("delete-config", "k,k", "Settings to remove."),
+    flag("entity-default", "The default entity of brokers, users, clients or ips."),
+    value("add-config", "k=v,k=[v,v]", "Configs to set."),
+    value("add-config-file", "file", "Properties file with configs to set."),
+    value("delete-config", "k,k", "Configs to remove."),
     value("topic", "topic", "Short for --entity-type topics --entity-name."),
     value("client", "client", "Short for --entity-type clients --entity-name."),
-    flag("client-defaults", "The defaults of all clients."),
+    flag("client-defaults", "Short for --entity-type clients --entity-default."),
     value("user", "user", "Short for --entity-type users --entity-name."),
-    flag("user-defaults", "The defaults of all users."),
+    flag("user-defaults", "Short for --entity-type users --entity-default."),
     value("broker", "id", "Short for --entity-type brokers --entity-name."),
     flag("broker-defaults", "Short for --entity-type brokers --entity-default."),
     value("broker-logger", "id", "Short for --entity-type broker-loggers --entity-name."),
     value("ip", "address", "Short for --entity-type ips --entity-name."),
-    flag("ip-defaults", "The defaults of all addresses."),
+    flag("ip-defaults", "Short for --entity-type ips --entity-default."),
     value("group", "group", "Short for --entity-type groups --entity-name."),
     value("client-metrics", "name", "Short for --entity-type client-metrics --entity-name."),
+];
+
+/// Options that Kafka accepts only once.
+pub(super) const SINGLE_VALUED: &[&str] = &[
+    "add-config",
+    "add-config-file",
+    "topic",
+    "client",
+    "user",
+    "broker",
+    "broker-logger",
+    "ip",
+    "group",
+    "client-metrics",
 ];
 
 const FLAGS: [(&str, &str); 8] = [
@@ -116,17 +130,22 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
             describe(console, &admin, &entity, options.has("all")).await
         }
         (ConfigTarget::Resource(entity), false) => alter(console, &admin, &entity, options).await,
-        (ConfigTarget::Clients(whom), true) => users::describe(console, &admin, &whom).await,
-        (ConfigTarget::Clients(whom), false) => users::alter(console, &admin, &whom, options).await,
+        (ConfigTarget::Clients(quota_target), true) => {
+            users::describe(console, &admin, &quota_target).await
+        }
+        (ConfigTarget::Clients(quota_target), false) => {
+            users::alter(console, &admin, &quota_target, options).await
+        }
     }
 }
 
 fn entity(options: &Options) -> Result<ConfigTarget, Failure> {
     let mut kinds: Vec<String> = options.all("entity-type").to_vec();
-    let mut names: Vec<String> = options.all("entity-name").to_vec();
-    if options.has("entity-default") {
-        names.push(String::new());
-    }
+    // The nth name or default belongs to the nth type.
+    let names =
+        options.in_order().filter(|(name, _)| ["entity-name", "entity-default"].contains(name));
+    let mut names: Vec<String> =
+        names.map(|(_, name)| name.unwrap_or_default().to_owned()).collect();
     let short = FLAGS.iter().chain(&DEFAULT_FLAGS).any(|(flag, _)| options.has(flag));
     if short && (!kinds.is_empty() || !names.is_empty()) {
         return Err(Failure::failed(
@@ -162,10 +181,13 @@ fn entity(options: &Options) -> Result<ConfigTarget, Failure> {
             "Only 'users' and 'clients' entity types may be specified together",
         ));
     }
-    if users::are_these(&kind) {
-        let whom = QuotaTarget { kinds, names };
-        whom.check(options)?;
-        return Ok(ConfigTarget::Clients(whom));
+    if users::is_quota_entity_type(&kind) {
+        let quota_target = QuotaTarget { kinds, names };
+        quota_target.check(options)?;
+        return Ok(ConfigTarget::Clients(quota_target));
+    }
+    if names.len() > 1 {
+        return Err(Failure::failed("More entity names specified than entity types"));
     }
     let name = names.into_iter().next();
     let broker = name.as_deref().filter(|id| kind.starts_with("broker") && !id.is_empty());
@@ -379,7 +401,7 @@ async fn alter(
     }
     if let Some(hint) = hint {
         // Brokers accept unknown config names.
-        console.error(format!("warning: a name is not known and has no effect; {hint}"));
+        console.error(format!("warning: an unknown config name has no effect; {hint}"));
     }
     console.line(if name.is_empty() {
         format!("Completed updating default config for {} in the cluster.", entity.kind)
@@ -436,68 +458,4 @@ fn split_outside_brackets(text: &str) -> Vec<&str> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(arguments: &[&str]) -> Options {
-        let arguments: Vec<String> = arguments.iter().map(|text| (*text).to_owned()).collect();
-        Options::parse(SPECS, &arguments).expect("valid")
-    }
-
-    #[test]
-    fn values_in_brackets_keep_their_commas() {
-        let added = added(&parse(&["--add-config", "a=1,b=[x,y],c="])).expect("valid");
-        let expected = [("a", "1"), ("b", "x,y"), ("c", "")];
-        let expected: BTreeMap<String, String> =
-            expected.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        assert_eq!(added, expected);
-        assert!(super::added(&parse(&["--add-config", "a"])).is_err());
-        assert!(super::added(&parse(&["--add-config", "a b=1"])).is_err());
-    }
-
-    #[test]
-    fn entities_are_named_in_two_ways() {
-        let resource = |arguments: &[&str]| match entity(&parse(arguments)) {
-            Ok(ConfigTarget::Resource(found)) => found,
-            _other => panic!("no resource"),
-        };
-        let found = resource(&["--describe", "--topic", "t"]);
-        assert_eq!((found.kind.as_str(), found.name.as_deref()), ("topics", Some("t")));
-        let found = resource(&["--describe", "--entity-type", "brokers"]);
-        assert_eq!((found.singular(), found.name.as_deref()), ("broker", None));
-        let message = |arguments: &[&str]| match entity(&parse(arguments)) {
-            Ok(_) => String::new(),
-            Err(failure) => failure.message().to_owned(),
-        };
-        assert_eq!(message(&["--describe"]), "At least one entity type must be specified");
-        assert!(
-            message(&["--describe", "--entity-type", "x"]).starts_with("Invalid entity type x")
-        );
-        assert!(message(&["--describe", "--user", "u", "--topic", "t"]).contains("together"));
-        assert!(message(&["--alter", "--ip", "a.host"]).contains("valid IP"));
-        assert!(message(&["--describe", "--broker", "x"]).contains("valid integer broker id"));
-        assert!(message(&["--alter", "--topic", "t"]).starts_with("At least one of --add-config"),);
-    }
-
-    #[test]
-    fn entries_are_printed_as_kafka_prints_them() {
-        let entry = ConfigEntry {
-            name: "retention.ms".to_owned(),
-            value: Some("5".to_owned()),
-            is_read_only: false,
-            is_sensitive: false,
-            source: 1,
-            config_type: 5,
-            documentation: None,
-            synonyms: vec![ConfigSynonym {
-                name: "retention.ms".to_owned(),
-                value: Some("5".to_owned()),
-                source: 1,
-            }],
-        };
-        assert_eq!(
-            entry_line(&entry),
-            "  retention.ms=5 sensitive=false synonyms={DYNAMIC_TOPIC_CONFIG:retention.ms=5}"
-        );
-    }
-}
+mod tests;

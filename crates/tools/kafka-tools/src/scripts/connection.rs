@@ -26,7 +26,7 @@ pub(crate) async fn admin_by_options(
                 .find(|controller| controller.broker_id == cluster.controller_id)
                 .ok_or_else(|| {
                     Failure::failed("no controller is active")
-                        .with_hint("more than half of the quorum's voters must run")
+                        .with_hint("a majority of the quorum's voters must be running")
                 })?;
             let port = u16::try_from(active.port).unwrap_or(0);
             let address = Address { host: active.host.to_string(), port };

@@ -23,17 +23,17 @@ pub(super) const PURPOSE: &str =
 pub(super) const SPECS: &[OptionSpec] = &[
     value("topic", "topic", "The topic to read."),
     value("include", "pattern", "Pattern of the topics to read."),
-    value(
-        "partition",
-        "partition",
-        "The partition to read, from the end unless --offset is there.",
-    ),
-    value("offset", "offset", "Where to start in --partition: a number, earliest or latest."),
+    value("partition", "partition", "Partition to consume, from its end unless --offset is given."),
+    value("offset", "offset", "Start offset in --partition: a number, earliest or latest."),
     value("consumer-property", "key=value", "Deprecated: --command-property."),
-    value("command-property", "key=value", "A setting of the consumer."),
+    value("command-property", "key=value", "Consumer config (repeatable)."),
     value("consumer.config", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the consumer."),
-    value("formatter", "class", "Only DefaultMessageFormatter and NoOpMessageFormatter work here."),
+    value("command-config", "file", "Properties file with consumer configs."),
+    value(
+        "formatter",
+        "class",
+        "Formatter class. Only DefaultMessageFormatter and NoOpMessageFormatter are supported.",
+    ),
     value("property", "key=value", "Deprecated: --formatter-property."),
     value(
         "formatter-property",
@@ -42,17 +42,17 @@ pub(super) const SPECS: &[OptionSpec] = &[
          print.value (true or false), key.separator, line.separator, headers.separator, \
          null.literal, key.deserializer, value.deserializer, headers.deserializer.",
     ),
-    value("formatter-config", "file", "Properties file with such settings."),
-    flag("from-beginning", "Start at the earliest record where the group has no offset."),
-    value("max-messages", "count", "End after so many records."),
-    value("timeout-ms", "ms", "End when no record comes for so long."),
-    flag("skip-message-on-error", "Go on when a record cannot be shown."),
+    value("formatter-config", "file", "Properties file with the same properties."),
+    flag("from-beginning", "Start at the earliest offset if the group has no committed offset."),
+    value("max-messages", "count", "Exit after this many records."),
+    value("timeout-ms", "ms", "Exit if no record arrives within this many milliseconds."),
+    flag("skip-message-on-error", "Skip records that cannot be formatted."),
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
     value("key-deserializer", "class", "Short for --formatter-property key.deserializer=."),
     value("value-deserializer", "class", "Short for --formatter-property value.deserializer=."),
-    flag("enable-systest-events", "Say when it ends."),
+    flag("enable-systest-events", "Print a shutdown event on exit."),
     value("isolation-level", "level", "read_uncommitted (default) or read_committed."),
-    value("group", "group", "The group to read as; a new one when left out."),
+    value("group", "group", "Consumer group (default: a generated name)."),
 ];
 
 const DEPRECATED: [(&str, &str); 3] = [
@@ -69,7 +69,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let partition: Option<i32> = options.number("partition")?;
     check_position(options, partition.is_some())?;
     let bootstrap = options.required("bootstrap-server")?;
-    tell_deprecated(console, options, &DEPRECATED)?;
+    warn_deprecated(console, options, &DEPRECATED)?;
     let mut settings =
         properties(options.get("command-config").or(options.get("consumer.config")))?;
     add_pairs(&mut settings, options.all("consumer-property"));
@@ -168,7 +168,7 @@ async fn read(
 }
 
 /// Warns about deprecated options. Fails if both the old and the new name are given.
-pub(super) fn tell_deprecated(
+pub(super) fn warn_deprecated(
     console: &mut Terminal,
     options: &Options,
     renamed: &[(&str, &str)],

@@ -24,20 +24,28 @@ pub(super) const PURPOSE: &str =
 pub(super) const SPECS: &[OptionSpec] = &[
     value("topic", "topic", "REQUIRED: the topic to write to."),
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
-    flag("sync", "Wait for each record before the next."),
+    flag("sync", "Wait for each acknowledgement before sending the next record."),
     maybe("compression-codec", "codec", "none, gzip (without a value), snappy, lz4 or zstd."),
-    value("batch-size", "bytes", "Bytes at which a batch is sent at once; 16384."),
-    value("message-send-max-retries", "count", "Retries; bounded by the delivery timeout here."),
-    value("retry-backoff-ms", "ms", "Pause before a retry; 100."),
-    value("timeout", "ms", "How long a batch waits for more records; 1000."),
-    value("request-required-acks", "acks", "0, 1, -1 or all; -1."),
-    value("request-timeout-ms", "ms", "How long a request may take; 1500."),
-    value("metadata-expiry-ms", "ms", "How old metadata may become; 300000."),
-    value("max-block-ms", "ms", "How long a record may wait for metadata and memory; 60000."),
-    value("max-memory-bytes", "bytes", "Memory for records that wait; 33554432."),
+    value("batch-size", "bytes", "Batch size in bytes (default: 16384)."),
+    value("message-send-max-retries", "count", "No effect: the delivery timeout limits retries."),
+    value("retry-backoff-ms", "ms", "Retry backoff in milliseconds (default: 100)."),
+    value("timeout", "ms", "Linger time in milliseconds (default: 1000)."),
+    value("request-required-acks", "acks", "Required acks: 0, 1, -1 or all (default: -1)."),
+    value("request-timeout-ms", "ms", "Request timeout in milliseconds (default: 1500)."),
+    value("metadata-expiry-ms", "ms", "Maximum metadata age in milliseconds (default: 300000)."),
+    value(
+        "max-block-ms",
+        "ms",
+        "Milliseconds that a send may wait for metadata or buffer memory (default: 60000).",
+    ),
+    value("max-memory-bytes", "bytes", "Buffer memory in bytes (default: 33554432)."),
     value("max-partition-memory-bytes", "bytes", "Deprecated: --batch-size."),
-    value("line-reader", "class", "Java class that reads lines; only the default one works here."),
-    value("socket-buffer-size", "bytes", "Buffer of the connection; the system's choice here."),
+    value("line-reader", "class", "Line reader class. Only the default is supported."),
+    value(
+        "socket-buffer-size",
+        "bytes",
+        "No effect: the operating system sizes the socket buffer.",
+    ),
     value("property", "key=value", "Deprecated: --reader-property."),
     value(
         "reader-property",
@@ -45,11 +53,11 @@ pub(super) const SPECS: &[OptionSpec] = &[
         "parse.key, parse.headers, ignore.error (true or false), key.separator, \
          headers.delimiter, headers.separator, headers.key.separator, null.marker.",
     ),
-    value("reader-config", "file", "Properties file with such settings."),
+    value("reader-config", "file", "Properties file with the same properties."),
     value("producer-property", "key=value", "Deprecated: --command-property."),
-    value("command-property", "key=value", "A setting of the producer."),
+    value("command-property", "key=value", "Producer config (repeatable)."),
     value("producer.config", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the producer."),
+    value("command-config", "file", "Properties file with producer configs."),
 ];
 
 /// New names of deprecated options.
@@ -77,7 +85,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     }
     if options.get("line-reader").is_some_and(|class| !class.ends_with("LineMessageReader")) {
         return Err(Failure::failed("Java classes cannot be loaded")
-            .with_hint("leave --line-reader out and use --reader-property"));
+            .with_hint("remove --line-reader and use --reader-property"));
     }
     let mut reader = properties(options.get("reader-config"))?;
     add_pairs(&mut reader, options.all("property"));

@@ -7,7 +7,7 @@ use keld_config::Properties;
 use keld_env::Env;
 use keld_types::{GroupId, TopicName};
 
-use super::console_consumer::{Printer, printer, tell_deprecated};
+use super::console_consumer::{Printer, printer, warn_deprecated};
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::shared::{add_pairs, client_config, number, properties};
@@ -21,27 +21,32 @@ pub(super) const PURPOSE: &str = "This tool helps to read data from Kafka topics
 pub(super) const SPECS: &[OptionSpec] = &[
     value("topic", "topic", "REQUIRED: the topic to read."),
     value("consumer-property", "key=value", "Deprecated: --command-property."),
-    value("command-property", "key=value", "A setting of the consumer."),
+    value("command-property", "key=value", "Consumer config (repeatable)."),
     value("consumer-config", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the consumer."),
-    value("formatter", "class", "Only DefaultMessageFormatter and NoOpMessageFormatter work here."),
+    value("command-config", "file", "Properties file with consumer configs."),
+    value(
+        "formatter",
+        "class",
+        "Formatter class. Only DefaultMessageFormatter and NoOpMessageFormatter are supported.",
+    ),
     value("property", "key=value", "Deprecated: --formatter-property."),
     value(
         "formatter-property",
         "key=value",
-        "As of kafka-console-consumer; print.delivery=true shows how often a record was delivered.",
+        "The properties of kafka-console-consumer. print.delivery=true adds the delivery \
+         count.",
     ),
-    value("formatter-config", "file", "Properties file with such settings."),
-    value("max-messages", "count", "End after so many records."),
-    value("timeout-ms", "ms", "End when no record comes for so long."),
-    flag("reject", "Reject records once they are written: nobody gets them again."),
-    flag("release", "Release records once they are written: somebody gets them again."),
-    flag("reject-message-on-error", "Reject a record that cannot be shown, and go on."),
+    value("formatter-config", "file", "Properties file with the same properties."),
+    value("max-messages", "count", "Exit after this many records."),
+    value("timeout-ms", "ms", "Exit if no record arrives within this many milliseconds."),
+    flag("reject", "Reject each record after printing it, so that it is not redelivered."),
+    flag("release", "Release each record after printing it, so that it is redelivered."),
+    flag("reject-message-on-error", "Reject records that cannot be formatted, and continue."),
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
     value("key-deserializer", "class", "Short for --formatter-property key.deserializer=."),
     value("value-deserializer", "class", "Short for --formatter-property value.deserializer=."),
-    flag("enable-systest-events", "Say when it ends."),
-    value("group", "group", "The share group; console-share-consumer when left out."),
+    flag("enable-systest-events", "Print a shutdown event on exit."),
+    value("group", "group", "Share group (default: console-share-consumer)."),
 ];
 
 const DEPRECATED: [(&str, &str); 3] = [
@@ -64,7 +69,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
         (false, true) => AcknowledgeType::Release,
         (false, false) => AcknowledgeType::Accept,
     };
-    tell_deprecated(console, options, &DEPRECATED)?;
+    warn_deprecated(console, options, &DEPRECATED)?;
     let mut settings =
         properties(options.get("command-config").or(options.get("consumer-config")))?;
     add_pairs(&mut settings, options.all("consumer-property"));

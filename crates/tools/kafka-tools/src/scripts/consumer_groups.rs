@@ -11,8 +11,8 @@ use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicPartition};
 use self::tables::{MISSING, OffsetRow, member_table, offset_table, shown, state_table};
 use super::delete_offsets::delete_offsets;
 use super::group_options::{
-    ALL_TOPICS, BY_DURATION, SHIFT_BY, TOPIC, all, check_description, check_dry_run, check_places,
-    with,
+    ALL_TOPICS, BY_DURATION, SHIFT_BY, TOPIC, all, check_description, check_dry_run,
+    check_option_actions, with,
 };
 use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
 use crate::options::{OptionSpec, Options, maybe, value};
@@ -28,8 +28,12 @@ pub(super) const SPECS: &[OptionSpec] = &with::<6, { all(6) }>([
     ALL_TOPICS,
     BY_DURATION,
     SHIFT_BY,
-    maybe("type", "types", "With --list: types, or only groups of these."),
-    value("validate-regex", "pattern", "Say whether a subscription pattern is valid."),
+    maybe(
+        "type",
+        "types",
+        "With --list: show group types, or list only groups of the given types.",
+    ),
+    value("validate-regex", "pattern", "Check whether a subscription pattern is valid."),
 ]);
 
 const ACTIONS: [&str; 6] =
@@ -110,7 +114,7 @@ fn check(console: &mut Terminal, options: &Options) -> Outcome {
     };
     without_groups("describe")?;
     without_groups("delete")?;
-    check_places(
+    check_option_actions(
         options,
         &[
             ("members", &["describe"]),
@@ -243,7 +247,7 @@ impl Command<'_> {
     }
 
     /// Prints any warning about the group's state. Returns whether rows should follow.
-    fn introduce(&mut self, description: &GroupDescription, rows: usize) -> bool {
+    fn warn_about_state(&mut self, description: &GroupDescription, rows: usize) -> bool {
         let group = &description.group;
         match description.state.as_str() {
             "Dead" => {
@@ -291,7 +295,7 @@ impl Command<'_> {
         let wanted = rows.iter().map(|(partition, _)| ((*partition).clone(), OffsetSpec::Latest));
         let ends =
             self.admin.list_offsets(&wanted.collect(), IsolationLevel::ReadUncommitted).await?;
-        if !self.introduce(description, rows.len()) {
+        if !self.warn_about_state(description, rows.len()) {
             return Ok(());
         }
         let mut lines = vec![OffsetRow::header()];
@@ -321,12 +325,12 @@ impl Command<'_> {
     }
 
     fn members(&mut self, description: &GroupDescription, verbose: bool) {
-        self.introduce(description, description.members.len());
+        self.warn_about_state(description, description.members.len());
         self.console.print(member_table(description, verbose));
     }
 
     fn state(&mut self, description: &GroupDescription, verbose: bool) {
-        if !self.introduce(description, 1) {
+        if !self.warn_about_state(description, 1) {
             return;
         }
         let metadata = self.admin.client().metadata();

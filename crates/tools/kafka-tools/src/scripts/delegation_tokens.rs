@@ -21,19 +21,35 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value(
         "command-config",
         "file",
-        "REQUIRED: properties file with settings of the client: tokens are for users who have logged \
-         in or shown a certificate.",
+        "REQUIRED: properties file with client configs. Tokens require SASL or mTLS \
+         authentication.",
     ),
-    flag("create", "Make a token."),
-    flag("renew", "Have a token hold longer."),
-    flag("expire", "Have a token end."),
-    flag("describe", "Show tokens: one's own, and those one may know of."),
-    maybe("owner-principal", "User:name", "Whose token it is to be, or whose are to be shown."),
-    maybe("renewer-principal", "User:name", "Who may renew and end it, beside its owner."),
-    maybe("max-life-time-period", "ms", "How long it can be renewed; -1 is as long as may be."),
-    maybe("renew-time-period", "ms", "How long it holds from now on; -1 is the brokers' own."),
-    maybe("expiry-time-period", "ms", "When it ends, from now on; -1 is at once."),
-    maybe("hmac", "secret", "The token's secret."),
+    flag("create", "Create a token."),
+    flag("renew", "Renew a token."),
+    flag("expire", "Expire a token."),
+    flag("describe", "Describe the tokens that the user owns, may renew or may describe."),
+    maybe("owner-principal", "User:name", "Owner of the new token, or of the tokens to describe."),
+    maybe(
+        "renewer-principal",
+        "User:name",
+        "Principal that may renew and expire the token, besides its owner.",
+    ),
+    maybe(
+        "max-life-time-period",
+        "ms",
+        "Maximum lifetime in milliseconds, or -1 for the broker's maximum.",
+    ),
+    maybe(
+        "renew-time-period",
+        "ms",
+        "Milliseconds until the renewed token expires, or -1 for the broker's default.",
+    ),
+    maybe(
+        "expiry-time-period",
+        "ms",
+        "Milliseconds until the token expires, or -1 to expire it now.",
+    ),
+    maybe("hmac", "secret", "The token's HMAC, in base64."),
 ];
 
 const ACTIONS: [&str; 4] = ["create", "renew", "expire", "describe"];
@@ -109,7 +125,7 @@ async fn create(console: &mut Terminal, admin: &Admin, options: &Options) -> Out
 async fn change(console: &mut Terminal, admin: &Admin, options: &Options, action: &str) -> Outcome {
     let hmac = options.required("hmac")?;
     let secret = base64::decode(hmac);
-    let secret = secret.ok_or_else(|| Failure::failed("--hmac: it is no text in base 64"))?;
+    let secret = secret.ok_or_else(|| Failure::failed("--hmac is not valid base64"))?;
     let name = if action == "renew" { RENEWAL } else { EXPIRY };
     let period_ms = options.number(name)?.unwrap_or(-1);
     console

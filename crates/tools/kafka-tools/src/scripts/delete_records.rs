@@ -20,10 +20,10 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value(
         "offset-json-file",
         "file",
-        "REQUIRED: {\"partitions\": [{\"topic\": \"foo\", \"partition\": 1, \"offset\": 1}], \
-         \"version\": 1}; what is before the offset goes.",
+        "REQUIRED: JSON file such as {\"partitions\": [{\"topic\": \"foo\", \"partition\": 1, \
+         \"offset\": 1}], \"version\": 1}. Records before each offset are deleted.",
     ),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
 ];
 
 pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {

@@ -18,7 +18,7 @@ use keld_ops::failure::{Failure, Outcome};
 use keld_terminal::console::Terminal;
 use keld_terminal::output::Form;
 
-use decoders::Shown;
+use decoders::RecordDecoder;
 pub(super) use log::BatchReader;
 
 pub(super) const PURPOSE: &str = "This tool helps to parse a log file and dump its contents to \
@@ -30,16 +30,16 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("deep-iteration", "Show records; implied by --print-data-log."),
     flag("skip-record-metadata", "With --print-data-log: only keys and values."),
     flag("verify-index-only", "Check indexes without showing their entries."),
-    flag("index-sanity-check", "Check indexes as a broker does at its start."),
-    value("max-message-size", "bytes", "Largest batch; 5242880 when left out."),
-    value("max-bytes", "bytes", "Read no more of each log than this."),
-    flag("cluster-metadata-decoder", "Show records as those of __cluster_metadata."),
-    flag("offsets-decoder", "Show records as those of __consumer_offsets."),
-    flag("transaction-log-decoder", "Show records as those of __transaction_state."),
-    flag("share-group-state-decoder", "Show records as those of __share_group_state."),
-    flag("remote-log-metadata-decoder", "Show records as those of __remote_log_metadata."),
-    maybe("key-decoder-class", "class", "The type of keys: a decoder of Kafka's by its class."),
-    maybe("value-decoder-class", "class", "The type of values, in the same way."),
+    flag("index-sanity-check", "Run the index check that a broker runs at startup."),
+    value("max-message-size", "bytes", "Maximum batch size in bytes (default: 5242880)."),
+    value("max-bytes", "bytes", "Maximum bytes to read from each log."),
+    flag("cluster-metadata-decoder", "Decode records of __cluster_metadata."),
+    flag("offsets-decoder", "Decode records of __consumer_offsets."),
+    flag("transaction-log-decoder", "Decode records of __transaction_state."),
+    flag("share-group-state-decoder", "Decode records of __share_group_state."),
+    flag("remote-log-metadata-decoder", "Decode records of __remote_log_metadata."),
+    maybe("key-decoder-class", "class", "Class name of one of Kafka's decoders, for keys."),
+    maybe("value-decoder-class", "class", "Class name of one of Kafka's decoders, for values."),
 ];
 
 /// Options that imply `--print-data-log`.
@@ -70,10 +70,10 @@ struct Findings {
 
 /// Dump options.
 #[derive(Clone, Copy, Debug)]
-struct Choice {
+struct DumpOptions {
     deep: bool,
     contents: bool,
-    shown: Shown,
+    shown: RecordDecoder,
     skip_metadata: bool,
     verify_only: bool,
     sanity_only: bool,
@@ -84,10 +84,10 @@ pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
     let files = options.required("files")?;
     let contents =
         options.has("print-data-log") || DECODERS.iter().any(|decoder| options.has(decoder));
-    let choice = Choice {
+    let choice = DumpOptions {
         deep: contents || options.has("deep-iteration"),
         contents,
-        shown: Shown::of(options)?,
+        shown: RecordDecoder::of(options)?,
         skip_metadata: options.has("skip-record-metadata"),
         verify_only: options.has("verify-index-only"),
         sanity_only: options.has("index-sanity-check"),
@@ -98,10 +98,10 @@ pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
 
 /// Dumps files with all records, for `keld log dump`.
 pub fn dump_files(console: &mut Terminal, files: &[String], contents: bool, form: Form) -> Outcome {
-    let choice = Choice {
+    let choice = DumpOptions {
         deep: true,
         contents,
-        shown: Shown::STRINGS,
+        shown: RecordDecoder::STRINGS,
         skip_metadata: false,
         verify_only: false,
         sanity_only: false,
@@ -116,7 +116,7 @@ pub fn dump_files(console: &mut Terminal, files: &[String], contents: bool, form
 fn dump<'a>(
     console: &mut Terminal,
     files: impl Iterator<Item = &'a str>,
-    choice: Choice,
+    choice: DumpOptions,
 ) -> Outcome {
     let mut findings = Findings::default();
     for file in files {
@@ -190,7 +190,7 @@ fn base_offset(path: &Path) -> Result<i64, Failure> {
     let digits = stem.split('.').next().unwrap_or_default();
     digits.parse().map_err(|_| {
         Failure::failed(format!("For input string: \"{digits}\""))
-            .with_hint("the files of a partition are named by their first offset")
+            .with_hint("the name of a segment file must be its base offset")
     })
 }
 

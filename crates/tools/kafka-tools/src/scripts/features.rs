@@ -19,21 +19,21 @@ pub(super) const PURPOSE: &str = "This tool manages feature flags in Kafka.";
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "The brokers to connect to."),
     value("bootstrap-controller", "host:port,...", "The controllers to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
 ];
 
-const DRY_RUN: OptionSpec = flag("dry-run", "Validate, but do not perform it.");
-const UNSAFE: OptionSpec = flag("unsafe", "Do it even if it may irreversibly destroy metadata.");
+const DRY_RUN: OptionSpec = flag("dry-run", "Validate the change without applying it.");
+const UNSAFE: OptionSpec =
+    flag("unsafe", "Allow a downgrade that may irreversibly destroy metadata.");
 const RELEASE: OptionSpec =
     value("release-version", "release", "The release to set all features to, such as 4.4-IV2.");
 const METADATA: OptionSpec = value("metadata", "release", "DEPRECATED: the metadata version.");
-const LEVEL: OptionSpec =
-    value("feature", "feature=level", "A feature with its level; may stand several times.");
+const LEVEL: OptionSpec = value("feature", "feature=level", "Feature and level (repeatable).");
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "describe",
-        options: &[value("node-id", "id", "The node to ask; any when left out.")],
+        options: &[value("node-id", "id", "Node to query (default: any).")],
         help: "Describes the current active feature flags.",
     },
     CommandSpec {
@@ -54,12 +54,12 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "version-mapping",
         options: &[RELEASE],
-        help: "Look up the features of a metadata version; of the latest when none is given.",
+        help: "Show the feature levels of a metadata version (default: the latest).",
     },
     CommandSpec {
         name: "feature-dependencies",
         options: &[LEVEL],
-        help: "Look up what a feature's level needs.",
+        help: "Show the dependencies of a feature level.",
     },
 ];
 
@@ -125,7 +125,7 @@ async fn of_node(
     let Some(node) = cluster.brokers.iter().find(|node| node.broker_id == id.get()) else {
         let kind = if is_controller { "controller" } else { "broker" };
         let there = joined(cluster.brokers.iter().map(|node| node.broker_id), ", ");
-        return Err(Failure::failed(format!("There is no {kind} {id}, only {there}")));
+        return Err(Failure::failed(format!("Unknown {kind} {id}. Available IDs: {there}")));
     };
     let port = u16::try_from(node.port).unwrap_or(0);
     let address = Address { host: node.host.to_string(), port };

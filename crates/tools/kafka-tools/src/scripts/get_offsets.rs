@@ -21,16 +21,16 @@ pub(super) const SPECS: &[OptionSpec] = &[
         "topic1:1,topic2:0-3,topic3,topic4:5-,topic5:-3",
         "Patterns of topics with a partition, a range (upper bound exclusive) or all partitions.",
     ),
-    value("topic", "topic", "Pattern of the topics; all when left out."),
-    value("partitions", "ids", "Partitions, comma separated; all when left out."),
+    value("topic", "topic", "Topic pattern (default: all topics)."),
+    value("partitions", "ids", "Comma-separated partitions (default: all)."),
     value(
         "time",
         "time",
-        "A timestamp, or -1 or latest, -2 or earliest, -3 or max-timestamp, -4 or earliest-local, \
-         -5 or latest-tiered, -6 or earliest-pending-upload; latest when left out.",
+        "A timestamp, or -1 or latest (default), -2 or earliest, -3 or max-timestamp, -4 or \
+         earliest-local, -5 or latest-tiered, -6 or earliest-pending-upload.",
     ),
-    value("command-config", "file", "Properties file with settings of the client."),
-    flag("exclude-internal-topics", "Leave internal topics out."),
+    value("command-config", "file", "Properties file with client configs."),
+    flag("exclude-internal-topics", "Exclude internal topics."),
 ];
 
 pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {

@@ -3,19 +3,24 @@
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use keld_ops::failure::{Failure, Outcome};
 
-const ALIKE: [OptionSpec; 23] = [
+const SHARED_SPECS: [OptionSpec; 23] = [
     value("bootstrap-server", "host:port", "REQUIRED: the broker to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
-    value("group", "group", "The group; may stand several times."),
-    flag("all-groups", "All groups of the kind."),
-    flag("list", "List all groups of the kind."),
+    value("command-config", "file", "Properties file with client configs."),
+    value("group", "group", "Group (repeatable)."),
+    flag("all-groups", "Apply to all groups of this type."),
+    flag("list", "List all groups of this type."),
     flag("describe", "Show a group's offsets and lag (default), members or state."),
     flag("members", "With --describe: the members."),
     flag("offsets", "With --describe: offsets and lag."),
-    maybe("state", "states", "With --describe: the state; with --list: states, or only these."),
+    maybe(
+        "state",
+        "states",
+        "With --describe: show the state. With --list: show states, or list only groups in \
+         the given states.",
+    ),
     flag("verbose", "With --describe: more columns."),
     flag("delete", "Delete groups without members."),
-    value("timeout", "ms", "How long the answer may take; 30000 when left out."),
+    value("timeout", "ms", "Timeout in milliseconds (default: 30000)."),
     flag("reset-offsets", "Set the offsets of a group without members."),
     flag("delete-offsets", "Delete the group's offsets of topics."),
     flag("dry-run", "Only show the new offsets."),
@@ -23,43 +28,44 @@ const ALIKE: [OptionSpec; 23] = [
     flag("export", "Show the new offsets as CSV."),
     value("to-offset", "offset", "Reset to this offset."),
     value("from-file", "file", "Reset to the offsets of a CSV file."),
-    value("to-datetime", "time", "Reset to the records of a time: YYYY-MM-DDThh:mm:ss.sss."),
-    flag("to-earliest", "Reset to the earliest records."),
-    flag("to-latest", "Reset to the end."),
-    flag("to-current", "Reset to where the group is."),
+    value("to-datetime", "time", "Reset to a time: YYYY-MM-DDThh:mm:ss.sss."),
+    flag("to-earliest", "Reset to the earliest offset."),
+    flag("to-latest", "Reset to the latest offset."),
+    flag("to-current", "Reset to the current offset."),
 ];
 
 /// The topic selector of the consumer and share group scripts.
 pub(super) const TOPIC: OptionSpec =
-    value("topic", "topic", "A topic, or topic:0,1 for some partitions; may stand several times.");
+    value("topic", "topic", "Topic, or topic:0,1 for specific partitions (repeatable).");
 pub(super) const ALL_TOPICS: OptionSpec =
-    flag("all-topics", "All topics that the group has offsets of.");
+    flag("all-topics", "All topics for which the group has committed offsets.");
 /// A relative reset strategy, for groups that commit offsets (consumer and streams groups).
 pub(super) const BY_DURATION: OptionSpec =
-    value("by-duration", "duration", "Reset to the records of so long ago: PnDTnHnMnS.");
+    value("by-duration", "duration", "Reset to a duration before now: PnDTnHnMnS.");
 pub(super) const SHIFT_BY: OptionSpec =
-    value("shift-by", "count", "Move forward, or back when negative.");
+    value("shift-by", "count", "Shift offsets by this number, which may be negative.");
 
 /// The total option count of a script with `own` options of its own.
 pub(super) const fn all(own: usize) -> usize {
-    ALIKE.len() + own
+    SHARED_SPECS.len() + own
 }
 
 /// Concatenates the shared options and a script's own.
 pub(super) const fn with<const OWN: usize, const ALL: usize>(
     own: [OptionSpec; OWN],
 ) -> [OptionSpec; ALL] {
-    let mut options = [ALIKE[0]; ALL];
+    let mut options = [SHARED_SPECS[0]; ALL];
     let mut at = 0;
     while at < ALL {
-        options[at] = if at < ALIKE.len() { ALIKE[at] } else { own[at - ALIKE.len()] };
+        options[at] =
+            if at < SHARED_SPECS.len() { SHARED_SPECS[at] } else { own[at - SHARED_SPECS.len()] };
         at += 1;
     }
     options
 }
 
 /// Fails if an option is given without one of the actions that it applies to.
-pub(super) fn check_places(options: &Options, places: &[(&str, &[&str])]) -> Outcome {
+pub(super) fn check_option_actions(options: &Options, places: &[(&str, &[&str])]) -> Outcome {
     let is_lost = |(option, with): &&(&str, &[&str])| {
         options.has(option) && !with.iter().any(|action| options.has(action))
     };

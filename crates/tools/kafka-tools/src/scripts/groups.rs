@@ -12,11 +12,11 @@ pub(super) const PURPOSE: &str = "This tool helps to list groups of all types.";
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
     flag("list", "List the groups."),
     value("group-type", "type", "Only groups of this type: classic, consumer, share or streams."),
     value("protocol", "protocol", "Only groups of this protocol."),
-    flag("consumer", "Only groups of consumers, whichever protocol they have."),
+    flag("consumer", "Only consumer groups, of either protocol."),
     flag("share", "Only share groups."),
     flag("streams", "Only streams groups."),
 ];
@@ -55,7 +55,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     };
     let groups = admin.list_groups(&[], &[]).await?;
     let rows = groups.into_iter().filter(is_wanted).map(|group| {
-        [group.group.as_str().to_owned(), capital(&group.group_type), group.protocol_type]
+        [group.group.as_str().to_owned(), capitalize(&group.group_type), group.protocol_type]
     });
     let rows: Vec<[String; 3]> = rows.collect();
     let width = rows.iter().flatten().map(String::len).max().unwrap_or(0).max(WIDTH_MIN);
@@ -67,7 +67,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
 }
 
 /// Capitalizes a group type, as Kafka's tools do.
-fn capital(name: &str) -> String {
+fn capitalize(name: &str) -> String {
     let mut letters = name.chars();
     let first = letters.next().map(|first| first.to_ascii_uppercase());
     first.into_iter().chain(letters).collect()

@@ -3,8 +3,8 @@
 use crate::options::{OptionSpec, flag, value};
 use keld_ops::failure::{Failure, Outcome};
 
-pub(super) const PURPOSE: &str = "This tool asks a JVM for its figures. Nodes of Keld have none: they \
-    serve theirs at http://HOST:9464/metrics.";
+pub(super) const PURPOSE: &str = "This tool reads JMX metrics from a JVM. Keld has no JVM, and serves its metrics at \
+         http://HOST:9464/metrics.";
 
 /// The original tool's options, accepted so that existing command lines get the hint instead of a
 /// usage error.
@@ -23,7 +23,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
 
 pub(super) fn run() -> Outcome {
     Err(Failure::failed("there is no JMX: Keld's nodes run without a JVM").with_hint(
-        "curl http://HOST:9464/metrics has their figures, for Prometheus as well \
-         (keld.http.listeners); a broker of Apache Kafka answers to its own kafka-jmx.sh",
+        "read the Prometheus metrics at http://HOST:9464/metrics (keld.http.listeners); for \
+         an Apache Kafka broker, use Kafka's own kafka-jmx.sh",
     ))
 }

@@ -18,13 +18,13 @@ pub(super) const PURPOSE: &str = "This tool attempts to elect a new leader for a
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port", "REQUIRED: the broker to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
-    value("admin.config", "file", "The same, as it was called before 4.2."),
+    value("command-config", "file", "Properties file with client configs."),
+    value("admin.config", "file", "Deprecated name of --command-config."),
     value("election-type", "type", "REQUIRED: preferred or unclean."),
     value("path-to-json-file", "file", "JSON file with the partitions."),
-    value("topic", "topic", "The topic to elect in; needs --partition."),
+    value("topic", "topic", "Topic of the election. Requires --partition."),
     value("partition", "id", "The partition of --topic."),
-    flag("all-topic-partitions", "Elect in every partition that can be elected in."),
+    flag("all-topic-partitions", "Run the election for all eligible partitions."),
 ];
 
 /// This tool's default timeouts, which differ from the client's.
@@ -137,10 +137,10 @@ async fn elect(
         }
         Err(error) => return Err(error.into()),
     };
-    tell(console, name, &elected)
+    print_results(console, name, &elected)
 }
 
-fn tell(
+fn print_results(
     console: &mut Terminal,
     election: &str,
     elected: &BTreeMap<TopicPartition, Result<(), ApiError>>,
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn results_are_told_by_kind() {
+    fn results_are_grouped_by_outcome() {
         let partition =
             |index| TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index));
         let refused = |code| Err(ApiError { code, message: Some("because".to_owned()) });
@@ -209,7 +209,8 @@ mod tests {
             (partition(2), refused(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE)),
         ];
         let (mut console, out, _) = Terminal::buffers("");
-        let failure = tell(&mut console, "PREFERRED", &elected.into()).expect_err("one failed");
+        let failure =
+            print_results(&mut console, "PREFERRED", &elected.into()).expect_err("one failed");
         assert_eq!(failure.message(), "1 replica(s) could not be elected");
         assert_eq!(
             out.text(),

@@ -18,10 +18,10 @@ pub(super) const PURPOSE: &str =
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port", "REQUIRED: the brokers to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
     flag("describe", "REQUIRED: describe log directories."),
-    value("topic-list", "topic1,topic2", "The topics to show; all when left out."),
-    value("broker-list", "0,1,2", "The brokers to ask; all when left out."),
+    value("topic-list", "topic1,topic2", "Topics to describe (default: all)."),
+    value("broker-list", "0,1,2", "Brokers to query (default: all)."),
 ];
 
 pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {

@@ -24,7 +24,8 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value(
         "command-config",
         "file",
-        "Properties file with settings of the client; with add-controller that of the controller.",
+        "Properties file with client configs. For add-controller, the controller's \
+         configuration file.",
     ),
 ];
 
@@ -38,7 +39,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         name: "describe",
         options: &[
             flag("status", "A short summary of the quorum's state."),
-            flag("replication", "How far each of its replicas is."),
+            flag("replication", "The replication status of each replica."),
             flag("human-readable", "Human-readable output."),
         ],
         help: "Describe the metadata quorum info",
@@ -98,7 +99,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
                 ));
             }
             let admin =
-                admin_by_options(env, options, &client_part(&file), "adminclient-1").await?;
+                admin_by_options(env, options, &client_properties(&file), "adminclient-1").await?;
             add_controller(console, &admin, is_dry, &file).await
         }
         _ => {
@@ -114,7 +115,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
             let directory = DirectoryId::new(directory);
             if !is_dry {
                 let admin = admin_by_options(env, options, &file, "adminclient-1").await?;
-                admin.remove_voter(BrokerId::new(id), directory).await.map_err(refusal)?;
+                admin.remove_voter(BrokerId::new(id), directory).await.map_err(api_failure)?;
             }
             let done = if is_dry { "DRY RUN of removing " } else { "Removed " };
             console.line(format!("{done} KRaft controller {id} with directory id {directory}"));
@@ -124,7 +125,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
 }
 
 /// Reports an API error with the controller's message, as Kafka's tool does.
-fn refusal(error: ClientError) -> Failure {
+fn api_failure(error: ClientError) -> Failure {
     match error {
         ClientError::Api { error, .. } => Failure::failed(words(&error)),
         other => other.into(),
@@ -149,7 +150,7 @@ fn partition(
             let mut voters = found.current_voters.iter();
             Some((found, voters.find(|voter| voter.replica_id == found.leader_id)?))
         })
-        .ok_or_else(|| Failure::failed("the answer names no leader among the voters"))
+        .ok_or_else(|| Failure::failed("the quorum's response has no leader among its voters"))
 }
 
 fn print_replication(
@@ -261,7 +262,7 @@ fn url(endpoint: &VoterEndpoint) -> String {
 }
 
 /// The properties of a controller's config that apply to a client: all except `security.protocol`.
-fn client_part(file: &Properties) -> Properties {
+fn client_properties(file: &Properties) -> Properties {
     let is_ours = |(name, _): &(&str, &str)| *name != "security.protocol";
     file.iter().filter(is_ours).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
@@ -309,8 +310,10 @@ impl NewController {
         let directory = &self.metadata_directory;
         let path = Path::new(directory).join("meta.properties");
         let unreadable = || {
-            Failure::failed(format!("Unable to read meta.properties from {directory}"))
-                .with_hint("format it first: `keld storage format --no-initial-controllers`; add-controller runs on the controller's own machine")
+            Failure::failed(format!("Unable to read meta.properties from {directory}")).with_hint(
+                "run add-controller on the controller's machine, after `keld storage format \
+         --no-initial-controllers`",
+            )
         };
         let bytes = std::fs::read(path).map_err(|_| unreadable())?;
         let meta = Properties::read(bytes).map_err(|_| unreadable())?;
@@ -364,7 +367,10 @@ async fn add_controller(
     let new = NewController::from_file(file)?;
     let directory = new.directory_id()?;
     if !is_dry {
-        admin.add_voter(BrokerId::new(new.id), directory, &new.endpoints).await.map_err(refusal)?;
+        admin
+            .add_voter(BrokerId::new(new.id), directory, &new.endpoints)
+            .await
+            .map_err(api_failure)?;
     }
     console.line(format!(
         "{} controller {} with directory id {directory} and endpoints: {}",

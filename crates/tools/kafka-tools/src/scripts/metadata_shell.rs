@@ -16,12 +16,12 @@ use crate::options::{OptionSpec, Options, value};
 use keld_ops::failure::{Failure, Outcome};
 use keld_terminal::console::Terminal;
 
-pub(super) const PURPOSE: &str = "The Apache Kafka metadata shell: what a metadata snapshot or log \
-    holds, by the commands cat, find, ls and tree; without a command it asks for them.";
+pub(super) const PURPOSE: &str = "The Apache Kafka metadata shell. It inspects a metadata snapshot or log with cat, \
+         find, ls and tree, and is interactive if no command is given.";
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("snapshot", "file", "REQUIRED: the metadata snapshot or log to read."),
-    value("command", "word", "A word of the command; also without this option in front."),
+    value("command", "word", "One word of the command. Positional arguments have the same effect."),
 ];
 
 /// Commands and their descriptions. The later ones are only available interactively.
@@ -39,10 +39,10 @@ const COMMANDS: [(&str, &str); 10] = [
 ];
 
 /// The number of leading `COMMANDS` that are also available non-interactively.
-const FOR_ALL: usize = 4;
+const NON_INTERACTIVE_COMMANDS: usize = 4;
 
 /// Rewrites each positional word as `--command=WORD`.
-pub(super) fn worded(arguments: &[String]) -> Vec<String> {
+pub(super) fn positionals_as_options(arguments: &[String]) -> Vec<String> {
     let (mut words, mut is_command) = (Vec::new(), false);
     let mut arguments = arguments.iter();
     while let Some(argument) = arguments.next() {
@@ -69,7 +69,7 @@ pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
     let mut shell = Shell { root: tree(&image), place: Vec::new(), history: None };
     let command = options.all("command");
     if !command.is_empty() {
-        shell.carry_out(console, command);
+        shell.execute_command(console, command);
         return Ok(());
     }
     shell.history = Some(Vec::new());
@@ -89,7 +89,7 @@ pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
         }
         shell.history.get_or_insert_default().push(line);
         if !words.is_empty() {
-            shell.carry_out(console, &words);
+            shell.execute_command(console, &words);
         }
     }
 }
@@ -123,9 +123,13 @@ struct Shell {
 }
 
 impl Shell {
-    fn carry_out(&mut self, console: &mut Terminal, words: &[String]) {
+    fn execute_command(&mut self, console: &mut Terminal, words: &[String]) {
         let Some((command, targets)) = words.split_first() else { return };
-        let known = if self.history.is_some() { &COMMANDS[..] } else { &COMMANDS[..FOR_ALL] };
+        let known = if self.history.is_some() {
+            &COMMANDS[..]
+        } else {
+            &COMMANDS[..NON_INTERACTIVE_COMMANDS]
+        };
         if !known.iter().any(|(name, _)| name == command) {
             let mut names: Vec<String> =
                 known.iter().map(|(name, _)| format!("'{name}'")).collect();
@@ -311,29 +315,29 @@ mod tests {
 
     fn shell() -> Shell {
         let text = |text: &str| Node::Text(text.to_owned());
-        let folder = |children: Vec<(&str, Node)>| {
+        let dir = |children: Vec<(&str, Node)>| {
             Node::Folder(children.into_iter().map(|(name, it)| (name.to_owned(), it)).collect())
         };
-        let topics = folder(vec![
-            ("a.b", folder(vec![("0", text("zero")), ("id", text("x"))])),
-            ("b", folder(vec![("0", text("null"))])),
+        let topics = dir(vec![
+            ("a.b", dir(vec![("0", text("zero")), ("id", text("x"))])),
+            ("b", dir(vec![("0", text("null"))])),
         ]);
         Shell {
-            root: folder(vec![("topics", topics), ("version", text("4"))]),
+            root: dir(vec![("topics", topics), ("version", text("4"))]),
             place: Vec::new(),
             history: Some(Vec::new()),
         }
     }
 
-    fn said(shell: &mut Shell, line: &str) -> String {
+    fn output_of(shell: &mut Shell, line: &str) -> String {
         let (mut console, out, _) = Terminal::buffers("");
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        shell.carry_out(&mut console, &words);
+        shell.execute_command(&mut console, &words);
         out.text()
     }
 
     #[test]
-    fn paths_name_folders_and_files() {
+    fn paths_name_directories_and_files() {
         let mut shell = shell();
         for (line, answer) in [
             ("ls", "topics\nversion\n"),
@@ -349,16 +353,20 @@ mod tests {
             ("cat 0 ../a.b/id", "null\nx\n"),
             ("cd 0", "cd: 0: not a directory.\n"),
         ] {
-            assert_eq!(said(&mut shell, line), answer, "{line}");
+            assert_eq!(output_of(&mut shell, line), answer, "{line}");
         }
         shell.history = None;
-        assert!(said(&mut shell, "cd /").starts_with("invalid choice: 'cd' (choose from 'cat'"));
+        assert!(
+            output_of(&mut shell, "cd /").starts_with("invalid choice: 'cd' (choose from 'cat'")
+        );
     }
 
     #[test]
     fn the_command_follows_the_options() {
-        let words =
-            |line: &str| worded(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).join(" ");
+        let words = |line: &str| {
+            positionals_as_options(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
+                .join(" ")
+        };
         assert_eq!(words("-s x ls -a"), "--snapshot x --command=ls --command=-a");
         assert_eq!(words("--snapshot=x cat y"), "--snapshot=x --command=cat --command=y");
     }

@@ -25,18 +25,18 @@ use keld_terminal::console::Terminal;
 pub(super) const PURPOSE: &str = "This tool helps to move topic partitions between replicas.";
 
 pub(super) const SPECS: &[OptionSpec] = &[
-    flag("verify", "See whether the reassignment is done; if it is, remove the throttles."),
+    flag("verify", "Check whether the reassignment has completed, and if so remove its throttles."),
     flag("generate", "Propose a reassignment; nothing is changed."),
     flag("execute", "Start the reassignment."),
-    flag("cancel", "Cancel a reassignment that is under way."),
-    flag("list", "List all reassignments under way."),
+    flag("cancel", "Cancel a reassignment in progress."),
+    flag("list", "List all reassignments in progress."),
     value("bootstrap-server", "host:port,...", "The brokers to connect to."),
     value(
         "bootstrap-controller",
         "host:port,...",
         "The controllers to connect to, for --list and --cancel.",
     ),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
     value(
         "reassignment-json-file",
         "file",
@@ -44,20 +44,17 @@ pub(super) const SPECS: &[OptionSpec] = &[
     ),
     value("topics-to-move-json-file", "file", "{\"version\":1,\"topics\":[{\"topic\":\"foo\"}]}"),
     value("broker-list", "0,1,2", "The brokers to move the topics to, for --generate."),
-    flag("disable-rack-aware", "Leave racks out of account."),
-    value("throttle", "bytes/s", "Limit the movement between brokers."),
+    flag("disable-rack-aware", "Disable rack-aware assignment."),
+    value("throttle", "bytes/s", "Throttle for replication between brokers, in bytes per second."),
     value(
         "replica-alter-log-dirs-throttle",
         "bytes/s",
-        "Limit the movement between directories of a broker.",
+        "Throttle for moves between log directories, in bytes per second.",
     ),
-    value("timeout", "ms", "How long to wait until moves between directories begin."),
-    flag("additional", "Reassign in addition to what is under way, or change its throttle."),
+    value("timeout", "ms", "Milliseconds to wait for log directory moves to start."),
+    flag("additional", "Add to the reassignments in progress, or change their throttle."),
     flag("preserve-throttles", "Do not change throttles."),
-    flag(
-        "disallow-replication-factor-change",
-        "Refuse partitions that would get more or fewer replicas than they have.",
-    ),
+    flag("disallow-replication-factor-change", "Reject changes to the replication factor."),
 ];
 
 const ACTIONS: [&str; 5] = ["generate", "execute", "verify", "cancel", "list"];
@@ -176,9 +173,9 @@ async fn act(console: &mut Terminal, env: &Env, options: &Options, action: &str)
             let keep = options.has("preserve-throttles");
             if options.has("bootstrap-controller") && !keep {
                 return Err(Failure::failed(
-                    "Error: throttles of brokers are removed by way of brokers only",
+                    "Error: broker throttles cannot be removed through a controller",
                 )
-                .with_hint("name a broker with --bootstrap-server, or add --preserve-throttles"));
+                .with_hint("use --bootstrap-server, or add --preserve-throttles"));
             }
             let timeout_ms = options.number("timeout")?.unwrap_or(execute::TIMEOUT_MS);
             execute::cancel(console, env, &admin, &plan, keep, timeout_ms).await
@@ -253,14 +250,15 @@ async fn generate(
                 racks.len()
             )));
         }
-        let starts = assignment::Starts::drawn(env, racks.len());
+        let starts = assignment::Starts::random(env, racks.len());
         let assigned = assignment::assign(&racks, of_topic.len(), first.len(), starts);
         proposed.extend(
             of_topic.iter().zip(assigned).map(|((name, _), replicas)| ((*name).clone(), replicas)),
         );
     }
-    let places = places_of(admin, &present).await?;
-    let (present, proposed) = (as_json(&present, &places), as_json(&proposed, &BTreeMap::new()));
+    let replica_dirs = describe_replica_dirs(admin, &present).await?;
+    let (present, proposed) =
+        (as_json(&present, &replica_dirs), as_json(&proposed, &BTreeMap::new()));
     console.line(format!("Current partition replica assignment\n{present}\n"));
     console.line(format!("Proposed partition reassignment configuration\n{proposed}"));
     Ok(())
@@ -284,10 +282,10 @@ async fn replicas(admin: &Admin, topics: &[TopicName]) -> Result<Replicas, Failu
 }
 
 /// Looks up the log directories of these replicas on live brokers.
-async fn places_of(
+async fn describe_replica_dirs(
     admin: &Admin,
     replicas: &Replicas,
-) -> Result<BTreeMap<file::Replica, verify::Place>, Failure> {
+) -> Result<BTreeMap<file::Replica, verify::ReplicaDirs>, Failure> {
     let cluster = admin.describe_cluster(false).await?;
     let living: BTreeSet<BrokerId> =
         cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id)).collect();
@@ -295,14 +293,17 @@ async fn places_of(
         let living = ids.iter().filter(|id| living.contains(id));
         living.map(|id| file::Replica { broker: *id, partition: name.clone() })
     });
-    verify::places(admin, replicas.collect()).await
+    verify::replica_dirs(admin, replicas.collect()).await
 }
 
 /// Formats replicas for `--reassignment-json-file`. An unknown log directory is written as `any`.
-fn as_json(replicas: &Replicas, places: &BTreeMap<file::Replica, verify::Place>) -> Value {
+fn as_json(
+    replicas: &Replicas,
+    replica_dirs: &BTreeMap<file::Replica, verify::ReplicaDirs>,
+) -> Value {
     let directory_of = |name: &TopicPartition, id: BrokerId| {
         let replica = file::Replica { broker: id, partition: name.clone() };
-        let place = places.get(&replica).and_then(|(current, _)| current.clone());
+        let place = replica_dirs.get(&replica).and_then(|(current, _)| current.clone());
         place.unwrap_or_else(|| file::ANY.to_owned())
     };
     let partitions: Vec<Value> = replicas
@@ -320,7 +321,7 @@ fn as_json(replicas: &Replicas, places: &BTreeMap<file::Replica, verify::Place>)
 }
 
 /// Formats one line for each partition that failed.
-fn refusals(answers: &BTreeMap<TopicPartition, Result<(), ApiError>>) -> Vec<String> {
+fn failure_lines(answers: &BTreeMap<TopicPartition, Result<(), ApiError>>) -> Vec<String> {
     let refused = answers.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().err()?)));
     refused.map(|(name, error)| format!("{name}: {}", words(error))).collect()
 }

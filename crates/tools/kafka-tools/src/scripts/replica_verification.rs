@@ -23,16 +23,16 @@ pub(super) const PURPOSE: &str =
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("broker-list", "host:port,...", "REQUIRED: the brokers to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
-    value("fetch-size", "bytes", "The most of one partition in each round; 1048576."),
-    value("max-wait-ms", "ms", "How long a broker waits for records; 1000."),
-    value("topics-include", "pattern", "Only topics of such a name; .* when left out."),
-    value("time", "time", "Where to begin: a timestamp, -1 (latest, default) or -2 (earliest)."),
-    value("report-interval-ms", "ms", "How often to tell of it; 30000."),
+    value("command-config", "file", "Properties file with client configs."),
+    value("fetch-size", "bytes", "Maximum bytes per partition in a fetch (default: 1048576)."),
+    value("max-wait-ms", "ms", "Maximum fetch wait in milliseconds (default: 1000)."),
+    value("topics-include", "pattern", "Pattern of the topics to verify (default: .*)."),
+    value("time", "time", "Start position: a timestamp, -1 (latest, default) or -2 (earliest)."),
+    value("report-interval-ms", "ms", "Reporting interval in milliseconds (default: 30000)."),
 ];
 
 /// One partition's fetch results, by broker.
-type Parts = BTreeMap<BrokerId, ReplicaPart>;
+type ReplicaFetches = BTreeMap<BrokerId, ReplicaPart>;
 
 /// The partition that is furthest behind.
 struct Lag {
@@ -137,7 +137,7 @@ async fn round(
     replicas: &BTreeMap<BrokerId, Vec<TopicPartition>>,
     offsets: &BTreeMap<TopicPartition, Offset>,
     (bytes_max, wait): (i32, Duration),
-) -> BTreeMap<TopicPartition, Parts> {
+) -> BTreeMap<TopicPartition, ReplicaFetches> {
     let asked = replicas.iter().map(|(broker, partitions)| async move {
         let from = partitions.iter().filter_map(|it| Some((it.clone(), *offsets.get(it)?)));
         let read = admin.read_replicas(*broker, &from.collect(), bytes_max, wait).await;
@@ -148,8 +148,8 @@ async fn round(
         }
         (*broker, read)
     });
-    let mut parts: BTreeMap<TopicPartition, Parts> =
-        offsets.keys().map(|place| (place.clone(), Parts::new())).collect();
+    let mut parts: BTreeMap<TopicPartition, ReplicaFetches> =
+        offsets.keys().map(|place| (place.clone(), ReplicaFetches::new())).collect();
     for (broker, read) in join_all(asked).await {
         for (place, part) in read.into_iter().flatten() {
             if let (Some(parts), Ok(part)) = (parts.get_mut(&place), part) {
@@ -162,7 +162,11 @@ async fn round(
 
 /// Compares batches while every replica has one below its high watermark, and advances `offset`
 /// past them. Returns the mismatches as text to append to the partition name.
-fn compare(parts: &Parts, replicas: usize, offset: &mut Offset) -> Result<Vec<String>, Failure> {
+fn compare(
+    parts: &ReplicaFetches,
+    replicas: usize,
+    offset: &mut Offset,
+) -> Result<Vec<String>, Failure> {
     let mut differences = Vec::new();
     if parts.len() < replicas {
         return Ok(differences);
@@ -211,7 +215,7 @@ mod tests {
     fn replicas_are_compared_up_to_what_all_of_them_have() {
         let id = BrokerId::new;
         let mut offset = Offset::ZERO;
-        let parts = Parts::from([
+        let parts = ReplicaFetches::from([
             (id(1), part(9, &[(2, 5), (5, 6), (8, 7)])),
             (id(2), part(6, &[(2, 5), (5, 4)])),
         ]);
@@ -223,7 +227,8 @@ mod tests {
             [" has unmatched checksum at offset 5; replica 1's checksum 6; replica 2's checksum 4"]
         );
         assert_eq!(offset, Offset::new(6));
-        let other = Parts::from([(id(1), part(9, &[(2, 5)])), (id(2), part(9, &[(3, 5)]))]);
+        let other =
+            ReplicaFetches::from([(id(1), part(9, &[(2, 5)])), (id(2), part(9, &[(3, 5)]))]);
         let failure = compare(&other, 2, &mut offset).expect_err("other batches");
         assert!(
             failure.message().contains("replica 1's offset 2 doesn't match replica 2's offset 3")

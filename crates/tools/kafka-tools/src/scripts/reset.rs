@@ -368,7 +368,7 @@ pub(super) fn csv(plans: &BTreeMap<GroupId, Plan>, single: bool) -> String {
 /// Parses `YYYY-MM-DDThh:mm:ss.sss` into epoch milliseconds. The zone is optional and defaults to
 /// UTC.
 pub fn parse_datetime(text: &str) -> Result<i64, Failure> {
-    let hint = "write it as yyyy-MM-ddTHH:mm:ss.SSS, with Z or +HH:MM behind for another zone";
+    let hint = "use the form yyyy-MM-ddTHH:mm:ss.SSS, optionally followed by Z or +HH:MM";
     if !text.contains('T') {
         return Err(Failure::failed(
             "Error parsing timestamp. It does not contain a 'T' according to ISO8601 format",

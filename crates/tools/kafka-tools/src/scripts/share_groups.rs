@@ -10,7 +10,7 @@ use keld_types::{ErrorCode, GroupId, Offset, TopicName};
 
 use self::tables::{listing, member_table, offset_table, state_table};
 use super::group_options::{
-    ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_places, with,
+    ALL_TOPICS, TOPIC, all, check_description, check_dry_run, check_option_actions, with,
 };
 use super::reset::{Kind, Plan, Resetter, csv, table};
 use crate::options::{OptionSpec, Options};
@@ -73,7 +73,7 @@ fn print_error(console: &mut Terminal, message: &str) {
 fn check(options: &Options) -> Outcome {
     options.required("bootstrap-server")?;
     let has_groups = options.has("group") || options.has("all-groups");
-    check_places(
+    check_option_actions(
         options,
         &[
             ("members", &["describe"]),
@@ -197,11 +197,11 @@ impl Command<'_> {
         let verbose = self.options.has("verbose");
         for description in described {
             if self.options.has("members") {
-                if self.introduce(&description) && !description.members.is_empty() {
+                if self.warn_about_state(&description) && !description.members.is_empty() {
                     self.console.print(member_table(&description, verbose));
                 }
             } else if self.options.has("state") {
-                self.introduce(&description);
+                self.warn_about_state(&description);
                 self.state(&description, verbose);
             } else {
                 let group = &description.group;
@@ -218,7 +218,7 @@ impl Command<'_> {
     }
 
     /// Prints any warning about the group's state. Returns `false` if the group is dead.
-    fn introduce(&mut self, description: &GroupDescription) -> bool {
+    fn warn_about_state(&mut self, description: &GroupDescription) -> bool {
         let group = &description.group;
         match description.state.as_str() {
             "Dead" => print_error(self.console, &format!("Share group '{group}' does not exist.")),

@@ -20,21 +20,41 @@ pub(super) const PURPOSE: &str = "This tool helps to quickly reset an applicatio
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("application-id", "id", "REQUIRED: the application.id."),
-    value("bootstrap-server", "host:port,...", "The brokers to connect to; localhost:9092."),
-    value("input-topics", "topic,...", "Topics to read again: from the beginning, or see below."),
-    value("intermediate-topics", "topic,...", "Deprecated: topics to go to the end of."),
-    value("internal-topics", "topic,...", "Only these of the topics that would be deleted."),
-    value("to-offset", "offset", "Input: go on at this offset."),
-    value("shift-by", "count", "Input: so many offsets forwards, or backwards."),
+    value(
+        "bootstrap-server",
+        "host:port,...",
+        "The brokers to connect to (default: localhost:9092).",
+    ),
+    value("input-topics", "topic,...", "Input topics to reset, by default to the earliest offset."),
+    value(
+        "intermediate-topics",
+        "topic,...",
+        "Deprecated: intermediate topics to reset to the latest offset.",
+    ),
+    value("internal-topics", "topic,...", "Delete only these internal topics."),
+    value("to-offset", "offset", "Reset input topics to this offset."),
+    value(
+        "shift-by",
+        "count",
+        "Shift the offsets of input topics by this number, which may be negative.",
+    ),
     value("to-datetime", "time", "Input: 2026-05-01T00:00:00.000."),
-    value("by-duration", "duration", "Input: so long ago, such as P1DT2H."),
-    flag("to-earliest", "Input: from the beginning."),
-    flag("to-latest", "Input: from the end."),
-    value("from-file", "file", "Input: offsets of a CSV file, topic,partition,offset."),
+    value(
+        "by-duration",
+        "duration",
+        "Reset input topics to a duration before now, such as P1DT2H.",
+    ),
+    flag("to-earliest", "Reset input topics to the earliest offset."),
+    flag("to-latest", "Reset input topics to the latest offset."),
+    value(
+        "from-file",
+        "file",
+        "Reset input topics to the offsets in a CSV file: topic,partition,offset.",
+    ),
     flag("force", "Remove members that are still in the group."),
     flag("dry-run", "Only show what would be done."),
     value("config-file", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
 ];
 
 /// Matches the name of a Streams internal topic after the application ID.
@@ -70,7 +90,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
             "WARN: `--intermediate-topics` is deprecated and will be removed in a future release",
         );
     }
-    let mut resetting = Resetting { console, env, admin: &admin, options, group: &group };
+    let mut resetting = ApplicationResetter { console, env, admin: &admin, options, group: &group };
     let are_all_there = resetting.offsets(&topics).await?;
     delete_internal(console, &admin, (id, options), &topics).await?;
     if are_all_there { Ok(()) } else { Err(Failure::Silent) }
@@ -99,8 +119,9 @@ async fn remove_members(
             "ERROR: Consumer group '{group}' is still active and has following members: {}",
             names.join(", ")
         );
-        return Err(Failure::failed(message)
-            .with_hint("stop all instances of the application; --force removes what is left"));
+        return Err(Failure::failed(message).with_hint(
+            "stop all instances of the application, or remove the remaining members with --force",
+        ));
     }
     if options.has("dry-run") {
         console.line(format!("Would force delete all active members in the group: {group}"));
@@ -121,11 +142,11 @@ fn list(options: &Options, name: &str) -> Vec<TopicName> {
     names.filter(|name| !name.is_empty()).map(TopicName::new).collect()
 }
 
-fn shown(names: &[TopicName]) -> String {
+fn format_names(names: &[TopicName]) -> String {
     format!("[{}]", names.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", "))
 }
 
-struct Resetting<'a> {
+struct ApplicationResetter<'a> {
     console: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
@@ -133,7 +154,7 @@ struct Resetting<'a> {
     group: &'a GroupId,
 }
 
-impl Resetting<'_> {
+impl ApplicationResetter<'_> {
     /// Resets the group's offsets. Returns whether all topics exist.
     async fn offsets(&mut self, topics: &BTreeSet<TopicName>) -> Result<bool, Failure> {
         let input = list(self.options, "input-topics");
@@ -147,11 +168,12 @@ impl Resetting<'_> {
             ("Seek-to-end for intermediate topics", &intermediate),
         ] {
             if !names.is_empty() {
-                self.console.line(format!("{what} {}", shown(names)));
+                self.console.line(format!("{what} {}", format_names(names)));
             }
         }
-        let (input, no_input) = self.there("input", "Topic: ", input, topics);
-        let (intermediate, no_other) = self.there("intermediate", "Topic:", intermediate, topics);
+        let (input, no_input) = self.existing("input", "Topic: ", input, topics);
+        let (intermediate, no_other) =
+            self.existing("intermediate", "Topic:", intermediate, topics);
         let are_all_there = !no_input && !no_other;
         if input.is_empty() && intermediate.is_empty() {
             return Ok(are_all_there);
@@ -186,20 +208,20 @@ impl Resetting<'_> {
     }
 
     /// Returns the topics that exist and whether any were missing.
-    fn there(
+    fn existing(
         &mut self,
         what: &str,
         before: &str,
         names: Vec<TopicName>,
         topics: &BTreeSet<TopicName>,
     ) -> (Vec<TopicName>, bool) {
-        let (there, missing): (Vec<TopicName>, Vec<TopicName>) =
+        let (existing, missing): (Vec<TopicName>, Vec<TopicName>) =
             names.into_iter().partition(|name| topics.contains(name));
         if !missing.is_empty() {
             self.console.line(format!("Following {what} topics are not found, skipping them"));
             missing.iter().for_each(|name| self.console.line(format!("{before}{name}")));
         }
-        (there, !missing.is_empty())
+        (existing, !missing.is_empty())
     }
 
     /// Plans offsets as `kafka-consumer-groups` would. Defaults to `--to-earliest`.
@@ -263,10 +285,12 @@ async fn delete_internal(
                 "ERROR: Invalid topic specified in the --internal-topics option. Ensure that the \
                  topics specified are all internal topics.",
             )
-            .with_hint("--dry-run without --internal-topics lists them"));
+            .with_hint(
+                "to list the internal topics, run with --dry-run and without --internal-topics",
+            ));
         }
     };
-    console.line(format!("Deleting {what} internal topics {}", shown(&names)));
+    console.line(format!("Deleting {what} internal topics {}", format_names(&names)));
     if !options.has("dry-run") && !names.is_empty() {
         for (name, result) in admin.delete_topics(&names).await? {
             result.map_err(|error| {

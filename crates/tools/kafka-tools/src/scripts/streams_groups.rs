@@ -11,7 +11,7 @@ use keld_client::{
 use keld_env::Env;
 use keld_types::{ErrorCode, GroupId, IsolationLevel, TopicName, TopicPartition};
 
-use self::tables::{Place, listing, member_table, offset_table, plan_table, state_table};
+use self::tables::{PartitionLag, listing, member_table, offset_table, plan_table, state_table};
 use super::delete_offsets::delete_offsets;
 use super::group_options::{BY_DURATION, SHIFT_BY, all, check_description, with};
 use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, input_offsets};
@@ -25,15 +25,11 @@ pub(super) const PURPOSE: &str = "This tool helps to list, describe, delete and 
 
 pub(super) const SPECS: &[OptionSpec] = &with::<6, { all(6) }>([
     value("input-topic", "topic", "A topic that the application reads, or topic:0,1; repeatable."),
-    flag("all-input-topics", "All topics that the application reads and others write."),
+    flag("all-input-topics", "All input topics of the application."),
     BY_DURATION,
     SHIFT_BY,
-    value(
-        "delete-internal-topic",
-        "topic",
-        "With --execute: a topic of the application to delete.",
-    ),
-    flag("delete-all-internal-topics", "With --execute or --delete: delete all of them."),
+    value("delete-internal-topic", "topic", "With --execute: an internal topic to delete."),
+    flag("delete-all-internal-topics", "With --execute or --delete: delete all internal topics."),
 ]);
 
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
@@ -196,18 +192,18 @@ impl Command<'_> {
             } else if self.options.has("members") {
                 self.console.print(member_table(&description, verbose));
             } else {
-                let places = self.places(&description).await?;
-                self.console.print(offset_table(&group, &places, verbose));
+                let partition_lags = self.partition_lags(&description).await?;
+                self.console.print(offset_table(&group, &partition_lags, verbose));
             }
         }
         Ok(())
     }
 
     /// The offsets and lag of each partition that the group's active tasks read.
-    async fn places(
+    async fn partition_lags(
         &self,
         description: &StreamsGroupDescription,
-    ) -> Result<BTreeMap<TopicPartition, Place>, Failure> {
+    ) -> Result<BTreeMap<TopicPartition, PartitionLag>, Failure> {
         let members = description.members.iter();
         let read: BTreeSet<TopicPartition> =
             members.flat_map(|member| description.partitions(&member.assignment.active)).collect();
@@ -218,7 +214,7 @@ impl Command<'_> {
         let starts = listed(OffsetSpec::Earliest).await?;
         let ends = listed(OffsetSpec::Latest).await?;
         let committed = self.admin.list_group_offsets(&description.group, None).await?;
-        let mut places = BTreeMap::new();
+        let mut partition_lags = BTreeMap::new();
         for partition in read {
             let offset = |found: &BTreeMap<TopicPartition, Result<ListedOffset, ApiError>>| {
                 let found = found.get(&partition).and_then(|found| found.as_ref().ok());
@@ -227,15 +223,15 @@ impl Command<'_> {
             let own = committed.get(&partition).and_then(|own| own.as_ref().ok());
             let end = offset(&ends);
             let current = own.map(|own| own.offset.get());
-            let place = Place {
+            let place = PartitionLag {
                 current,
                 leader_epoch: own.map(|own| own.leader_epoch.get()).filter(|epoch| *epoch >= 0),
                 end,
                 lag: end.saturating_sub(current.unwrap_or_else(|| offset(&starts))),
             };
-            places.insert(partition, place);
+            partition_lags.insert(partition, place);
         }
-        Ok(places)
+        Ok(partition_lags)
     }
 
     async fn delete(&mut self) -> Outcome {

@@ -22,14 +22,14 @@ pub(super) const PURPOSE: &str = "This tool is used to analyze the transactional
 
 pub(super) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
-    value("command-config", "file", "Properties file with settings of the client."),
+    value("command-config", "file", "Properties file with client configs."),
 ];
 
 pub(super) const SHORT: &[Short] = &[("-v", "version")];
 
 const TOPIC: OptionSpec = value("topic", "topic", "The topic.");
 const PARTITION: OptionSpec = value("partition", "number", "The partition.");
-const BROKER: OptionSpec = value("broker-id", "id", "The broker whose replicas are looked at.");
+const BROKER: OptionSpec = value("broker-id", "id", "The broker whose replicas are inspected.");
 
 /// Kafka's default maximum transaction timeout, in minutes.
 const TIMEOUT_MINUTES: i64 = 15;
@@ -38,7 +38,11 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "list",
         options: &[
-            value("duration-filter", "ms", "Only transactions that are open for longer."),
+            value(
+                "duration-filter",
+                "ms",
+                "Only transactions that have been open for longer than this many milliseconds.",
+            ),
             value("transactional-id-pattern", "regex", "Only transactional ids that match."),
         ],
         help: "List transactions.",
@@ -58,8 +62,13 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         options: &[
             TOPIC,
             PARTITION,
-            value("start-offset", "offset", "Where the transaction begins."),
-            value("producer-id", "id", "Instead of the offset, with the two below."),
+            value("start-offset", "offset", "The start offset of the transaction."),
+            value(
+                "producer-id",
+                "id",
+                "The producer ID. Use it with --producer-epoch and --coordinator-epoch instead of \
+         --start-offset.",
+            ),
             value("producer-epoch", "epoch", "The producer's epoch."),
             value("coordinator-epoch", "epoch", "The epoch of the coordinator."),
         ],
@@ -69,7 +78,12 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         name: "find-hanging",
         options: &[
             BROKER,
-            value("max-transaction-timeout", "minutes", "Look at what is open for longer; 15."),
+            value(
+                "max-transaction-timeout",
+                "minutes",
+                "Inspect transactions that have been open for more than this many minutes (default: \
+         15).",
+            ),
             TOPIC,
             PARTITION,
         ],
@@ -78,7 +92,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     CommandSpec {
         name: "forceTerminateTransaction",
         options: &[value("transactionalId", "id", "REQUIRED: the transactional id.")],
-        help: "Abort what a transactional id has open, and fence its producer.",
+        help: "Abort the open transaction of a transactional ID, and fence its producer.",
     },
 ];
 
@@ -105,7 +119,7 @@ fn failed(what: impl std::fmt::Display, reason: impl std::fmt::Display) -> Failu
 }
 
 /// Like `failed`, for a request that failed as a whole.
-fn unanswered(what: &str) -> impl Fn(ClientError) -> Failure {
+fn request_failed(what: &str) -> impl Fn(ClientError) -> Failure {
     move |error| match error {
         ClientError::Api { error, .. } => failed(what, words(&error)),
         error => failed(what, error),
@@ -129,7 +143,7 @@ async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outco
     };
     let listings = admin.list_transactions(&filter).await;
     let mut rows = headers(["TransactionalId", "Coordinator", "ProducerId", "TransactionState"]);
-    for listing in listings.map_err(unanswered("Failed to list transactions"))? {
+    for listing in listings.map_err(request_failed("Failed to list transactions"))? {
         rows.push(vec![
             listing.id.to_string(),
             listing.coordinator.to_string(),
@@ -145,7 +159,7 @@ async fn describe(console: &mut Terminal, admin: &Admin, id: &str, now_ms: i64) 
     let what = format!("Failed to describe transaction state of transactional-id `{id}`");
     let name = TransactionalId::new(id);
     let described = admin.describe_transactions(std::slice::from_ref(&name)).await;
-    let found = described.map_err(unanswered(&what))?.remove(&name);
+    let found = described.map_err(request_failed(&what))?.remove(&name);
     let found = match found {
         Some(Ok(found)) => found,
         Some(Err(error)) if error.code != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {
@@ -203,7 +217,7 @@ async fn producers(
     what: &str,
 ) -> Result<Vec<ActiveProducer>, Failure> {
     let found = admin.active_producers(std::slice::from_ref(partition), broker).await;
-    let found = found.map_err(unanswered(what))?.remove(partition);
+    let found = found.map_err(request_failed(what))?.remove(partition);
     let missing = ApiError { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message: None };
     found.unwrap_or(Err(missing)).map_err(|error| failed(what, words(&error)))
 }
@@ -282,7 +296,7 @@ async fn abort(admin: &Admin, options: &Options) -> Outcome {
         transaction.coordinator_epoch
     );
     let what = format!("Failed to abort transaction {spec}");
-    let aborted = admin.abort_transaction(&transaction).await.map_err(unanswered(&what))?;
+    let aborted = admin.abort_transaction(&transaction).await.map_err(request_failed(&what))?;
     aborted.map_err(|error| {
         let request = format!("WriteTxnMarkers request with {spec} failed");
         failed(
@@ -362,5 +376,5 @@ async fn find_hanging(
 async fn terminate(admin: &Admin, id: &str) -> Outcome {
     let what = format!("Failed to force terminate transactionalId `{id}`");
     let fenced = admin.fence_producer(&TransactionalId::new(id)).await;
-    fenced.map_err(unanswered(&what))?.map_err(|error| failed(what, words(&error)))
+    fenced.map_err(request_failed(&what))?.map_err(|error| failed(what, words(&error)))
 }

@@ -24,7 +24,7 @@ pub(super) use share_consumer::{
 use keld_terminal::console::Terminal;
 
 /// Prints an event with the additional fields in `more`.
-fn tell(console: &mut Terminal, env: &Env, name: &str, more: Value) {
+fn print_event(console: &mut Terminal, env: &Env, name: &str, more: Value) {
     let mut event = Map::new();
     event.insert("timestamp".to_owned(), json!(env.clock.wall_ms()));
     event.insert("name".to_owned(), json!(name));
@@ -36,7 +36,7 @@ fn tell(console: &mut Terminal, env: &Env, name: &str, more: Value) {
     console.flush();
 }
 
-fn place(partition: &TopicPartition) -> Value {
+fn partition_json(partition: &TopicPartition) -> Value {
     json!({ "topic": partition.topic.as_str(), "partition": partition.partition.get() })
 }
 

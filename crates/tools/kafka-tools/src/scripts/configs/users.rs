@@ -16,12 +16,12 @@ const USERS: &str = "users";
 const CLIENTS: &str = "clients";
 const IPS: &str = "ips";
 /// Quotas of users and clients.
-pub const OF_CLIENTS: [&str; 4] =
+pub const CLIENT_QUOTAS: [&str; 4] =
     ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
-const OF_ADDRESSES: [&str; 1] = ["connection_creation_rate"];
+const IP_QUOTAS: [&str; 1] = ["connection_creation_rate"];
 
 /// Whether this module handles the entity type.
-pub(super) fn are_these(kind: &str) -> bool {
+pub(super) fn is_quota_entity_type(kind: &str) -> bool {
     matches!(kind, USERS | CLIENTS | IPS)
 }
 
@@ -53,6 +53,9 @@ impl QuotaTarget {
         if !options.has("alter") {
             return Ok(());
         }
+        if self.names.len() > self.kinds.len() {
+            return Err(Failure::failed("More entity names specified than entity types"));
+        }
         if self.names.is_empty() {
             return Err(Failure::failed(
                 "An entity-name or default entity must be specified with --alter of users, \
@@ -66,25 +69,29 @@ impl QuotaTarget {
         self.kinds.iter().any(|known| known == kind)
     }
 
-    fn wanted(&self) -> Result<Vec<(&'static str, QuotaMatch)>, Failure> {
+    fn filter(&self) -> Result<Vec<(&'static str, QuotaMatch)>, Failure> {
         if self.names.len() > self.kinds.len() {
             return Err(Failure::failed("More entity names specified than entity types"));
         }
         let names = self.names.iter().map(Some).chain(std::iter::repeat(None));
-        let wanted = self.kinds.iter().zip(names).map(|(kind, name)| {
-            let wanted = match name {
+        let filter = self.kinds.iter().zip(names).map(|(kind, name)| {
+            let filter = match name {
                 None => QuotaMatch::Any,
                 Some(name) if name.is_empty() => QuotaMatch::Default,
                 Some(name) => QuotaMatch::Name(name.clone()),
             };
-            (names_of(kind).0, wanted)
+            (names_of(kind).0, filter)
         });
-        Ok(wanted.collect())
+        Ok(filter.collect())
     }
 }
 
-pub(super) async fn describe(console: &mut Terminal, admin: &Admin, whom: &QuotaTarget) -> Outcome {
-    for (entity, quotas) in admin.describe_client_quotas(&whom.wanted()?).await? {
+pub(super) async fn describe(
+    console: &mut Terminal,
+    admin: &Admin,
+    quota_target: &QuotaTarget,
+) -> Outcome {
+    for (entity, quotas) in admin.describe_client_quotas(&quota_target.filter()?).await? {
         let parts = [USERS, CLIENTS, IPS].into_iter().filter_map(|kind| {
             let (key, shown) = names_of(kind);
             Some(match entity.get(key)? {
@@ -93,12 +100,16 @@ pub(super) async fn describe(console: &mut Terminal, admin: &Admin, whom: &Quota
             })
         });
         let parts: Vec<String> = parts.collect();
-        let quotas = quotas.iter().map(|(key, value)| format!("{key}={}", in_java(*value)));
+        let quotas =
+            quotas.iter().map(|(key, value)| format!("{key}={}", format_java_double(*value)));
         let quotas: Vec<String> = quotas.collect();
         console.line(format!("Quota configs for {} are {}", parts.join(", "), quotas.join(", ")));
     }
-    if whom.is(USERS) && !whom.is(CLIENTS) && !whom.names.iter().any(String::is_empty) {
-        for (user, known) in admin.describe_scram_credentials(&whom.names).await? {
+    if quota_target.is(USERS)
+        && !quota_target.is(CLIENTS)
+        && !quota_target.names.iter().any(String::is_empty)
+    {
+        for (user, known) in admin.describe_scram_credentials(&quota_target.names).await? {
             let known = known.iter().filter_map(|(id, iterations)| {
                 let hash = ScramHash::of_id(*id)?;
                 Some(format!("{}=iterations={iterations}", hash.mechanism()))
@@ -114,7 +125,7 @@ pub(super) async fn describe(console: &mut Terminal, admin: &Admin, whom: &Quota
 }
 
 /// Formats a double as Java does.
-pub(in crate::scripts) fn in_java(value: f64) -> String {
+pub(in crate::scripts) fn format_java_double(value: f64) -> String {
     if (1e-3..1e7).contains(&value) {
         return format!("{value:?}");
     }
@@ -128,21 +139,21 @@ pub(in crate::scripts) fn in_java(value: f64) -> String {
 pub(super) async fn alter(
     console: &mut Terminal,
     admin: &Admin,
-    whom: &QuotaTarget,
+    quota_target: &QuotaTarget,
     options: &Options,
 ) -> Outcome {
     let added = added(options)?;
     let deleted = options.all("delete-config").iter().flat_map(|names| names.split(','));
     let deleted: Vec<&str> = deleted.map(str::trim).collect();
-    let kind = whom.kinds.first().map_or(USERS, String::as_str);
+    let kind = quota_target.kinds.first().map_or(USERS, String::as_str);
     let names = || added.keys().map(String::as_str).chain(deleted.iter().copied());
-    let known: &[&str] = if kind == IPS { &OF_ADDRESSES } else { &OF_CLIENTS };
-    let of_users = whom.is(USERS) && !whom.is(CLIENTS);
+    let known: &[&str] = if kind == IPS { &IP_QUOTAS } else { &CLIENT_QUOTAS };
+    let of_users = quota_target.is(USERS) && !quota_target.is(CLIENTS);
     let others = names().filter(|name| !known.contains(name));
     let others: Vec<&str> =
         others.filter(|name| !of_users || ScramHash::of_mechanism(name).is_none()).collect();
     if !others.is_empty() {
-        let (what, whose) = match kind {
+        let (what, entity_type) = match kind {
             IPS => ("connection quota", IPS),
             _ if of_users => ("quota and SCRAM credential", USERS),
             _ => ("quota", CLIENTS),
@@ -153,13 +164,13 @@ pub(super) async fn alter(
             ("deleted", others.join(", "))
         };
         return Err(Failure::failed(format!(
-            "Only {what} configs can be {done} for '{whose}' using --bootstrap-server. \
+            "Only {what} configs can be {done} for '{entity_type}' using --bootstrap-server. \
              Unexpected config names: {listed}"
         )));
     }
     let has_passwords = of_users && names().any(|name| ScramHash::of_mechanism(name).is_some());
     let altered = if has_passwords {
-        if whom.names.iter().any(String::is_empty) {
+        if quota_target.names.iter().any(String::is_empty) {
             return Err(Failure::failed(
                 "The use of --entity-default or --user-defaults is not allowed with User SCRAM \
                  Credentials using --bootstrap-server.",
@@ -183,10 +194,10 @@ pub(super) async fn alter(
                 changes.push(password(hash, value)?);
             }
         }
-        let user = whom.names.first().map_or("", String::as_str);
+        let user = quota_target.names.first().map_or("", String::as_str);
         admin.alter_scram_credentials(user, &changes).await?
     } else {
-        quotas(admin, whom, &added, &deleted).await?
+        quotas(admin, quota_target, &added, &deleted).await?
     };
     altered.map_err(|error: ApiError| {
         Failure::failed(format!(
@@ -195,7 +206,7 @@ pub(super) async fn alter(
             exception(&error)
         ))
     })?;
-    let name = whom.names.first().map_or("", String::as_str);
+    let name = quota_target.names.first().map_or("", String::as_str);
     console.line(if name.is_empty() {
         format!("Completed updating default config for {kind} in the cluster.")
     } else {
@@ -233,16 +244,16 @@ fn password(hash: ScramHash, text: &str) -> Result<ScramChange, Failure> {
 
 async fn quotas(
     admin: &Admin,
-    whom: &QuotaTarget,
+    quota_target: &QuotaTarget,
     added: &BTreeMap<String, String>,
     deleted: &[&str],
 ) -> Result<Result<(), ApiError>, Failure> {
-    if whom.kinds.len() != whom.names.len() {
+    if quota_target.kinds.len() != quota_target.names.len() {
         return Err(Failure::failed(
             "Exactly one entity name must be specified for every entity type",
         ));
     }
-    let before = admin.describe_client_quotas(&whom.wanted()?).await?;
+    let before = admin.describe_client_quotas(&quota_target.filter()?).await?;
     let before = before.into_iter().next().map(|(_, quotas)| quotas).unwrap_or_default();
     let missing: Vec<&str> =
         deleted.iter().copied().filter(|name| !before.contains_key(*name)).collect();
@@ -257,8 +268,9 @@ async fn quotas(
         })?;
         changes.insert(name.clone(), Some(number));
     }
-    let names = whom.names.iter().map(|name| Some(name.clone()).filter(|name| !name.is_empty()));
-    let kinds = whom.kinds.iter().map(|kind| names_of(kind).0.to_owned());
+    let names =
+        quota_target.names.iter().map(|name| Some(name.clone()).filter(|name| !name.is_empty()));
+    let kinds = quota_target.kinds.iter().map(|kind| names_of(kind).0.to_owned());
     let entity: QuotaEntity = kinds.zip(names).collect();
     Ok(admin.alter_client_quotas(&entity, &changes).await?)
 }
@@ -272,7 +284,7 @@ mod tests {
         for (value, text) in
             [(1024.0, "1024.0"), (0.5, "0.5"), (1e7, "1.0E7"), (12_345_678.0, "1.2345678E7")]
         {
-            assert_eq!(in_java(value), text);
+            assert_eq!(format_java_double(value), text);
         }
     }
 

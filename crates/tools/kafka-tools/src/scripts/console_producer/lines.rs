@@ -126,7 +126,7 @@ impl LineParser {
                     String::from_utf8_lossy(line)
                 ));
                 Err(if separator.contains(&b'\\') {
-                    failure.with_hint("a tab is written $'\\t' here, as in bash")
+                    failure.with_hint("in bash, write a tab as $'\\t'")
                 } else {
                     failure
                 })

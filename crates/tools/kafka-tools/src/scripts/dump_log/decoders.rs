@@ -13,7 +13,7 @@ use keld_ops::failure::Failure;
 
 /// The decoder for record keys and values.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Shown {
+pub(super) enum RecordDecoder {
     /// Primitive keys and values.
     Plain {
         /// The key type.
@@ -48,7 +48,7 @@ pub(super) struct Contents {
     pub(super) payload: Option<String>,
 }
 
-impl Shown {
+impl RecordDecoder {
     /// Records as strings.
     pub(super) const STRINGS: Self = Self::Plain { key: Type::String, value: Type::String };
 
@@ -109,15 +109,15 @@ impl Type {
             "org.apache.kafka.tools.api.LongDecoder" => Ok(Self::Long),
             other => Err(Failure::failed(format!("Failed to load decoder class {other}"))
                 .with_hint(
-                    "Java classes cannot be loaded; StringDecoder, IntegerDecoder and LongDecoder \
-                     of org.apache.kafka.tools.api are known by name",
+                    "Java classes cannot be loaded; use StringDecoder, IntegerDecoder or LongDecoder from \
+         org.apache.kafka.tools.api",
                 )),
         }
     }
 
     fn text(self, mut bytes: &[u8]) -> Result<String, Failure> {
         let length = bytes.len();
-        let short = |_| Failure::failed(format!("{length} bytes are no {self:?}"));
+        let short = |_| Failure::failed(format!("cannot decode {length} bytes as {self:?}"));
         match self {
             Self::String => Ok(String::from_utf8_lossy(bytes).into_owned()),
             Self::Integer => bytes.try_get_i32().map(|number| number.to_string()).map_err(short),
@@ -225,7 +225,7 @@ fn versioned(bytes: &Bytes) -> Option<(i16, Bytes)> {
 /// Decodes a record that uses the metadata record framing.
 fn framed(record: &Record, shapes: &[Shape]) -> Result<(Shape, i16, Value), String> {
     let mut input = Decoder::new(record.value.clone().unwrap_or_default());
-    let frame = small(&mut input, "frame version")?;
+    let frame = read_small_varint(&mut input, "frame version")?;
     if frame == 0 {
         return Err("Could not deserialize metadata record with frame version 0. Note that \
              upgrades from the preview release of KRaft in 2.8 to newer versions are not \
@@ -238,8 +238,8 @@ fn framed(record: &Record, shapes: &[Shape]) -> Result<(Shape, i16, Value), Stri
              frame version 1 is supported)"
         ));
     }
-    let key = small(&mut input, "type")?;
-    let version = small(&mut input, "version")?;
+    let key = read_small_varint(&mut input, "type")?;
+    let version = read_small_varint(&mut input, "version")?;
     let shape = shapes.iter().find(|shape| shape.key == Some(key)).copied().ok_or_else(|| {
         format!(
             "org.apache.kafka.common.errors.UnsupportedVersionException: Unknown metadata id {key}"
@@ -254,7 +254,7 @@ fn framed(record: &Record, shapes: &[Shape]) -> Result<(Shape, i16, Value), Stri
     }
 }
 
-fn small(input: &mut Decoder, what: &str) -> Result<i16, String> {
+fn read_small_varint(input: &mut Decoder, what: &str) -> Result<i16, String> {
     let number = input.unsigned_varint().map_err(|_| format!("Error while reading {what}"))?;
     i16::try_from(number).map_err(|_| format!("Value for {what} was too large."))
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use keld_record::{RecordBatch, decrement_sequence};
 
 use super::log::BatchReader;
-use super::{Choice, Findings, absolute, base_offset};
+use super::{DumpOptions, Findings, absolute, base_offset};
 use keld_ops::failure::{Failure, Outcome};
 use keld_terminal::console::Terminal;
 
@@ -25,7 +25,7 @@ fn read_offsets(path: &Path) -> Result<Vec<(i64, u64)>, Failure> {
 pub(super) fn offsets(
     console: &mut Terminal,
     path: &Path,
-    choice: Choice,
+    choice: DumpOptions,
     findings: &mut Findings,
 ) -> Outcome {
     let base = base_offset(path)?;
@@ -66,7 +66,7 @@ pub(super) fn offsets(
 pub(super) fn times(
     console: &mut Terminal,
     path: &Path,
-    choice: Choice,
+    choice: DumpOptions,
     findings: &mut Findings,
 ) -> Outcome {
     let base = base_offset(path)?;

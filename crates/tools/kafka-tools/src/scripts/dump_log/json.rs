@@ -8,11 +8,11 @@ use keld_record::Record;
 use serde_json::{Map, Value, json};
 
 use super::log::{BatchReader, batch_line};
-use super::{Choice, dump};
+use super::{DumpOptions, dump};
 use keld_ops::failure::{Failure, Outcome};
 use keld_terminal::console::Terminal;
 
-pub(super) fn dump_files(console: &mut Terminal, files: &[String], choice: Choice) -> Outcome {
+pub(super) fn dump_files(console: &mut Terminal, files: &[String], choice: DumpOptions) -> Outcome {
     for file in files {
         let path = Path::new(file);
         let is_log = path.extension().is_some_and(|end| end == "log" || end == "checkpoint");
@@ -27,7 +27,7 @@ pub(super) fn dump_files(console: &mut Terminal, files: &[String], choice: Choic
     Ok(())
 }
 
-fn log(console: &mut Terminal, path: &Path, choice: Choice) -> Outcome {
+fn log(console: &mut Terminal, path: &Path, choice: DumpOptions) -> Outcome {
     let unreadable = |error: keld_record::RecordError| Failure::failed(error.to_string());
     let mut batches = BatchReader::open(path, choice.bytes_max)?;
     while let Some((position, batch)) = batches.next_batch()? {
@@ -45,7 +45,7 @@ fn log(console: &mut Terminal, path: &Path, choice: Choice) -> Outcome {
 }
 
 /// Dumps an index or snapshot by converting its text lines, which hold only name-value pairs.
-fn others(console: &mut Terminal, file: &str, choice: Choice) -> Outcome {
+fn others(console: &mut Terminal, file: &str, choice: DumpOptions) -> Outcome {
     let (mut lines, out, told) = Terminal::buffers("");
     let done = dump(&mut lines, std::iter::once(file), choice);
     told.text().lines().for_each(|line| console.error(line));

@@ -10,14 +10,14 @@ use keld_record::{
     increment_sequence,
 };
 
-use super::{Choice, Findings, absolute, base_offset, control};
+use super::{DumpOptions, Findings, absolute, base_offset, control};
 use keld_ops::failure::{Failure, Outcome};
 use keld_terminal::console::Terminal;
 
 pub(super) fn dump(
     console: &mut Terminal,
     path: &Path,
-    choice: Choice,
+    choice: DumpOptions,
     findings: &mut Findings,
 ) -> Outcome {
     console.line(title(path)?);
@@ -80,12 +80,12 @@ pub(in crate::scripts) struct BatchReader {
     /// The position after the last complete batch.
     pub(super) position: u64,
     /// The original header, if the last batch was converted from a legacy message.
-    old: Option<Old>,
+    old: Option<LegacyMessage>,
 }
 
 /// A message of format 0 or 1.
 #[derive(Clone, Copy)]
-struct Old {
+struct LegacyMessage {
     header: BatchHeader,
     magic: u8,
 }
@@ -133,7 +133,7 @@ impl BatchReader {
         self.file.read_exact(&mut bytes)?;
         let magic = bytes.get(16).copied().unwrap_or_default();
         let bytes = Bytes::from(bytes);
-        let old = (magic < 2).then_some(Old { header, magic });
+        let old = (magic < 2).then_some(LegacyMessage { header, magic });
         let batch = match old {
             Some(_) => convert_legacy(&bytes, true).map(|(batch, _)| batch),
             None => RecordBatch::parse(&bytes),
@@ -147,8 +147,8 @@ impl BatchReader {
 }
 
 /// Formats a legacy message whose checksum has been verified.
-fn old_line(old: &Old, position: u64) -> String {
-    let Old { header, magic } = old;
+fn old_line(old: &LegacyMessage, position: u64) -> String {
+    let LegacyMessage { header, magic } = old;
     format!(
         "offset: {} position: {position} {}: {} size: {} magic: {magic} compresscodec: {} crc: {} \
          isvalid: true",
@@ -161,7 +161,7 @@ fn old_line(old: &Old, position: u64) -> String {
     )
 }
 
-impl Old {
+impl LegacyMessage {
     fn timestamp_type(&self) -> &'static str {
         if self.magic == 0 { "NoTimestampType" } else { self.header.timestamp_type().name() }
     }
@@ -197,8 +197,8 @@ pub(super) fn batch_line(header: &BatchHeader, position: u64, is_valid: bool) ->
 fn record_line(
     header: &BatchHeader,
     record: &Record,
-    old: Option<Old>,
-    choice: Choice,
+    old: Option<LegacyMessage>,
+    choice: DumpOptions,
 ) -> Result<Vec<u8>, Failure> {
     let mut line = Vec::new();
     if !choice.skip_metadata {

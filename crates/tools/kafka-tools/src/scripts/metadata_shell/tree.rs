@@ -16,7 +16,7 @@ use keld_wire::metadata_records::{
 };
 
 use crate::scripts::KAFKA_VERSION;
-use crate::scripts::configs::in_java;
+use crate::scripts::configs::format_java_double;
 use keld_ops::shared::joined;
 
 /// A directory or a text file.
@@ -26,7 +26,7 @@ pub(super) enum Node {
     Text(String),
 }
 
-fn folder<N: Into<String>>(children: impl IntoIterator<Item = (N, Node)>) -> Node {
+fn dir<N: Into<String>>(children: impl IntoIterator<Item = (N, Node)>) -> Node {
     Node::Folder(children.into_iter().map(|(name, child)| (name.into(), child)).collect())
 }
 
@@ -36,8 +36,8 @@ fn text(text: impl ToString) -> Node {
 
 /// Builds the root: the cluster image and this tool's version.
 pub(super) fn tree(image: &ClusterImage) -> Node {
-    let local = folder([("version", text(KAFKA_VERSION)), ("commitId", text("unknown"))]);
-    folder([("local", local), ("image", of_image(image))])
+    let local = dir([("version", text(KAFKA_VERSION)), ("commitId", text("unknown"))]);
+    dir([("local", local), ("image", of_image(image))])
 }
 
 fn of_image(image: &ClusterImage) -> Node {
@@ -46,22 +46,23 @@ fn of_image(image: &ClusterImage) -> Node {
     let controllers =
         image.controllers.iter().map(|(id, known)| (id.to_string(), text(controller_text(known))));
     let topics = |name: fn(&TopicImage) -> String| {
-        folder(image.topics.values().map(move |topic| (name(topic), of_topic(topic))))
+        dir(image.topics.values().map(move |topic| (name(topic), of_topic(topic))))
     };
     let configs = image.configs.iter().map(|(resource, settings)| {
         let kind = resource.resource_type.name();
         let of = if resource.name.is_empty() { "" } else { ":" };
         let settings = settings.iter().map(|(name, value)| (name.as_str(), text(value)));
-        (format!("{kind}{of}{}", resource.name), folder(settings))
+        (format!("{kind}{of}{}", resource.name), dir(settings))
     });
     let quotas = image.client_quotas.iter().map(|(entity, quotas)| {
-        let quotas = quotas.iter().map(|(name, value)| (name.as_str(), text(in_java(*value))));
-        (entity_name(entity), folder(quotas))
+        let quotas =
+            quotas.iter().map(|(name, value)| (name.as_str(), text(format_java_double(*value))));
+        (entity_name(entity), dir(quotas))
     });
     let scram = ScramHash::ALL.map(|hash| {
         let users = image.scram.iter().filter(|((id, _), _)| *id == hash.id());
         let users = users.map(|((_, user), known)| (user.as_str(), text(credential_text(known))));
-        (hash.mechanism(), folder(users))
+        (hash.mechanism(), dir(users))
     });
     let acls = image.acls.iter().map(|(id, acl)| (id.to_string(), text(acl_text(acl))));
     let tokens = image.delegation_tokens.iter();
@@ -70,23 +71,23 @@ fn of_image(image: &ClusterImage) -> Node {
     let finalized = finalized.map(|(name, level)| (format!("finalized_{name}"), text(level)));
     let version = text(format!("Optional[{}]", image.features.metadata_version()));
     let features = finalized.chain([("metadataVersion".to_owned(), version)]);
-    folder([
+    dir([
         ("provenance", text(provenance_text(&image.provenance))),
-        ("features", folder(features)),
-        ("cluster", folder([("brokers", folder(brokers)), ("controllers", folder(controllers))])),
+        ("features", dir(features)),
+        ("cluster", dir([("brokers", dir(brokers)), ("controllers", dir(controllers))])),
         (
             "topics",
-            folder([
+            dir([
                 ("byName", topics(|topic| topic.name.to_string())),
                 ("byId", topics(|topic| topic.id.to_string())),
             ]),
         ),
-        ("configs", folder(configs)),
-        ("clientQuotas", folder(quotas)),
-        ("producerIds", folder([("nextProducerId", text(image.next_producer_id))])),
-        ("acls", folder([("byId", folder(acls))])),
-        ("scram", folder(scram)),
-        ("delegationToken", folder(tokens)),
+        ("configs", dir(configs)),
+        ("clientQuotas", dir(quotas)),
+        ("producerIds", dir([("nextProducerId", text(image.next_producer_id))])),
+        ("acls", dir([("byId", dir(acls))])),
+        ("scram", dir(scram)),
+        ("delegationToken", dir(tokens)),
     ])
 }
 
@@ -94,7 +95,7 @@ fn of_topic(topic: &TopicImage) -> Node {
     let partitions = topic.partitions.iter();
     let partitions = partitions.map(|(index, it)| (index.to_string(), text(partition_text(it))));
     let own = [("name", text(&topic.name)), ("id", text(topic.id))];
-    folder(partitions.chain(own.map(|(name, node)| (name.to_owned(), node))))
+    dir(partitions.chain(own.map(|(name, node)| (name.to_owned(), node))))
 }
 
 /// A list as Java prints it.

@@ -20,33 +20,48 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
     value("topic", "topic", "The topic to read."),
     value("include", "pattern", "Pattern of the topics to read."),
-    value("num-records", "count", "REQUIRED: how many records."),
+    value("num-records", "count", "REQUIRED: the number of records."),
     value("messages", "count", "Deprecated: --num-records."),
-    value("group", "group", "The group to read as; a new one when left out."),
-    value("fetch-size", "bytes", "The most of a partition in one answer; 1048576."),
-    flag("from-latest", "Start at the end where the group has no offset."),
-    value("socket-buffer-size", "bytes", "Buffer of the connection; the system's choice here."),
+    value("group", "group", "Consumer group (default: a generated name)."),
+    value("fetch-size", "bytes", "Maximum bytes per partition in a fetch (default: 1048576)."),
+    flag("from-latest", "Start at the latest offset if the group has no committed offset."),
+    value(
+        "socket-buffer-size",
+        "bytes",
+        "No effect: the operating system sizes the socket buffer.",
+    ),
     value("consumer.config", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the consumer."),
-    value("command-property", "key=value", "A setting of the consumer."),
-    flag("print-metrics", "Of Java's consumer; nothing here."),
-    flag("show-detailed-stats", "A line for each interval instead of one at the end."),
-    maybe("timeout", "ms", "End when no record comes for so long; 10000."),
-    value("reporting-interval", "ms", "Between two such lines; 5000."),
-    value("date-format", "format", "Only the default one works here: yyyy-MM-dd HH:mm:ss:SSS."),
-    flag("hide-header", "Leave the names of the columns out."),
+    value("command-config", "file", "Properties file with consumer configs."),
+    value("command-property", "key=value", "Consumer config (repeatable)."),
+    flag("print-metrics", "No effect: it applies only to the Java consumer."),
+    flag(
+        "show-detailed-stats",
+        "Print statistics for each reporting interval instead of a summary.",
+    ),
+    maybe(
+        "timeout",
+        "ms",
+        "Exit if no record arrives within this many milliseconds (default: 10000).",
+    ),
+    value("reporting-interval", "ms", "Reporting interval in milliseconds (default: 5000)."),
+    value(
+        "date-format",
+        "format",
+        "Date format. Only the default is supported: yyyy-MM-dd HH:mm:ss:SSS.",
+    ),
+    flag("hide-header", "Omit the header line."),
 ];
 
 /// Cumulative bytes, records and rebalance time at a point in time.
 #[derive(Clone, Copy, Debug, Default)]
-struct Read {
+struct Totals {
     at_ms: i64,
     bytes: u64,
     records: u64,
     join_ms: i64,
 }
 
-impl Read {
+impl Totals {
     /// Formats the statistics since an earlier sample.
     fn since(&self, before: &Self) -> String {
         let elapsed = self.at_ms - before.at_ms;
@@ -115,7 +130,7 @@ pub(in crate::scripts) async fn run(
             consumer.subscribe_matching(move |name| pattern.is_match(name.as_str()))?;
         }
     }
-    let patience: i64 = options.number("timeout")?.unwrap_or(10_000);
+    let timeout_ms: i64 = options.number("timeout")?.unwrap_or(10_000);
     let interval: i64 = options.number("reporting-interval")?.unwrap_or(5_000);
     if interval <= 0 {
         return Err(Failure::failed("Reporting interval must be greater than 0."));
@@ -124,11 +139,11 @@ pub(in crate::scripts) async fn run(
         let now = moment::now(ms);
         format!("{}:{:03}", now.strftime("%Y-%m-%d %H:%M:%S"), ms.rem_euclid(1000))
     };
-    let start = Read { at_ms: env.clock.wall_ms(), ..Read::default() };
+    let start = Totals { at_ms: env.clock.wall_ms(), ..Totals::default() };
     let (mut read, mut told, mut heard_ms) = (start, start, start.at_ms);
     // The time since which the consumer has had no assignment.
     let mut idle_since = Some(start.at_ms);
-    while read.records < records && read.at_ms - heard_ms <= patience {
+    while read.records < records && read.at_ms - heard_ms <= timeout_ms {
         let found = consumer.poll(Duration::from_millis(100)).await?;
         read.at_ms = env.clock.wall_ms();
         for event in consumer.take_events() {
@@ -158,7 +173,7 @@ pub(in crate::scripts) async fn run(
     }
     if read.records < records {
         console.line(format!(
-            "WARNING: Exiting before consuming the expected number of records: timeout ({patience} ms) \
+            "WARNING: Exiting before consuming the expected number of records: timeout ({timeout_ms} ms) \
              exceeded. You can use the --timeout option to increase the timeout."
         ));
     }

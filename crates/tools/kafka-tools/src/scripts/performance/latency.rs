@@ -23,18 +23,18 @@ pub(in crate::scripts) const PURPOSE: &str = "This tool measures end-to-end late
 pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
     value("topic", "topic", "REQUIRED: the topic to use."),
-    value("num-records", "count", "REQUIRED: how many records."),
+    value("num-records", "count", "REQUIRED: the number of records."),
     value("producer-acks", "acks", "REQUIRED: 1 or all."),
     value("record-size", "bytes", "REQUIRED: size of each record."),
-    value("command-config", "file", "Properties file with settings of the clients."),
-    value("record-key-size", "bytes", "Size of each key; none when left out."),
-    value("num-headers", "count", "Headers of each record."),
+    value("command-config", "file", "Properties file with client configs."),
+    value("record-key-size", "bytes", "Key size in bytes (default: no key)."),
+    value("num-headers", "count", "Number of headers per record."),
     value("record-header-key-size", "bytes", "Size of a header's name."),
     value("record-header-size", "bytes", "Size of a header's value; -1 for null."),
 ];
 
 /// The order of the positional arguments that Kafka used before 4.2.
-const PLACES: [&str; 6] = [
+const POSITIONAL_ARGUMENTS: [&str; 6] = [
     "--bootstrap-server",
     "--topic",
     "--num-records",
@@ -47,16 +47,19 @@ const PLACES: [&str; 6] = [
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Converts positional arguments to named options.
-pub(in crate::scripts) fn named(console: &mut Terminal, arguments: &[String]) -> Vec<String> {
+pub(in crate::scripts) fn name_positionals(
+    console: &mut Terminal,
+    arguments: &[String],
+) -> Vec<String> {
     if arguments.len() < 5 || arguments.iter().any(|word| word.starts_with("--")) {
         return arguments.to_vec();
     }
     console.line(format!(
         "WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. \
          Please use named arguments instead: {}",
-        PLACES.join(", ")
+        POSITIONAL_ARGUMENTS.join(", ")
     ));
-    let pairs = PLACES.iter().zip(arguments);
+    let pairs = POSITIONAL_ARGUMENTS.iter().zip(arguments);
     pairs.flat_map(|(option, value)| [(*option).to_owned(), value.clone()]).collect()
 }
 

@@ -22,30 +22,34 @@ pub(in crate::scripts) const PURPOSE: &str =
 pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "The brokers to connect to."),
     value("topic", "topic", "REQUIRED: the topic to write to."),
-    value("num-records", "count", "REQUIRED: how many records."),
+    value("num-records", "count", "REQUIRED: the number of records."),
     value("record-size", "bytes", "Size of each record."),
-    value("payload-file", "file", "Take records from this file, by chance."),
-    value("payload-delimiter", "text", "What separates records in it; a line feed when left out."),
-    flag("payload-monotonic", "Records are numbers that count up."),
-    value("throughput", "records/s", "REQUIRED: at most so many a second; -1 for no bound."),
+    value("payload-file", "file", "Pick each record at random from this file."),
+    value("payload-delimiter", "text", "Record delimiter in the payload file (default: newline)."),
+    flag("payload-monotonic", "Use increasing integers as records."),
+    value("throughput", "records/s", "REQUIRED: maximum records per second, or -1 for no limit."),
     value("producer-props", "key=value ...", "Deprecated: --command-property."),
-    value("command-property", "key=value ...", "Settings of the producer."),
+    value("command-property", "key=value ...", "Producer configs."),
     value("producer.config", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the producer."),
-    flag("print-metrics", "Of Java's producer; nothing here."),
-    value("warmup-records", "count", "So many do not count in a second summary."),
-    value("reporting-interval", "ms", "Between two lines while it runs; 5000."),
+    value("command-config", "file", "Properties file with producer configs."),
+    flag("print-metrics", "No effect: it applies only to the Java producer."),
+    value(
+        "warmup-records",
+        "count",
+        "Number of warm-up records, which the steady-state summary excludes.",
+    ),
+    value("reporting-interval", "ms", "Reporting interval in milliseconds (default: 5000)."),
 ];
 
 /// Options that take all words up to the next option.
-const SEVERAL: [&str; 2] = ["--producer-props", "--command-property"];
+const MULTI_VALUE_OPTIONS: [&str; 2] = ["--producer-props", "--command-property"];
 
 /// Expands a multi-value option such as `--producer-props a=1 b=2` into one option per value.
-pub(in crate::scripts) fn single(arguments: &[String]) -> Vec<String> {
+pub(in crate::scripts) fn expand_multi_value_options(arguments: &[String]) -> Vec<String> {
     let (mut words, mut of) = (Vec::new(), None);
     for word in arguments {
         if word.starts_with("--") {
-            of = SEVERAL.iter().find(|option| *option == word);
+            of = MULTI_VALUE_OPTIONS.iter().find(|option| *option == word);
             if of.is_none() {
                 words.push(word.clone());
             }
@@ -94,7 +98,7 @@ pub(in crate::scripts) async fn run(
     }
     let rate = (throughput > 0.0).then_some(throughput);
     let began = env.clock.monotonic();
-    let mut shown = Shown { console, interval: Duration::from_millis(interval.max(1)) };
+    let mut shown = ProgressPrinter { console, interval: Duration::from_millis(interval.max(1)) };
     let mut all = Figures::default();
     let mut steady = None;
     for (number, count) in [(0, warmup), (warmup, records - warmup)] {
@@ -181,12 +185,12 @@ impl Payload {
 }
 
 /// Prints periodic progress lines.
-struct Shown<'a> {
+struct ProgressPrinter<'a> {
     console: &'a mut Terminal,
     interval: Duration,
 }
 
-impl Shown<'_> {
+impl ProgressPrinter<'_> {
     async fn until_done(
         &mut self,
         env: &Env,
@@ -245,7 +249,9 @@ mod tests {
     fn an_option_may_have_several_values() {
         let words = |line: &str| -> Vec<String> { line.split(' ').map(str::to_owned).collect() };
         assert_eq!(
-            single(&words("--topic t --producer-props a=1 b=2 --throughput -1")),
+            expand_multi_value_options(&words(
+                "--topic t --producer-props a=1 b=2 --throughput -1"
+            )),
             words("--topic t --producer-props=a=1 --producer-props=b=2 --throughput -1")
         );
     }

@@ -21,33 +21,45 @@ pub(in crate::scripts) const PURPOSE: &str =
 pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
     value("topic", "topic", "REQUIRED: the topic to read."),
-    value("num-records", "count", "REQUIRED: how many records."),
+    value("num-records", "count", "REQUIRED: the number of records."),
     value("messages", "count", "Deprecated: --num-records."),
-    value("group", "group", "The share group; perf-share-consumer."),
-    value("threads", "count", "How many consumers share the records; 1."),
-    value("fetch-size", "bytes", "The most of one answer; 1048576."),
-    value("socket-buffer-size", "bytes", "Buffer of the connection; the system's choice here."),
+    value("group", "group", "Share group (default: perf-share-consumer)."),
+    value("threads", "count", "Number of share consumers (default: 1)."),
+    value("fetch-size", "bytes", "Maximum bytes per fetch (default: 1048576)."),
+    value(
+        "socket-buffer-size",
+        "bytes",
+        "No effect: the operating system sizes the socket buffer.",
+    ),
     value("consumer.config", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the consumer."),
-    value("command-property", "key=value", "A setting of the consumer."),
-    flag("print-metrics", "Of Java's consumer; nothing here."),
-    flag("show-consumer-stats", "A line for each consumer, too."),
-    flag("show-detailed-stats", "A line for each interval, too."),
-    maybe("timeout", "ms", "End when no record comes for so long; 10000."),
-    value("reporting-interval", "ms", "Between two such lines; 5000."),
-    value("date-format", "format", "Only the default one works here: yyyy-MM-dd HH:mm:ss:SSS."),
-    flag("hide-header", "Leave the names of the columns out."),
+    value("command-config", "file", "Properties file with consumer configs."),
+    value("command-property", "key=value", "Consumer config (repeatable)."),
+    flag("print-metrics", "No effect: it applies only to the Java consumer."),
+    flag("show-consumer-stats", "Also print statistics for each consumer."),
+    flag("show-detailed-stats", "Also print statistics for each reporting interval."),
+    maybe(
+        "timeout",
+        "ms",
+        "Exit if no record arrives within this many milliseconds (default: 10000).",
+    ),
+    value("reporting-interval", "ms", "Reporting interval in milliseconds (default: 5000)."),
+    value(
+        "date-format",
+        "format",
+        "Date format. Only the default is supported: yyyy-MM-dd HH:mm:ss:SSS.",
+    ),
+    flag("hide-header", "Omit the header line."),
 ];
 
 /// Byte and record counts.
 #[derive(Clone, Copy, Debug, Default)]
-struct Read {
+struct Totals {
     bytes: u64,
     records: u64,
 }
 
 /// Formats the statistics of a time interval.
-fn figures(read: Read, all: Read, from_ms: i64, to_ms: i64) -> String {
+fn format_stats(read: Totals, all: Totals, from_ms: i64, to_ms: i64) -> String {
     let megabytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
     let seconds = (to_ms - from_ms).max(1) as f64 / 1000.0;
     format!(
@@ -85,7 +97,7 @@ pub(in crate::scripts) async fn run(
     settings.set("fetch.max.bytes", options.get("fetch-size").unwrap_or("1048576"));
     let group = GroupId::new(options.get("group").unwrap_or("perf-share-consumer"));
     let consumers: usize = options.number("threads")?.unwrap_or(1).max(1);
-    let patience: i64 = options.number("timeout")?.unwrap_or(10_000);
+    let timeout_ms: i64 = options.number("timeout")?.unwrap_or(10_000);
     let interval: i64 = options.number("reporting-interval")?.unwrap_or(5_000);
     if interval <= 0 {
         return Err(Failure::failed("Reporting interval must be greater than 0."));
@@ -107,11 +119,11 @@ pub(in crate::scripts) async fn run(
         config.accepts_by_itself = true;
         let mut consumer = ShareConsumer::new(&client, config)?;
         consumer.subscribe([topic.clone()]);
-        readings.push(read(env, consumer, (index, wanted, &total), (patience, interval)));
+        readings.push(read(env, consumer, (index, wanted, &total), (timeout_ms, interval)));
     }
     let readings = try_join_all(readings).await?;
     let end_ms = env.clock.wall_ms();
-    let mut all = Read::default();
+    let mut all = Totals::default();
     for (index, (read, progress)) in (1..).zip(readings) {
         if options.has("show-detailed-stats") {
             progress.iter().for_each(|line| console.line(line));
@@ -120,7 +132,7 @@ pub(in crate::scripts) async fn run(
             console.line(format!(
                 "Share consumer {index} having client id perf-share-consumer-client consumption \
                  metrics- {}",
-                figures(read, read, start_ms, end_ms)
+                format_stats(read, read, start_ms, end_ms)
             ));
         }
         all.bytes += read.bytes;
@@ -128,11 +140,11 @@ pub(in crate::scripts) async fn run(
     }
     if all.records < wanted {
         console.line(format!(
-            "WARNING: Exiting before consuming the expected number of records: timeout ({patience} ms) \
+            "WARNING: Exiting before consuming the expected number of records: timeout ({timeout_ms} ms) \
              exceeded. You can use the --timeout option to increase the timeout."
         ));
     }
-    console.line(figures(all, all, start_ms, end_ms));
+    console.line(format_stats(all, all, start_ms, end_ms));
     Ok(())
 }
 
@@ -141,12 +153,12 @@ async fn read(
     env: &Env,
     mut consumer: ShareConsumer,
     (index, wanted, total): (usize, u64, &AtomicU64),
-    (patience, interval): (i64, i64),
-) -> Result<(Read, Vec<String>), Failure> {
-    let (mut read, mut told, mut progress) = (Read::default(), Read::default(), Vec::new());
+    (timeout_ms, interval): (i64, i64),
+) -> Result<(Totals, Vec<String>), Failure> {
+    let (mut read, mut told, mut progress) = (Totals::default(), Totals::default(), Vec::new());
     let mut now_ms = env.clock.wall_ms();
     let (mut heard_ms, mut told_ms) = (now_ms, now_ms);
-    while total.load(Ordering::SeqCst) < wanted && now_ms - heard_ms <= patience {
+    while total.load(Ordering::SeqCst) < wanted && now_ms - heard_ms <= timeout_ms {
         let found = consumer.poll(Duration::from_millis(100)).await?;
         now_ms = env.clock.wall_ms();
         if !found.is_empty() {
@@ -158,8 +170,8 @@ async fn read(
         read.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
         if now_ms - told_ms >= interval {
             let since =
-                Read { bytes: read.bytes - told.bytes, records: read.records - told.records };
-            let line = figures(since, read, told_ms, now_ms);
+                Totals { bytes: read.bytes - told.bytes, records: read.records - told.records };
+            let line = format_stats(since, read, told_ms, now_ms);
             progress.push(format!("{line} for share consumer {index}"));
             (told, told_ms) = (read, now_ms);
         }

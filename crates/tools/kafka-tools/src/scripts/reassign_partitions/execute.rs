@@ -9,7 +9,7 @@ use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 
 use super::file::{Plan, Replica};
 use super::verify::{DirectoryMove, directory_moves};
-use super::{Replicas, as_json, clear_throttles, places_of, refusals, replicas};
+use super::{Replicas, as_json, clear_throttles, describe_replica_dirs, failure_lines, replicas};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::shared::{joined, words};
 use keld_ops::throttle;
@@ -54,7 +54,7 @@ pub(super) async fn execute(
     let present = present(admin, &proposed).await?;
     console.line(format!(
         "Current partition replica assignment\n\n{}\n\nSave this to use as the --reassignment-json-file option during rollback",
-        as_json(&present, &places_of(admin, &present).await?)
+        as_json(&present, &describe_replica_dirs(admin, &present).await?)
     ));
     if limits.between_brokers.is_some() || limits.between_directories.is_some() {
         console.line("Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.");
@@ -75,7 +75,7 @@ pub(super) async fn execute(
     } else {
         admin.alter_reassignments(&targets).await?
     };
-    let refused = refusals(&answers);
+    let refused = failure_lines(&answers);
     if !refused.is_empty() {
         return Err(Failure::failed(format!(
             "Error reassigning partition(s):\n{}",
@@ -184,7 +184,7 @@ pub(super) async fn cancel(
     } else {
         let plural = if under_way.len() == 1 { "" } else { "s" };
         let targets = under_way.keys().map(|name| (name.clone(), None)).collect();
-        let refused = refusals(&admin.alter_reassignments(&targets).await?);
+        let refused = failure_lines(&admin.alter_reassignments(&targets).await?);
         if !refused.is_empty() {
             return Err(Failure::failed(format!(
                 "Error cancelling partition reassignment{plural} for:\n{}",

@@ -51,7 +51,7 @@ fn list(text: &str, name: &str) -> Result<Vec<Value>, Failure> {
     match json.get(name) {
         None => Ok(Vec::new()),
         Some(Value::Array(list)) => Ok(list.clone()),
-        Some(other) => Err(error(format!("\"{name}\" is no list: {other}"))),
+        Some(other) => Err(error(format!("\"{name}\" must be a list, not {other}"))),
     }
 }
 
@@ -59,7 +59,7 @@ fn field<T>(entry: &Value, name: &str, read: impl Fn(&Value) -> Option<T>) -> Re
     entry
         .get(name)
         .and_then(read)
-        .ok_or_else(|| error(format!("\"{name}\" is missing or wrong in {entry}")))
+        .ok_or_else(|| error(format!("\"{name}\" is missing or invalid in {entry}")))
 }
 
 fn number(value: &Value) -> Option<i32> {

@@ -25,18 +25,18 @@ pub(super) enum DirectoryMove {
 }
 
 /// A replica's current and future log directories.
-pub(super) type Place = (Option<String>, Option<String>);
+pub(super) type ReplicaDirs = (Option<String>, Option<String>);
 
 /// Queries the brokers for the replicas' log directories.
-pub(super) async fn places(
+pub(super) async fn replica_dirs(
     admin: &Admin,
     replicas: Vec<Replica>,
-) -> Result<BTreeMap<Replica, Place>, Failure> {
+) -> Result<BTreeMap<Replica, ReplicaDirs>, Failure> {
     let mut asked: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
     for replica in replicas {
         asked.entry(replica.broker).or_default().push(replica.partition);
     }
-    let mut places: BTreeMap<Replica, Place> = BTreeMap::new();
+    let mut replica_dirs: BTreeMap<Replica, ReplicaDirs> = BTreeMap::new();
     for (broker, partitions) in asked {
         let found = admin.describe_log_dirs(&[broker], Some(&partitions)).await?;
         for directory in found.into_values().flatten() {
@@ -44,14 +44,15 @@ pub(super) async fn places(
                 for partition in &topic.partitions {
                     let index = keld_types::PartitionIndex::new(partition.partition_index);
                     let name = TopicPartition::new(TopicName::new(topic.name.as_str()), index);
-                    let place = places.entry(Replica { broker, partition: name }).or_default();
+                    let place =
+                        replica_dirs.entry(Replica { broker, partition: name }).or_default();
                     let slot = if partition.is_future_key { &mut place.1 } else { &mut place.0 };
                     *slot = Some(directory.log_dir.to_string());
                 }
             }
         }
     }
-    Ok(places)
+    Ok(replica_dirs)
 }
 
 /// The state of each log directory move in a plan.
@@ -59,9 +60,9 @@ pub(super) async fn directory_moves(
     admin: &Admin,
     plan: &Plan,
 ) -> Result<BTreeMap<Replica, DirectoryMove>, Failure> {
-    let mut places = places(admin, plan.directories.keys().cloned().collect()).await?;
+    let mut replica_dirs = replica_dirs(admin, plan.directories.keys().cloned().collect()).await?;
     let moves = plan.directories.iter().map(|(replica, wanted)| {
-        let (current, future) = places.remove(replica).unwrap_or_default();
+        let (current, future) = replica_dirs.remove(replica).unwrap_or_default();
         let state = match (current, future) {
             (None, _) => DirectoryMove::NowhereFound,
             (Some(current), Some(future)) => DirectoryMove::Active { current, future },

@@ -32,9 +32,9 @@ pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<
             continue;
         }
         let index = partition.parse().map(PartitionIndex::new);
-        let index = index.map_err(|_| wrong(format!("`{partition}` is no partition")))?;
+        let index = index.map_err(|_| wrong(format!("`{partition}` is not a partition number")))?;
         let offset = offset.parse().map_err(|_| {
-            wrong(format!("`{offset}` is no offset, which is a whole number with all its digits"))
+            wrong(format!("`{offset}` is not an offset: expected an integer with all its digits"))
         })?;
         let partition = TopicPartition::new(TopicName::new(topic.as_str()), index);
         plan.get_or_insert_with(Plan::new).insert(partition, offset);
@@ -118,18 +118,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_plan_is_named() {
+    fn invalid_lines_are_reported() {
         for (text, message) in [
-            ("t,x,5", "line 1: `x` is no partition"),
+            ("t,x,5", "line 1: `x` is not a partition number"),
             ("t,5", "line 1: `t,5` is not a reset plan"),
             ("Offsets\n\nt,0,5", "line 1: `Offsets` is not a reset plan"),
             (
                 "t,0,5\nt,1,1.23457E+11",
-                "line 2: `1.23457E+11` is no offset, which is a whole number with all its digits",
+                "line 2: `1.23457E+11` is not an offset: expected an integer with all its digits",
             ),
             (
                 "t,0,\"1,234\"",
-                "line 1: `1,234` is no offset, which is a whole number with all its digits",
+                "line 1: `1,234` is not an offset: expected an integer with all its digits",
             ),
         ] {
             assert_eq!(read(text, true), Err(message.to_owned()));

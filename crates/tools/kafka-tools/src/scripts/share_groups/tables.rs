@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use keld_client::{ApiError, GroupDescription, GroupListing, GroupMember, ShareGroupOffset};
 use keld_types::{GroupId, TopicPartition};
 
-const LEAST: usize = 15;
+const COLUMN_WIDTH_MIN: usize = 15;
 
 fn shown<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
 pub(super) fn listing(groups: &[GroupListing]) -> String {
-    let width = groups.iter().map(|it| it.group.as_str().len()).max().unwrap_or(0).max(LEAST);
+    let width =
+        groups.iter().map(|it| it.group.as_str().len()).max().unwrap_or(0).max(COLUMN_WIDTH_MIN);
     let mut text = format!("{:width$} STATE\n", "GROUP");
     for group in groups {
         text.push_str(&format!("{:width$} {}\n", group.group.as_str(), group.state));
@@ -26,9 +27,9 @@ pub(super) fn offset_table(
     verbose: bool,
 ) -> String {
     let group = group.as_str();
-    let group_width = group.len().max(LEAST);
+    let group_width = group.len().max(COLUMN_WIDTH_MIN);
     let topics = offsets.keys().map(|partition| partition.topic.as_str().len());
-    let topic_width = topics.max().unwrap_or(0).max(LEAST);
+    let topic_width = topics.max().unwrap_or(0).max(COLUMN_WIDTH_MIN);
     let row = |fields: [&str; 6]| {
         let [group, topic, partition, epoch, start, lag] = fields;
         let epoch = if verbose { format!("{epoch:<13} ") } else { String::new() };
@@ -58,7 +59,7 @@ pub(super) fn state_table(
     verbose: bool,
 ) -> String {
     let group = description.group.as_str();
-    let (group_width, width) = (group.len().max(LEAST), coordinator.len().max(25));
+    let (group_width, width) = (group.len().max(COLUMN_WIDTH_MIN), coordinator.len().max(25));
     let row = |fields: [&str; 6]| {
         let [group, coordinator, state, epoch, assigned, members] = fields;
         let epochs = if verbose { format!("{epoch:<12} {assigned:<17} ") } else { String::new() };
@@ -78,9 +79,9 @@ pub(super) fn member_table(description: &GroupDescription, verbose: bool) -> Str
     let mut members: Vec<&GroupMember> = description.members.iter().collect();
     members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
     let width = |field: fn(&GroupMember) -> &String| {
-        members.iter().map(|member| field(member).len()).max().unwrap_or(0).max(LEAST)
+        members.iter().map(|member| field(member).len()).max().unwrap_or(0).max(COLUMN_WIDTH_MIN)
     };
-    let group_width = group.len().max(LEAST);
+    let group_width = group.len().max(COLUMN_WIDTH_MIN);
     let (id, host) = (width(|it| &it.member_id), width(|it| &it.host));
     let client = width(|it| &it.client_id);
     let row = |fields: [&str; 7]| {

@@ -7,11 +7,11 @@ use keld_types::{GroupId, TopicPartition};
 
 use super::Plan;
 
-const LEAST: usize = 15;
+const COLUMN_WIDTH_MIN: usize = 15;
 
 /// A group's offsets and lag in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Place {
+pub(super) struct PartitionLag {
     /// The next record to read, if one is committed.
     pub(super) current: Option<i64>,
     pub(super) leader_epoch: Option<i32>,
@@ -24,7 +24,7 @@ fn shown<T: ToString>(value: Option<T>) -> String {
 }
 
 fn width<'a>(texts: impl Iterator<Item = &'a str>) -> usize {
-    texts.map(str::len).max().unwrap_or(0).max(LEAST)
+    texts.map(str::len).max().unwrap_or(0).max(COLUMN_WIDTH_MIN)
 }
 
 pub(super) fn listing(groups: &[GroupListing]) -> String {
@@ -38,12 +38,12 @@ pub(super) fn listing(groups: &[GroupListing]) -> String {
 
 pub(super) fn offset_table(
     group: &GroupId,
-    places: &BTreeMap<TopicPartition, Place>,
+    partition_lags: &BTreeMap<TopicPartition, PartitionLag>,
     verbose: bool,
 ) -> String {
     let group = group.as_str();
-    let groups = group.len().max(LEAST);
-    let topics = width(places.keys().map(|partition| partition.topic.as_str()));
+    let groups = group.len().max(COLUMN_WIDTH_MIN);
+    let topics = width(partition_lags.keys().map(|partition| partition.topic.as_str()));
     let row = |[group, topic, partition, current, epoch, end, lag]: [&str; 7]| {
         let start = format!("{group:groups$} {topic:topics$} {partition:<10}");
         if verbose {
@@ -61,7 +61,7 @@ pub(super) fn offset_table(
         "LOG-END-OFFSET",
         "OFFSET-LAG",
     ]);
-    for (partition, place) in places {
+    for (partition, place) in partition_lags {
         text.push_str(&row([
             group,
             partition.topic.as_str(),
@@ -82,8 +82,8 @@ pub(super) fn state_table(
 ) -> String {
     let group = description.group.as_str();
     let assignor = description.assignor.as_deref().unwrap_or_default();
-    let (groups, coordinators) = (group.len().max(LEAST), coordinator.len().max(25));
-    let assignors = assignor.len().max(LEAST);
+    let (groups, coordinators) = (group.len().max(COLUMN_WIDTH_MIN), coordinator.len().max(25));
+    let assignors = assignor.len().max(COLUMN_WIDTH_MIN);
     let row = |[group, coordinator, assignor, state, epoch, target, members]: [&str; 7]| {
         let epochs = if verbose { format!("{epoch:<15} {target:<25} ") } else { String::new() };
         format!(
@@ -116,7 +116,7 @@ pub(super) fn state_table(
 pub(super) fn member_table(description: &StreamsGroupDescription, verbose: bool) -> String {
     let group = description.group.as_str();
     let members = || description.members.iter();
-    let groups = group.len().max(LEAST);
+    let groups = group.len().max(COLUMN_WIDTH_MIN);
     let ids = width(members().map(|member| member.member_id.as_str()));
     let processes = width(members().map(|member| member.process_id.as_str()));
     let clients = width(members().map(|member| member.client_id.as_str()));
@@ -247,10 +247,10 @@ mod tests {
              g               h:1 (1)                   sticky          Stable                    1\n"
         );
         let partitions = description.partitions(&description.members[0].assignment.active);
-        let place = Place { current: Some(5), leader_epoch: None, end: 7, lag: 2 };
-        let places = partitions.into_iter().map(|partition| (partition, place)).collect();
+        let place = PartitionLag { current: Some(5), leader_epoch: None, end: 7, lag: 2 };
+        let partition_lags = partitions.into_iter().map(|partition| (partition, place)).collect();
         assert_eq!(
-            offset_table(&description.group, &places, true),
+            offset_table(&description.group, &partition_lags, true),
             "GROUP           TOPIC           PARTITION  CURRENT-OFFSET  LEADER-EPOCH    LOG-END-OFFSET  OFFSET-LAG     \n\
              g               t               0          5               -               7               2              \n\
              g               t               1          5               -               7               2              \n"

@@ -11,7 +11,7 @@ use keld_env::Env;
 use keld_types::{GroupId, TopicPartition};
 use serde_json::{Value, json};
 
-use super::{place, record_data, tell};
+use super::{partition_json, print_event, record_data};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::apply_settings;
 use keld_ops::failure::{Failure, Outcome};
@@ -20,22 +20,22 @@ use keld_ops::stop::Stop;
 use keld_terminal::console::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
-    "This tool reads a topic as a member of a group and prints what happens to it as JSON.";
+    "This tool consumes a topic in a consumer group and prints consumer events as JSON.";
 
 pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
     value("topic", "topic", "REQUIRED: the topic to read."),
-    value("group-id", "group", "REQUIRED: the group to read as."),
-    value("group-instance-id", "id", "The name of a member that keeps its place."),
-    value("group-protocol", "protocol", "Only classic works here."),
-    value("max-messages", "count", "So many records; -1 (default) until it is stopped."),
-    value("session-timeout", "ms", "How long the group waits for a silent member."),
-    flag("verbose", "An event for each record, too."),
-    flag("enable-autocommit", "Commit from time to time instead of after each answer."),
-    value("close-timeout", "ms", "How long it may take to leave; 30000."),
-    value("reset-policy", "policy", "earliest (default) or latest, where nothing is committed."),
+    value("group-id", "group", "REQUIRED: the consumer group."),
+    value("group-instance-id", "id", "Instance ID for static membership."),
+    value("group-protocol", "protocol", "Group protocol. Only classic is supported."),
+    value("max-messages", "count", "Number of records, or -1 (default) to run until stopped."),
+    value("session-timeout", "ms", "Session timeout in milliseconds."),
+    flag("verbose", "Also print an event for each record."),
+    flag("enable-autocommit", "Auto-commit instead of committing after each poll."),
+    value("close-timeout", "ms", "Close timeout in milliseconds (default: 30000)."),
+    value("reset-policy", "policy", "Offset reset policy: earliest (default) or latest."),
     value("consumer.config", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the consumer."),
+    value("command-config", "file", "Properties file with consumer configs."),
 ];
 
 pub(in crate::scripts) async fn run(
@@ -49,7 +49,9 @@ pub(in crate::scripts) async fn run(
     if let Some(protocol) =
         options.get("group-protocol").filter(|name| !name.eq_ignore_ascii_case("classic"))
     {
-        return Err(Failure::usage(format!("group protocol {protocol} does not work here")));
+        return Err(Failure::usage(format!(
+            "group protocol {protocol} is not supported: use classic"
+        )));
     }
     let mut settings =
         properties(options.get("command-config").or(options.get("consumer.config")))?;
@@ -69,7 +71,7 @@ pub(in crate::scripts) async fn run(
         offset_reset: match options.get("reset-policy").unwrap_or("earliest") {
             "earliest" => OffsetReset::Earliest,
             "latest" => OffsetReset::Latest,
-            other => return Err(Failure::usage(format!("reset policy {other} is not known"))),
+            other => return Err(Failure::usage(format!("unknown reset policy {other}"))),
         },
         ..ConsumerConfig::default()
     };
@@ -77,7 +79,7 @@ pub(in crate::scripts) async fn run(
     let client =
         Client::lazy(env.clone(), client_config(bootstrap, &settings, "verifiable-consumer")?);
     let mut consumer = Consumer::new(&client, config)?;
-    tell(console, env, "startup_complete", json!({}));
+    print_event(console, env, "startup_complete", json!({}));
     consumer.subscribe([topic])?;
     let mut stop = Stop::on_signals(env)?;
     let mut left = usize::try_from(most).unwrap_or(usize::MAX);
@@ -94,8 +96,8 @@ pub(in crate::scripts) async fn run(
                     ("partitions_revoked", partitions)
                 }
             };
-            let partitions: Vec<Value> = partitions.iter().map(place).collect();
-            tell(console, env, name, json!({ "partitions": partitions }));
+            let partitions: Vec<Value> = partitions.iter().map(partition_json).collect();
+            print_event(console, env, name, json!({ "partitions": partitions }));
         }
         if records.is_empty() {
             continue;
@@ -108,25 +110,25 @@ pub(in crate::scripts) async fn run(
             let offsets: Vec<Value> = offsets
                 .iter()
                 .map(|(partition, offset)| {
-                    let mut place = place(partition);
-                    place["offset"] = json!(offset.offset.get());
-                    place
+                    let mut partition_json = partition_json(partition);
+                    partition_json["offset"] = json!(offset.offset.get());
+                    partition_json
                 })
                 .collect();
             let mut event = json!({ "offsets": offsets, "success": committed.is_ok() });
             if let Err(error) = committed {
                 event["error"] = json!(error.to_string());
             }
-            tell(console, env, "offsets_committed", event);
+            print_event(console, env, "offsets_committed", event);
         }
     }
-    let given_up: Vec<Value> = consumer.assignment().iter().map(place).collect();
+    let given_up: Vec<Value> = consumer.assignment().iter().map(partition_json).collect();
     if !given_up.is_empty() {
-        tell(console, env, "partitions_revoked", json!({ "partitions": given_up }));
+        print_event(console, env, "partitions_revoked", json!({ "partitions": given_up }));
     }
     let closed = consumer.close(Duration::from_millis(close)).await;
     for name in ["shutdown_complete", "shutdown_requested"] {
-        tell(console, env, name, json!({}));
+        print_event(console, env, name, json!({}));
     }
     Ok(closed?)
 }
@@ -143,9 +145,9 @@ fn received(
     for run in records.chunk_by(|one, next| one.partition == next.partition) {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
         if verbose {
-            run.iter().for_each(|it| tell(console, env, "record_data", record_data(it)));
+            run.iter().for_each(|it| print_event(console, env, "record_data", record_data(it)));
         }
-        let mut summary = place(&first.partition);
+        let mut summary = partition_json(&first.partition);
         summary["count"] = json!(run.len());
         summary["minOffset"] = json!(first.offset.get());
         summary["maxOffset"] = json!(last.offset.get());
@@ -154,6 +156,6 @@ fn received(
         offsets.insert(first.partition.clone(), next);
     }
     let event = json!({ "count": records.len(), "partitions": summaries });
-    tell(console, env, "records_consumed", event);
+    print_event(console, env, "records_consumed", event);
     offsets
 }

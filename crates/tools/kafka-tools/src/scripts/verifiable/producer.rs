@@ -8,7 +8,7 @@ use keld_client::{Client, Delivery, Producer, ProducerRecord};
 use keld_env::Env;
 use serde_json::json;
 
-use super::tell;
+use super::print_event;
 use crate::options::{OptionSpec, Options, value};
 use crate::scripts::producer_config;
 use keld_ops::failure::Outcome;
@@ -16,24 +16,28 @@ use keld_ops::shared::{client_config, properties, topic_name};
 use keld_ops::stop::Stop;
 use keld_terminal::console::Terminal;
 
-pub(in crate::scripts) const PURPOSE: &str =
-    "This tool produces increasing integers to a topic and prints what became of each as JSON.";
+pub(in crate::scripts) const PURPOSE: &str = "This tool produces increasing integers to a topic and prints the result of each send \
+         as JSON.";
 
 pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
     value("topic", "topic", "REQUIRED: the topic to write to."),
-    value("max-messages", "count", "So many records; -1 (default) until it is stopped."),
-    value("throughput", "count", "About so many records a second; -1 (default) as many as go."),
+    value("max-messages", "count", "Number of records, or -1 (default) to run until stopped."),
+    value("throughput", "count", "Approximate records per second, or -1 (default) for no limit."),
     value("acks", "acks", "-1 (default), 0 or 1."),
     value("producer.config", "file", "Deprecated: --command-config."),
-    value("command-config", "file", "Properties file with settings of the producer."),
+    value("command-config", "file", "Properties file with producer configs."),
     value("message-create-time", "ms", "The first record's time, in milliseconds since 1970."),
-    value("value-prefix", "number", "What stands before each value, with a dot."),
-    value("repeating-keys", "count", "Keys from 0 up to this, again and again; none without it."),
+    value("value-prefix", "number", "Prefix of each value, followed by a dot."),
+    value(
+        "repeating-keys",
+        "count",
+        "Cycle through this many keys, starting at 0 (default: no key).",
+    ),
 ];
 
 /// An in-flight record.
-struct Sent {
+struct InFlight {
     key: Option<String>,
     value: String,
     delivery: Delivery,
@@ -41,7 +45,7 @@ struct Sent {
 
 /// Counts of sent and acknowledged records.
 #[derive(Default)]
-struct Done {
+struct SendCounts {
     sent: u64,
     acknowledged: u64,
 }
@@ -66,10 +70,10 @@ pub(in crate::scripts) async fn run(
     let config = client_config(bootstrap, &settings, "verifiable-producer")?;
     let client = Client::lazy(env.clone(), config);
     let producer = Producer::new(&client, producer_config(&settings)?)?;
-    tell(console, env, "startup_complete", json!({}));
+    print_event(console, env, "startup_complete", json!({}));
     let mut stop = Stop::on_signals(env)?;
     let began = env.clock.monotonic();
-    let (mut under_way, mut done) = (VecDeque::new(), Done::default());
+    let (mut under_way, mut done) = (VecDeque::new(), SendCounts::default());
     for number in 0..u64::try_from(most).unwrap_or(u64::MAX) {
         let due = match rate {
             ..=0 => began,
@@ -94,7 +98,7 @@ pub(in crate::scripts) async fn run(
         record.key = key.clone().map(Into::into);
         let elapsed = i64::try_from((env.clock.monotonic() - began).as_millis()).unwrap_or(0);
         record.timestamp = created.map(|created| created + elapsed);
-        under_way.push_back(Sent { key, value, delivery: producer.send(record).await? });
+        under_way.push_back(InFlight { key, value, delivery: producer.send(record).await? });
         done.sent += 1;
         while let Some(first) = under_way.front_mut() {
             let Some(answer) = (&mut first.delivery).now_or_never() else { break };
@@ -103,10 +107,10 @@ pub(in crate::scripts) async fn run(
         }
     }
     producer.flush().await;
-    for Sent { key, value, delivery } in under_way {
+    for InFlight { key, value, delivery } in under_way {
         report(console, env, &topic, (&key, &value), delivery.await, &mut done);
     }
-    tell(console, env, "shutdown_complete", json!({}));
+    print_event(console, env, "shutdown_complete", json!({}));
     let seconds = (env.clock.monotonic() - began).as_secs_f64().max(0.001);
     let figures = json!({
         "sent": done.sent,
@@ -114,7 +118,7 @@ pub(in crate::scripts) async fn run(
         "target_throughput": rate,
         "avg_throughput": done.acknowledged as f64 / seconds,
     });
-    tell(console, env, "tool_data", figures);
+    print_event(console, env, "tool_data", figures);
     Ok(())
 }
 
@@ -124,7 +128,7 @@ fn report(
     topic: &keld_types::TopicName,
     (key, value): (&Option<String>, &str),
     answer: Result<keld_client::RecordMetadata, keld_client::ClientError>,
-    done: &mut Done,
+    done: &mut SendCounts,
 ) {
     match answer {
         Ok(written) => {
@@ -136,7 +140,7 @@ fn report(
                 "topic": topic.as_str(),
                 "partition": written.partition.partition.get(),
             });
-            tell(console, env, "producer_send_success", record);
+            print_event(console, env, "producer_send_success", record);
         }
         Err(error) => {
             let record = json!({
@@ -145,7 +149,7 @@ fn report(
                 "topic": topic.as_str(),
                 "message": error.to_string(),
             });
-            tell(console, env, "producer_send_error", record);
+            print_event(console, env, "producer_send_error", record);
         }
     }
 }

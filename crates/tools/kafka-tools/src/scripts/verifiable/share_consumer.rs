@@ -12,7 +12,7 @@ use keld_env::Env;
 use keld_types::{GroupId, TopicPartition};
 use serde_json::{Value, json};
 
-use super::{place, record_data, tell};
+use super::{partition_json, print_event, record_data};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::apply_share_settings;
 use keld_ops::failure::{Failure, Outcome};
@@ -20,24 +20,32 @@ use keld_ops::shared::{client_config, properties, topic_name, words};
 use keld_ops::stop::Stop;
 use keld_terminal::console::Terminal;
 
-pub(in crate::scripts) const PURPOSE: &str = "This tool reads a topic as a member of a share group \
-    and prints what happens to it as JSON.";
+pub(in crate::scripts) const PURPOSE: &str =
+    "This tool consumes a topic in a share group and prints consumer events as JSON.";
 
 pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("bootstrap-server", "host:port,...", "REQUIRED: the brokers to connect to."),
     value("topic", "topic", "REQUIRED: the topic to read."),
-    value("group-id", "group", "REQUIRED: the share group to read as."),
-    value("max-messages", "count", "So many records; -1 (default) until it is stopped."),
-    flag("verbose", "An event for each record, too."),
-    value("acknowledgement-mode", "mode", "auto (default), sync or async: all wait here."),
+    value("group-id", "group", "REQUIRED: the share group."),
+    value("max-messages", "count", "Number of records, or -1 (default) to run until stopped."),
+    flag("verbose", "Also print an event for each record."),
+    value(
+        "acknowledgement-mode",
+        "mode",
+        "auto (default), sync or async. All modes wait for the acknowledgement.",
+    ),
     value(
         "ack-pattern",
         "kinds",
-        "accept, release, reject or renew, comma separated: what becomes of records by turns of their \
-         offsets.",
+        "Comma-separated acknowledgement types (accept, release, reject, renew), cycled by \
+         offset.",
     ),
-    value("offset-reset-strategy", "strategy", "Where the group begins: earliest or latest."),
-    value("command-config", "file", "Properties file with settings of the consumer."),
+    value(
+        "offset-reset-strategy",
+        "strategy",
+        "Offset reset policy of the group: earliest or latest.",
+    ),
+    value("command-config", "file", "Properties file with consumer configs."),
 ];
 
 /// The cycle of acknowledgement types. `next` holds the position in the cycle for renewed records,
@@ -55,7 +63,9 @@ impl Pattern {
             "release" => Ok(AcknowledgeType::Release),
             "reject" => Ok(AcknowledgeType::Reject),
             "renew" => Ok(AcknowledgeType::Renew),
-            _other => Err(Failure::usage(format!("--ack-pattern: {name} is not known"))),
+            _other => {
+                Err(Failure::usage(format!("--ack-pattern: unknown acknowledgement type {name}")))
+            }
         });
         let kinds: Vec<AcknowledgeType> = kinds.collect::<Result<_, _>>()?;
         if !kinds.is_empty() && mode == "auto" {
@@ -105,7 +115,7 @@ pub(in crate::scripts) async fn run(
     let bootstrap = options.required("bootstrap-server")?;
     let mode = options.get("acknowledgement-mode").unwrap_or("auto").to_lowercase();
     if !["auto", "sync", "async"].contains(&mode.as_str()) {
-        return Err(Failure::usage(format!("--acknowledgement-mode: {mode} is not known")));
+        return Err(Failure::usage(format!("--acknowledgement-mode: unknown mode {mode}")));
     }
     let mut pattern = Pattern::parse(options.get("ack-pattern").unwrap_or_default(), &mode)?;
     let settings = properties(options.get("command-config"))?;
@@ -118,11 +128,11 @@ pub(in crate::scripts) async fn run(
         env.clone(),
         client_config(bootstrap, &settings, "verifiable-share-consumer")?,
     );
-    tell(console, env, "startup_complete", json!({}));
+    print_event(console, env, "startup_complete", json!({}));
     if let Some(strategy) = options.get("offset-reset-strategy") {
-        begin_at(&client, group, strategy).await?;
+        set_offset_reset(&client, group, strategy).await?;
         let strategy = json!({ "offsetResetStrategy": strategy });
-        tell(console, env, "offset_reset_strategy_set", strategy);
+        print_event(console, env, "offset_reset_strategy_set", strategy);
     }
     let mut consumer = ShareConsumer::new(&client, config)?;
     consumer.subscribe([topic]);
@@ -147,13 +157,13 @@ pub(in crate::scripts) async fn run(
                 kinds.entry(partition.clone()).or_default().push(kind);
             }
             if options.has("verbose") {
-                tell(console, env, "record_data", record_data(&record.record));
+                print_event(console, env, "record_data", record_data(&record.record));
             }
         }
         let summaries: Vec<Value> =
             offsets.iter().map(|(partition, offsets)| summary(partition, offsets)).collect();
         let event = json!({ "count": records.len(), "partitions": summaries });
-        tell(console, env, "records_consumed", event);
+        print_event(console, env, "records_consumed", event);
         let told = consumer.commit().await?;
         for (partition, offsets) in &offsets {
             let refused = told.get(partition).and_then(|result| result.as_ref().err());
@@ -171,25 +181,25 @@ pub(in crate::scripts) async fn run(
                 kinds.iter().for_each(|kind| *counts.entry(name(*kind)).or_default() += 1);
                 event["ackTypeCounts"] = json!(counts);
             }
-            tell(console, env, "offsets_acknowledged", event);
+            print_event(console, env, "offsets_acknowledged", event);
         }
     }
     let closed = consumer.close(Duration::from_secs(30)).await;
     for name in ["shutdown_complete", "shutdown_requested"] {
-        tell(console, env, name, json!({}));
+        print_event(console, env, name, json!({}));
     }
     Ok(closed?)
 }
 
 fn summary(partition: &TopicPartition, offsets: &BTreeSet<i64>) -> Value {
-    let mut summary = place(partition);
+    let mut summary = partition_json(partition);
     summary["count"] = json!(offsets.len());
     summary["offsets"] = json!(offsets);
     summary
 }
 
 /// Sets the group's `share.auto.offset.reset`.
-async fn begin_at(client: &Client, group: &str, strategy: &str) -> Outcome {
+async fn set_offset_reset(client: &Client, group: &str, strategy: &str) -> Outcome {
     let of = ConfigResource::new(ConfigResourceType::Group, group);
     let operation = ConfigOperation::Set(strategy.to_lowercase());
     let changes = BTreeMap::from([(of, vec![("share.auto.offset.reset".to_owned(), operation)])]);
