@@ -218,7 +218,7 @@ mod tests {
         for (text, mode, reason) in [
             ("renew", "sync", "must contain at least one non-RENEW type"),
             ("accept", "auto", "requires --acknowledgement-mode"),
-            ("accept,keep", "sync", "keep is not known"),
+            ("accept,keep", "sync", "unknown acknowledgement type keep"),
         ] {
             let failure = Pattern::parse(text, mode).err().expect(text);
             assert!(failure.message().contains(reason), "{}", failure.message());
