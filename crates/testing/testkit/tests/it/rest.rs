@@ -1,5 +1,9 @@
 //! The Confluent-compatible REST proxy, and records as server-sent events.
 
+mod conformance;
+mod proxy;
+mod round_trips;
+
 use crate::console::{ask, http, keld};
 use crate::registry::registry;
 use keld_testkit::{Broker, NodeOptions, Serializer, TestNode, eventually, from_hex, to_hex};
@@ -21,10 +25,10 @@ fn call(address: &str, method: &str, path: &str, kind: &str, body: &Value) -> (u
         kind => format!("\r\nAccept: {kind}\r\nContent-Type: {kind}"),
     };
     let head = format!("{method} {path} HTTP/1.1\r\nHost: {address}{kinds}");
-    let (status, answer) = ask(address, &head, &text);
+    let (status, response) = ask(address, &head, &text);
     let code = status.split(' ').nth(1).and_then(|code| code.parse().ok());
     let code = code.unwrap_or_else(|| panic!("{method} {path}: {status}"));
-    (code, serde_json::from_str(&answer).unwrap_or(Value::Null))
+    (code, serde_json::from_str(&response).unwrap_or(Value::Null))
 }
 
 /// Reads `count` server-sent events after `last`, and returns the ID and data of each.
@@ -52,7 +56,7 @@ fn events(address: &str, path: &str, last: Option<&str>, count: usize) -> Vec<(S
 }
 
 #[test]
-fn programs_write_and_read_by_http() {
+fn clients_produce_and_consume_over_http() {
     let node = TestNode::keld().expect("a node");
     let (bootstrap, address) = (node.bootstrap(), http(&node));
     let (_, clusters) = call(&address, "GET", "/v3/clusters", "*/*", &Value::Null);
@@ -65,8 +69,8 @@ fn programs_write_and_read_by_http() {
         "configs": [{ "name": "retention.ms", "value": "86400000" }],
     });
     let topics = format!("{v3}/topics");
-    let (status, made) = call(&address, "POST", &topics, "application/json", &topic);
-    assert_eq!((status, &made["partitions_count"]), (201, &json!(2)), "{made}");
+    let (status, created) = call(&address, "POST", &topics, "application/json", &topic);
+    assert_eq!((status, &created["partitions_count"]), (201, &json!(2)), "{created}");
     let setting = format!("{topics}/orders/configs/retention.ms");
     let (status, _) = call(&address, "PUT", &setting, "application/json", &json!({ "value": "7" }));
     assert_eq!(status, 204);
@@ -100,16 +104,16 @@ fn programs_write_and_read_by_http() {
     let (status, read) = call(&address, "GET", path, BINARY, &Value::Null);
     assert_eq!((status, &read[0]["key"]), (200, &json!("ImEi")), "{read}");
     let consumer = json!({ "name": "one", "format": "json", "auto.offset.reset": "earliest" });
-    let (status, made) =
+    let (status, created) =
         call(&address, "POST", "/consumers/billing", "application/vnd.kafka.v2+json", &consumer);
-    assert_eq!(status, 200, "{made}");
-    let base = made["base_uri"].as_str().expect("an address");
+    assert_eq!(status, 200, "{created}");
+    let base = created["base_uri"].as_str().expect("an address");
     let base = base.strip_prefix(&format!("http://{address}")).expect("this node").to_owned();
     let (status, again) = call(&address, "POST", "/consumers/billing", JSON, &consumer);
     assert_eq!((status, &again["error_code"]), (409, &json!(40902)));
     let partitions = json!({ "partitions": [{ "topic": "orders", "partition": 0 }] });
     assert_eq!(call(&address, "POST", &format!("{base}/assignments"), JSON, &partitions).0, 204);
-    let first = eventually("records come", || {
+    let first = eventually("records are returned", || {
         let (_, read) =
             call(&address, "GET", &format!("{base}/records?max_bytes=30"), JSON, &Value::Null);
         if read[0].is_object() { Ok(read) } else { Err(read.to_string()) }
@@ -143,12 +147,13 @@ fn programs_write_and_read_by_http() {
         let asked = names
             .iter()
             .fold(path.clone(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
-        // Skip ACLs, which need an authorizer, and cluster-wide broker settings, of which none is
-        // set.
-        let is_there = !path.ends_with("/acls") && !path.contains("/broker-configs/");
-        if !path.ends_with("/stream") && is_there {
-            let (status, answer) = call(&address, "GET", &asked, "*/*", &partitions);
-            assert_eq!(status, 200, "{path}: {answer}");
+        // Skip the endless stream, and resources that do not exist here: ACLs, cluster-wide broker
+        // configs, group members and a reassignment.
+        let skipped =
+            ["/stream", "/acls", "/broker-configs/", "{consumer}", "{partition}/reassignment"];
+        if !skipped.iter().any(|part| path.contains(part)) {
+            let (status, response) = call(&address, "GET", &asked, "*/*", &partitions);
+            assert_eq!(status, 200, "{path}: {response}");
         }
     }
     assert_eq!(call(&address, "DELETE", &base, JSON, &Value::Null).0, 204);
@@ -173,17 +178,17 @@ fn programs_write_and_read_by_http() {
         ("POST", "/topics/orders", "text/plain", json!({}), 415, 415),
         ("PATCH", "/topics", "*/*", Value::Null, 405, 405),
     ] {
-        let (found, answer) = call(&address, method, path, kind, &body);
+        let (found, response) = call(&address, method, path, kind, &body);
         assert_eq!(
-            (found, &answer["error_code"]),
+            (found, &response["error_code"]),
             (status, &json!(code)),
-            "{method} {path}: {answer}"
+            "{method} {path}: {response}"
         );
     }
 }
 
 #[test]
-fn programs_write_and_read_by_schemas_as_stock_serializers_do() {
+fn schema_formats_match_confluents_serializers() {
     let options = NodeOptions::default()
         .with("keld.registry.listeners", "http://127.0.0.1:0")
         .with("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
@@ -270,19 +275,28 @@ fn programs_write_and_read_by_schemas_as_stock_serializers_do() {
         assert_eq!(found["value"], "2", "{found}");
         assert_eq!(call(&address, "DELETE", &option, json, &Value::Null).0, 204);
     }
-    let right = json!({
+    let acl = json!({
         "resource_type": "TOPIC", "resource_name": "avro", "pattern_type": "LITERAL",
         "principal": "User:anna", "host": "*", "operation": "READ", "permission": "ALLOW",
     });
-    let rights = format!("{v3}/acls");
-    assert_eq!(call(&address, "POST", &rights, json, &right).0, 201);
-    let of_anna = format!("{rights}?principal=User:anna");
-    let found = eventually("the right is there", || {
+    let acls = format!("{v3}/acls");
+    assert_eq!(call(&address, "POST", &acls, json, &acl).0, 201);
+    let mut second = acl.clone();
+    second["principal"] = json!("User:ben");
+    let batch = json!({ "data": [second] });
+    assert_eq!(call(&address, "POST", &format!("{acls}:batch"), json, &batch).0, 201);
+    eventually("the ACL of the batch exists", || {
+        let path = format!("{acls}?principal=User:ben");
+        let (_, found) = call(&address, "GET", &path, "*/*", &Value::Null);
+        if found["data"][0].is_object() { Ok(()) } else { Err(found.to_string()) }
+    });
+    let of_anna = format!("{acls}?principal=User:anna");
+    let found = eventually("the ACL exists", || {
         let (_, found) = call(&address, "GET", &of_anna, "*/*", &Value::Null);
         if found["data"][0].is_object() { Ok(found) } else { Err(found.to_string()) }
     });
     assert_eq!(found["data"][0]["operation"], "READ", "{found}");
-    assert_eq!(call(&address, "DELETE", &rights, json, &Value::Null).0, 400, "all of them");
+    assert_eq!(call(&address, "DELETE", &acls, json, &Value::Null).0, 400, "all of them");
     let (status, deleted) = call(&address, "DELETE", &of_anna, json, &Value::Null);
     assert_eq!((status, deleted["data"].as_array().map(Vec::len)), (200, Some(1)), "{deleted}");
 }
