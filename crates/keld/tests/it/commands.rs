@@ -178,7 +178,7 @@ fn api_versions_and_features_are_listed() {
     );
     let missing = script("kafka-features {b} describe --node-id 9");
     assert!(!missing.status.success());
-    assert_eq!(text(&missing.stderr), "There is no broker 9, only 1\n");
+    assert_eq!(text(&missing.stderr), "Unknown broker 9. Available IDs: 1\n");
     dev.stop();
 }
 

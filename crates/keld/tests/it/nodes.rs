@@ -193,7 +193,7 @@ fn three_nodes_lose_one_and_say_so_and_keep_everything() {
     drop(again.stdin.take());
     assert!(again.wait().expect("its end").success(), "a node stops when its input ends");
     let rest = nodes.interrupt();
-    assert!(rest.contains("Node 3 ended") && rest.contains("Stopped"), "{rest}");
+    assert!(rest.contains("Node 3 exited") && rest.contains("Stopped"), "{rest}");
 
     // The data can be reopened only with the same number of nodes.
     let two = keld(&["dev", "--nodes", "2", "--data", dir.path().to_str().expect("UTF-8")]);

@@ -44,8 +44,8 @@ fn the_data_goes_where_the_file_says_however_it_was_saved() {
         assert!(dir.path().join(name).join("meta.properties").exists(), "{name}");
     }
     for (data, reason) in [
-        ("${KELD_TEST_DATA}/x", "a properties file knows no ${KELD_TEST_DATA}"),
-        ("~/x", "only a shell"),
+        ("${KELD_TEST_DATA}/x", "${KELD_TEST_DATA} is not expanded in a properties file"),
+        ("~/x", "`~` is not expanded"),
     ] {
         let output = format(properties(data).as_bytes());
         assert!(!output.status.success());
@@ -110,5 +110,5 @@ fn words_that_are_not_utf_8_are_refused() {
     let folder = Path::new(std::ffi::OsStr::from_bytes(b"/tmp/Jos\xe9"));
     let output = Command::new(KELD).args(["dev", "--data"]).arg(folder).output().expect("runs");
     assert!(!output.status.success());
-    assert!(text(&output.stderr).contains("is not UTF-8"), "{}", text(&output.stderr));
+    assert!(text(&output.stderr).contains("is not valid UTF-8"), "{}", text(&output.stderr));
 }

@@ -145,9 +145,9 @@ impl SaslClient {
                 let message = message.unwrap_or_else(|| answer.error_code.to_string());
                 return Err(Refused::Login { code: answer.error_code, message }.into_error());
             }
-            let next = exchange.answer(&answer.auth_bytes).map_err(|message| {
+            let next = exchange.answer(&answer.auth_bytes).map_err(|error| {
                 let code = ErrorCode::SASL_AUTHENTICATION_FAILED;
-                Refused::Login { code, message }.into_error()
+                Refused::Login { code, message: error.to_string() }.into_error()
             })?;
             match next {
                 Some(next) => message = next,

@@ -314,7 +314,10 @@ pub fn go_drivers() -> Result<PathBuf> {
     for folder in ["wire", "franz", "sarama", "schemas"] {
         inputs.push(source.join(folder).join(if folder == "wire" { "wire.go" } else { "main.go" }));
     }
-    inputs.extend(["franz/load.go", "franz/transactions.go"].map(|file| source.join(file)));
+    inputs.extend(
+        ["franz/load.go", "franz/transactions.go", "schemas/confluent.go"]
+            .map(|file| source.join(file)),
+    );
     let inputs: Vec<&Path> = inputs.iter().map(PathBuf::as_path).collect();
     installed("go", &inputs, |target| {
         let mut command = Command::new("go");

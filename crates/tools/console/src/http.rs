@@ -6,7 +6,7 @@
 mod rest;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use axum::Router;
@@ -17,7 +17,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use keld_client::{Admin, Client, ClientConfig};
 use keld_config::NodeConfig;
-use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, whole_body};
+use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, read_body};
 use keld_ops::records::{SchemaEncoding, write_record};
 use keld_ops::report::Done;
 use keld_ops::stop::Stop;
@@ -68,7 +68,9 @@ pub struct Console {
     node: i32,
     broker_access: Result<BrokerAccess, String>,
     names: AllowedHosts,
-    runtime: OnceLock<Result<ConsoleRuntime, String>>,
+    runtime: OnceLock<ConsoleRuntime>,
+    /// Held while the runtime starts. A failed start is repeated at the next request.
+    starting: Mutex<()>,
 }
 
 impl Console {
@@ -81,7 +83,14 @@ impl Console {
         let hosts = config.advertised_listeners.iter().filter_map(|listener| listener.host.clone());
         let names = AllowedHosts(hosts.chain(config.console.hosts.iter().cloned()).collect());
         let node = config.node_id.get();
-        Arc::new(Self { about, node, broker_access, names, runtime: OnceLock::new() })
+        Arc::new(Self {
+            about,
+            node,
+            broker_access,
+            names,
+            runtime: OnceLock::new(),
+            starting: Mutex::default(),
+        })
     }
 
     fn broker_access(&self) -> Result<&BrokerAccess, HttpError> {
@@ -90,8 +99,12 @@ impl Console {
 
     fn runtime(&self) -> Result<&ConsoleRuntime, HttpError> {
         let broker_access = self.broker_access()?;
-        let runtime = self.runtime.get_or_init(|| ConsoleRuntime::start(broker_access)).as_ref();
-        runtime.map_err(HttpError::unavailable)
+        let _starting = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(runtime) = self.runtime.get() {
+            return Ok(runtime);
+        }
+        let runtime = ConsoleRuntime::start(broker_access).map_err(HttpError::unavailable)?;
+        Ok(self.runtime.get_or_init(|| runtime))
     }
 
     /// The cookie name includes the node id, because browsers do not separate cookies by port.
@@ -128,6 +141,9 @@ async fn serve(State(console): State<Arc<Console>>, request: Request) -> Respons
     let (head, body) = request.into_parts();
     let path = head.uri.path().to_owned();
     let place = path.split_once("/console").map(|(_, rest)| rest);
+    // A topic or group name may start with `console`.
+    let place =
+        place.filter(|_| keld_rest_proxy::Route::find(head.method.as_str(), &path).is_err());
     let mut response = match place.map(|rest| rest.strip_prefix('/').ok_or(rest)) {
         // The redirect is relative, so it works behind any proxy prefix.
         None if path == "/" => redirect(),
@@ -194,10 +210,8 @@ async fn read_params(at: &str, head: &Parts, body: Body) -> Result<Map<String, V
         }
         return Ok(params);
     }
-    let bytes = whole_body(body, BODY_BYTES_MAX).await.ok_or_else(|| {
-        let error = format!("the request body is incomplete or larger than {BODY_BYTES_MAX} bytes");
-        HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, error)
-    })?;
+    let bytes = read_body(body, BODY_BYTES_MAX).await;
+    let bytes = bytes.map_err(|error| HttpError::new(error.status(), error.to_string()))?;
     let mut params = match serde_json::from_slice(&bytes) {
         Ok(Value::Object(params)) => params,
         Ok(_) => return Err(HttpError::bad_request("the body must be a JSON object")),

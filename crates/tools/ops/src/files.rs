@@ -56,7 +56,7 @@ mod tests {
         assert_eq!(text(path).expect("valid"), "{}");
         std::fs::write(path, b"{}\n\"Jos\xe9\"").expect("written");
         let failure = text(path).expect_err("another encoding");
-        assert!(failure.message().contains("client.properties: line 2 is not in UTF-8"));
+        assert!(failure.message().contains("client.properties: line 2 is not valid UTF-8"));
     }
 
     #[test]

@@ -201,7 +201,7 @@ mod tests {
             ("log.retention.hours", "did you mean retention.ms=86400000?"),
             (
                 "message.format.version",
-                "message.format.version: there is one format for all records since Kafka 4.0",
+                "message.format.version: Kafka 4.0 and later write only record format v2",
             ),
         ] {
             assert_eq!(meant(ConfigResourceType::Topic, name).as_deref(), Some(hint));

@@ -79,6 +79,14 @@ fn encode_sorted(mut message: DynamicMessage) -> Vec<u8> {
 struct DepthLimit(usize);
 
 impl serde_json::ser::Formatter for DepthLimit {
+    fn write_f32<W: ?Sized + io::Write>(&mut self, writer: &mut W, value: f32) -> io::Result<()> {
+        // Read as a double, the shortest text of `f32::MAX` is out of range for `prost-reflect`.
+        if value.abs() == f32::MAX {
+            return self.write_f64(writer, value.into());
+        }
+        serde_json::ser::CompactFormatter.write_f32(writer, value)
+    }
+
     fn begin_object<W: ?Sized + io::Write>(&mut self, writer: &mut W) -> io::Result<()> {
         self.0 += 1;
         if self.0 > DEPTH_MAX / 2 {

@@ -191,7 +191,7 @@ fn a_missing_metadata_log_stops_formatting() {
         create(&process, "/b/t-0/partition.metadata");
         let (code, _, errors) = format(&process, flags);
         assert_eq!(code, 1);
-        assert!(errors.contains("Mount the disk that is missing"), "{errors}");
+        assert!(errors.contains("Mount the missing disk"), "{errors}");
         assert!(!is_file(&process, "/a/meta.properties"));
     }
 }

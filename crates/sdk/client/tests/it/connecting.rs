@@ -90,8 +90,8 @@ fn hostile_and_silent_servers_are_errors_in_time() {
         (None, "took longer than 1000 ms"),
         (Some(huge), "frame length 2147483647 is larger than"),
         (Some((-1i32).to_be_bytes().to_vec()), "invalid frame length -1"),
-        (Some(vec![0, 0, 0, 4, 0, 0, 0, 99]), "answer 99 where 0 was due"),
-        (Some(vec![0, 0, 0, 2, 0, 0]), "an answer without a header"),
+        (Some(vec![0, 0, 0, 4, 0, 0, 0, 99]), "received correlation ID 99, expected 0"),
+        (Some(vec![0, 0, 0, 2, 0, 0]), "received a response without a header"),
         (Some(vec![0, 0, 0, 6, 0, 0, 0, 0, 0, 0]), "ApiVersions"),
         (Some(b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()), "frame length 1213486160"),
     ] {

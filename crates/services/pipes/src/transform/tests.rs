@@ -107,8 +107,8 @@ fn a_value_is_written_by_its_schema_or_stays_as_it_came() {
     assert_eq!(converted(item_of("{\"n\":3}")), (Ok(true), item_of("\0\0\0\x01\x02\x06")));
     assert_eq!(converted(Item::default()), (Ok(true), Item::default()));
     for (value, reason) in [
-        ("{\"n\":\"3\"}", "long is expected"),
-        ("{\"n\":3,\"m\":4}", "there is no field m"),
+        ("{\"n\":\"3\"}", "expected long"),
+        ("{\"n\":3,\"m\":4}", "unknown field m"),
         ("plain", "the value is not valid JSON"),
     ] {
         let (refused, item) = converted(item_of(value));

@@ -216,7 +216,7 @@ fn apply_declares_pipes_and_errors_are_reported_at_once() {
     let apply = |more: &[&str]| keld(&node, &[&["apply", "-f", path], more].concat(), "");
     let said = apply(&[]).expect("applied");
     assert!(said.starts_with("create pipe web: ") && !said.contains("very-secret"), "{said}");
-    assert_eq!(apply(&[]).expect("applied"), "everything is as the folder says\n");
+    assert_eq!(apply(&[]).expect("applied"), "no changes: the cluster matches the directory\n");
     let at = format!("127.0.0.1:{port}");
     let refused = keld_testkit::eventually("it listens", || call(&at, "POST", "/", &json!({})));
     assert_eq!(refused.0, 401, "without the token");

@@ -88,8 +88,8 @@ fn stock_clients_get_in_by_every_mechanism_and_not_without() {
     let output = place.node.output();
     for reason in [
         "user anna: the password is wrong",
-        "the other side's certificate has expired",
-        "the other side's certificate is of an authority that the truststore does not have",
+        "the peer's certificate has expired",
+        "the peer's certificate is signed by a CA that is not in the truststore",
     ] {
         assert!(output.contains(reason), "{reason}:\n{output}");
     }
@@ -106,7 +106,7 @@ fn without_listeners_nobody_is_served_unless_that_is_asked_for() {
     std::fs::write(&file, format!("{text}{data}\n")).expect("written");
     let file = file.display().to_string();
     let (is_good, output) = keld(&["start", &file]);
-    assert!(!is_good && output.contains("would let in everybody on every interface"), "{output}");
+    assert!(!is_good && output.contains("unauthenticated clients on every interface"), "{output}");
     // Startup continues until it finds that the data directory is not formatted.
     let (is_good, output) = keld(&["start", &file, "--insecure"]);
     assert!(!is_good && output.contains("meta.properties"), "{output}");
@@ -138,11 +138,11 @@ fn kafkas_property_files_work_with_the_tools() {
     let (is_good, output) = list("MUTUAL", &format!("{trust}{own}security.protocol=SSL\n"));
     assert!(is_good, "{output}");
     let (is_good, output) = list("MUTUAL", &format!("{trust}security.protocol=SSL\n"));
-    assert!(!is_good && output.contains("demands a certificate"), "{output}");
+    assert!(!is_good && output.contains("requires a client certificate"), "{output}");
     let stranger = trust.replace("/certs/", "/others/");
     let (is_good, output) = list("MUTUAL", &format!("{stranger}{own}security.protocol=SSL\n"));
     assert!(
-        !is_good && output.contains("an authority that the truststore does not have"),
+        !is_good && output.contains("a CA that is not in the truststore"),
         "{output}"
     );
 

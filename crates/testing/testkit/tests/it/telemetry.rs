@@ -120,7 +120,7 @@ fn a_collector_gets_metrics_and_spans_within_the_traces_of_clients() {
     assert_eq!(told["sum"]["aggregationTemporality"], "AGGREGATION_TEMPORALITY_CUMULATIVE");
     assert_eq!(
         (&told["sum"]["isMonotonic"], &told["description"]),
-        (&true.into(), &"Requests answered, by API.".into())
+        (&true.into(), &"Completed requests, by API.".into())
     );
     let (told, point) = seconds;
     assert_eq!(told["unit"], "s");

@@ -38,7 +38,7 @@ fn the_command_line_reads_and_writes_every_format() {
         succeeds(&node, &format!("produce -t {format}"), "plain\n");
         assert_eq!(succeeds(&node, &format!("{consume} auto"), ""), "{\"id\":7}\nplain\n");
         let decoded = succeeds(&node, &format!("{consume} avro"), "");
-        let reason = "(not decoded: the value does not begin with a 0 and the id of a schema)";
+        let reason = "(not decoded: the value does not start with the magic byte 0 and a schema ID)";
         assert_eq!(decoded.lines().last(), Some(reason));
     }
     let next = r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#;

@@ -28,9 +28,9 @@ fn whoever_may_not_read_a_topic_by_the_protocol_does_not_read_it_in_the_console(
     log_in(&mut visitor, "root", PASSWORD);
     govern(&mut visitor, &bootstrap);
     log_in(&mut visitor, "anna", "wrong-horse");
-    visitor.see("do not know this name with this password");
+    visitor.see("Invalid user name or password");
     log_in(&mut visitor, "anna", PASSWORD);
-    visitor.see("this login has no right to see it");
+    visitor.see("this user lacks the DESCRIBE permission");
     visitor.go("topics");
     visitor.see("open");
     assert_eq!(visitor.act("count", json!({ "selector": "tbody tr" })), 2, "closed is not there");
@@ -115,7 +115,7 @@ fn govern(visitor: &mut Visitor, bootstrap: &str) {
     log_out(visitor);
 
     log_in(visitor, "ben", "his-own-horse");
-    visitor.see("this login has no right to see it");
+    visitor.see("this user lacks the DESCRIBE permission");
     visitor.go("topics/closed");
     visitor.see("a record of closed");
     log_out(visitor);

@@ -96,7 +96,7 @@ fn programs_log_in_by_tokens_of_their_users_and_logins_are_renewed() {
     driver.call("connect", json!({ "bootstrap": address, "protection": user }));
     eventually("logins are renewed", || {
         driver.call("topics", json!({}));
-        let renewed = place.node.output().matches("login renewed").count();
+        let renewed = place.node.output().matches("reauthenticated").count();
         if renewed >= 2 { Ok(()) } else { Err(renewed) }
     });
 

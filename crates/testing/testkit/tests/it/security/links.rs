@@ -134,7 +134,7 @@ fn a_protected_source_gives_schemas_and_rights_and_both_clusters_write() {
     until_same((&east, "both"), (&west.node, "east.both"), 1);
     let made = link(&east, &format!("create wests {from} --topics both,east.both --prefix west."));
     let told = made["topics"].to_string();
-    assert!(told.contains("a mirror itself"), "{told}");
+    assert!(told.contains("already a mirror"), "{told}");
     until_same((&west.node, "both"), (&east, "west.both"), 1);
     let at = json!({ "group": "billing", "topic": "both", "partition": 0, "offset": 4 });
     drivers[0].call("alter_offset", at);

@@ -42,9 +42,9 @@ fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere
 
     // Secrets cannot be sent to another receiver, and no pipe can read the topic that stores them.
     for (change, reason) in [
-        (json!({ "sink.url": format!("http://{place}/other") }), "has to be given again"),
-        (json!({ "sink.url": format!("http://{place}/other?(hidden)") }), "give all of a URL"),
-        (json!({ "topics": "__keld_pipes" }), "the brokers' own"),
+        (json!({ "sink.url": format!("http://{place}/other") }), "must be sent again"),
+        (json!({ "sink.url": format!("http://{place}/other?(hidden)") }), "send the complete URL"),
+        (json!({ "topics": "__keld_pipes" }), "are internal"),
     ] {
         let (status, answer) = asked("PATCH", path, change);
         assert!(status == 400 && answer.to_string().contains(reason), "{answer}");
@@ -68,13 +68,13 @@ fn the_interface_of_kafka_connect_neither_shows_secrets_nor_sends_them_elsewhere
     });
     assert_eq!(head.matches(SECRET).count(), 2, "{head}");
 
-    // The error for an invalid URL includes that URL.
+    // The error for an invalid URL must not reveal its password.
     let mut broken = config;
     broken["sink.url"] = format!("http://anna:{SECRET}@{place}/in").into();
     assert_eq!(asked("PUT", "/connectors/broken/config", broken).0, 201);
     eventually("it has failed", || {
         let status = asked("GET", "/connectors/broken/status", Value::Null).1.to_string();
-        if status.contains("is no URL") { Ok(()) } else { Err(status) }
+        if status.contains("invalid URL") { Ok(()) } else { Err(status) }
     });
 }
 

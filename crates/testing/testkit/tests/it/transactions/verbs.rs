@@ -88,7 +88,7 @@ fn transactions_are_shown_written_and_ended_from_the_command_line() {
     keld(&node, &produce, "one\ntwo\n").expect("written");
     let refused = keld(&node, &produce, &format!("three\n{}\n", "x".repeat(1000)));
     let refused = refused.expect_err("too large for the topic");
-    assert!(refused.contains("the transaction has to be aborted"), "{refused}");
+    assert!(refused.contains("the transaction must be aborted"), "{refused}");
     assert_eq!(read_committed(&node, &topic), "one\ntwo\n");
 
     let mut driver = start(Client::FranzGo, &node.bootstrap());
