@@ -3,7 +3,7 @@
 use anyhow::{bail, ensure};
 
 use crate::cargo::{self, cargo};
-use crate::{codegen, docs, layers, licenses, lint, rooms, tidy};
+use crate::{codegen, docs, imports, layers, licenses, lint, tidy};
 
 /// Runs all steps, even after a failure, so that one run reports every problem.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
@@ -14,7 +14,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let steps: [(&str, &dyn Fn() -> anyhow::Result<()>); 10] = [
         ("tidy", &tidy::run),
         ("layers", &layers::run),
-        ("rooms", &rooms::run),
+        ("imports", &imports::run),
         ("licenses", &licenses::run),
         ("codegen --check", &|| codegen::run(&flag)),
         ("docs --check", &|| docs::run(&flag)),

@@ -61,9 +61,9 @@ const LAYERS: [(&str, u8); 39] = [
     ("keld-rest-proxy", 7),
     ("keld-kafka-tools", 8),
     ("keld-cli", 9),
-    ("keld-console", 10),
-    ("keld", 11),
-    ("keld-testkit", 12),
+    ("keld-console", 8),
+    ("keld", 10),
+    ("keld-testkit", 11),
 ];
 
 /// Workspace members outside the layers: build tools and benchmarks.

@@ -8,11 +8,11 @@ mod docs;
 mod fuzz;
 mod guard;
 mod import_schemas;
+mod imports;
 mod layers;
 mod licenses;
 mod lint;
 mod package;
-mod rooms;
 mod scenarios;
 mod schema;
 #[path = "../../crates/testing/testkit/src/setup.rs"]
@@ -38,12 +38,12 @@ fn main() -> anyhow::Result<()> {
         "layers" => layers::run(),
         "lint" => lint::run(),
         "package" => package::run(&rest),
-        "rooms" => rooms::run(),
+        "imports" | "rooms" => imports::run(),
         "scenarios" => scenarios::run(&rest),
         "test" => test::run(&rest),
         "tidy" => tidy::run(),
         _ => bail!(
-            "unknown command `{verb}`: one of bench, check, codegen, docs, fuzz, guard, import-schemas, layers, lint, package, rooms, scenarios, test, tidy"
+            "unknown command `{verb}`: one of bench, check, codegen, docs, fuzz, guard, import-schemas, layers, lint, package, imports, scenarios, test, tidy"
         ),
     }
 }

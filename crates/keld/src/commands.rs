@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn the_top_level_help_lists_every_command() {
-        for (verb, _) in keld_cli::verbs() {
+        for (verb, _) in keld_cli::commands() {
             assert!(crate::HELP.contains(&format!("\n  {verb} ")), "{verb}");
         }
         for script in keld_cli::kafka_scripts() {

@@ -150,7 +150,7 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         "demo" => demo::run(&arguments),
         "completions" => completions::run(&arguments, commands::all()),
         "man" => manual::run(&arguments, &commands::all()),
-        other if keld_cli::is_verb(other) || keld_cli::is_kafka_script(other) => {
+        other if keld_cli::is_command(other) || keld_cli::is_kafka_script(other) => {
             logging::start_for_commands();
             Ok(keld_cli::run(words))
         }
@@ -167,7 +167,7 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
                 "version",
             ];
             let scripts = ["kafka-storage", "kafka-server-start", "kafka-server-stop"];
-            let known = own.into_iter().chain(keld_cli::verbs().map(|(name, _)| name));
+            let known = own.into_iter().chain(keld_cli::commands().map(|(name, _)| name));
             let known = known.chain(scripts).chain(keld_cli::kafka_scripts());
             let hint = keld_config::nearest(other, known)
                 .map_or_else(|| ";".to_owned(), |name| format!(": did you mean `{name}`?"));

@@ -22,7 +22,7 @@ pub(super) fn pack(content: &Content<'_>) -> anyhow::Result<PathBuf> {
         "Package: keld\nVersion: {version}\nArchitecture: {architecture}\nSection: net\n\
          Priority: optional\nMaintainer: Keld <keld@keld.invalid>\n\
          Depends: libc6, libgcc-s1, passwd\n\
-         Description: event streaming platform that speaks Apache Kafka's protocol\n \
+         Description: event streaming platform that is compatible with Apache Kafka\n \
          One binary: broker, controller, schema registry, and the tools for them.\n"
     );
     tree.file("DEBIAN/control", control.as_bytes(), 0o644)?;

@@ -101,7 +101,7 @@ fn config(layers: &[(Blob, String)], version: &str) -> Value {
             "Labels": {
                 "org.opencontainers.image.title": "Keld",
                 "org.opencontainers.image.description":
-                    "An event streaming platform that speaks Apache Kafka's protocol",
+                    "An event streaming platform that is compatible with Apache Kafka",
                 "org.opencontainers.image.licenses": "Apache-2.0",
                 "org.opencontainers.image.version": version,
             },

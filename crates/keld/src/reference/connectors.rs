@@ -2,7 +2,7 @@
 
 use expect_test::expect_file;
 use keld_connect::KINDS;
-use keld_pipes::{Form, Kind, Setting};
+use keld_pipes::{Kind, Setting, SettingType};
 
 use super::escape;
 
@@ -36,11 +36,13 @@ fn row(role: &str, setting: &Setting) -> String {
         Some(value) => escape(&format!("`{value}`")),
     };
     let values = match setting.form {
-        Form::Secret => "secret".to_owned(),
-        Form::Number(min, max) if max >= i64::MAX.unsigned_abs() => format!("at least {min}"),
-        Form::Number(min, max) => format!("{min} to {max}"),
-        Form::Word(words) => format!("`{}`", words.join("`, `")),
-        Form::Pattern => "regular expression".to_owned(),
+        SettingType::Secret => "secret".to_owned(),
+        SettingType::Number(min, max) if max >= i64::MAX.unsigned_abs() => {
+            format!("at least {min}")
+        }
+        SettingType::Number(min, max) => format!("{min} to {max}"),
+        SettingType::Word(words) => format!("`{}`", words.join("`, `")),
+        SettingType::Pattern => "regular expression".to_owned(),
         _ => "text".to_owned(),
     };
     let about = escape(setting.about);

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse as _, Response};
 use flate2::read::MultiGzDecoder;
 use keld_config::{HostPort, HttpConfig, HttpListener, SslOptions};
 use keld_http::{Site, whole_body};
-use keld_pipes::{Form, Options, Setting};
+use keld_pipes::{Options, Setting, SettingType};
 use keld_transport::timer;
 use tokio::sync::Semaphore;
 
@@ -26,19 +26,19 @@ use crate::source_writer::WriteError;
 pub(crate) const TOKEN: Setting = Setting {
     name: "token",
     default: Some(""),
-    form: Form::Secret,
+    form: SettingType::Secret,
     about: "the token that clients must send as `Authorization: Bearer TOKEN`; if empty, no authentication is required",
 };
 pub(crate) const ORIGINS: Setting = Setting {
     name: "origins",
     default: Some(""),
-    form: Form::Text,
+    form: SettingType::Text,
     about: "origins that may send from a browser (CORS), comma separated, such as https://shop.example",
 };
 pub(crate) const BODY: Setting = Setting {
     name: "body.bytes.max",
     default: Some("4194304"),
-    form: Form::Number(1, 64 << 20),
+    form: SettingType::Number(1, 64 << 20),
     about: "the maximum size of a request body in bytes, after decompression",
 };
 

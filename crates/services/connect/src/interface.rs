@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_pipes::{Form, Item, Kind, LevelScale, Options, Pipe, Setting};
+use keld_pipes::{Item, Kind, LevelScale, Options, Pipe, Setting, SettingType};
 use keld_schemas::Schema;
 use keld_types::{Offset, TopicPartition};
 
@@ -33,7 +33,7 @@ pub(crate) struct Source {
 pub(crate) const LEVEL_SCALE: Setting = Setting {
     name: "level.scale",
     default: Some("auto"),
-    form: Form::Word(&LevelScale::NAMES),
+    form: SettingType::Word(&LevelScale::NAMES),
     about: "the meaning of numeric log levels; auto reads 0 to 7 as syslog's and 10 to 60 as Bunyan's",
 };
 

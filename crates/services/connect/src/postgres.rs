@@ -12,7 +12,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use keld_config::SslOptions;
 use keld_env::{Address, Clock, Env, Stream};
 use keld_pipes::postgres::{EPOCH_US, Type, identifier, literal, quoted};
-use keld_pipes::{Form, Options, Setting};
+use keld_pipes::{Options, Setting, SettingType};
 use keld_security::sasl::scram::ScramHash;
 use keld_security::sasl::{ClientCredentials, ClientExchange};
 use keld_transport::timer;
@@ -39,27 +39,31 @@ pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
 pub(crate) const HOST: Setting = Setting {
     name: "host",
     default: Some("127.0.0.1"),
-    form: Form::Text,
+    form: SettingType::Text,
     about: "the host name or address of the PostgreSQL server",
 };
 pub(crate) const PORT: Setting = Setting {
     name: "port",
     default: Some("5432"),
-    form: Form::Number(1, 65_535),
+    form: SettingType::Number(1, 65_535),
     about: "the port of the PostgreSQL server",
 };
 pub(crate) const TLS: Setting = Setting {
     name: "tls",
     default: Some("false"),
-    form: Form::Word(&["true", "false"]),
+    form: SettingType::Word(&["true", "false"]),
     about: "whether to connect with TLS",
 };
-pub(crate) const DATABASE: Setting =
-    Setting { name: "database", default: None, form: Form::Text, about: "the database name" };
+pub(crate) const DATABASE: Setting = Setting {
+    name: "database",
+    default: None,
+    form: SettingType::Text,
+    about: "the database name",
+};
 pub(crate) const PASSWORD: Setting = Setting {
     name: "password",
     default: Some(""),
-    form: Form::Secret,
+    form: SettingType::Secret,
     about: "the user's password",
 };
 

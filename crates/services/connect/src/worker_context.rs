@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use keld_client::Client;
 use keld_config::{SslOptions, StoreOptions};
 use keld_env::Env;
-use keld_pipes::{Form, Options, Setting};
+use keld_pipes::{Options, Setting, SettingType};
 
 /// The context of a process that runs pipes: a cluster node or `keld pipe run`.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct WorkerContext {
 pub(crate) const CA_CERTIFICATES: Setting = Setting {
     name: "tls.authorities",
     default: Some(""),
-    form: Form::Text,
+    form: SettingType::Text,
     about: "a file of trusted CA certificates; if empty, the system's CAs",
 };
 

@@ -39,7 +39,9 @@ pub use level::{Level, LevelScale};
 pub use log_line::Line;
 pub use lookup_tables::LookupTables;
 pub use memory_budget::{Admission, MemoryBudget, SamplingDecision};
-pub use pipe::{CLASS, ConnectorTypes, Form, HIDDEN, Kind, Options, Pipe, PipeDirection, Setting};
+pub use pipe::{
+    CLASS, ConnectorTypes, HIDDEN, Kind, Options, Pipe, PipeDirection, Setting, SettingType,
+};
 pub use registered_schema::RegisteredSchema;
 pub use state::{Change, Counts, PipeDefinition, Record, Refused, State, Status, TOPIC};
 pub use transform::Transform;

@@ -44,14 +44,14 @@ pub struct Setting {
     /// The default value, or `None` if the setting is required.
     pub default: Option<&'static str>,
     /// The type of the value.
-    pub form: Form,
+    pub form: SettingType,
     /// A one-sentence description for users.
     pub about: &'static str,
 }
 
 /// The type of a setting's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Form {
+pub enum SettingType {
     /// Any string.
     Text,
     /// A string that is redacted in all output.
@@ -64,7 +64,7 @@ pub enum Form {
     Pattern,
 }
 
-impl Form {
+impl SettingType {
     /// The canonical spelling of an enumerated value, which is matched case-insensitively.
     fn spelled(self, value: &str) -> &str {
         let Self::Word(words) = self else { return value };
@@ -390,7 +390,7 @@ impl Pipe {
         let prefix = if matches!(self.way, PipeDirection::In { .. }) { "source." } else { "sink." };
         let is_secret = |key: &str| {
             let setting = key.strip_prefix(prefix).and_then(|name| self.kind().setting(name));
-            setting.is_some_and(|setting| setting.form == Form::Secret)
+            setting.is_some_and(|setting| setting.form == SettingType::Secret)
         };
         let shown = |(key, value): (&String, &String)| {
             (key.clone(), if is_secret(key) { HIDDEN.to_owned() } else { value.clone() })
@@ -430,7 +430,7 @@ fn options(
         })?;
         let value = setting.form.spelled(value.trim());
         setting.form.check(value).map_err(|reason| match setting.form {
-            Form::Secret => format!("{key} {reason}"),
+            SettingType::Secret => format!("{key} {reason}"),
             _ => format!("{key}={value} {reason}"),
         })?;
         options.insert(name.to_owned(), value.to_owned());
@@ -481,14 +481,24 @@ mod tests {
         name: "web",
         about: "Takes events.",
         settings: &[
-            Setting { name: "listen", default: None, form: Form::Text, about: "where to listen." },
+            Setting {
+                name: "listen",
+                default: None,
+                form: SettingType::Text,
+                about: "where to listen.",
+            },
             Setting {
                 name: "size",
                 default: Some("5"),
-                form: Form::Number(1, 9),
+                form: SettingType::Number(1, 9),
                 about: "a size.",
             },
-            Setting { name: "header.", default: None, form: Form::Secret, about: "a header." },
+            Setting {
+                name: "header.",
+                default: None,
+                form: SettingType::Secret,
+                about: "a header.",
+            },
         ],
     };
     const KINDS: ConnectorTypes = ConnectorTypes { sources: &[&WEB], sinks: &[&WEB] };
@@ -519,7 +529,7 @@ mod tests {
     #[test]
     fn enumerated_values_are_case_insensitive() {
         assert_eq!(parse("source=WEB|source.listen=a").expect("valid").kind().name, "web");
-        let forms = [Form::Word(&["true", "false"]), Form::Text];
+        let forms = [SettingType::Word(&["true", "false"]), SettingType::Text];
         assert_eq!(forms.map(|form| form.spelled("False")), ["false", "False"]);
     }
 

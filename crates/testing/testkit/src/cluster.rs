@@ -5,8 +5,8 @@
 //! condition panic with the reason if they fail.
 
 mod plan;
+mod route;
 mod state;
-mod way;
 
 pub use plan::{ClusterPlan, NodePlan};
 pub use state::PartitionState;
@@ -21,6 +21,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use keld_wire::Rpc;
 use keld_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use keld_wire::messages::{DescribeQuorumRequest, MetadataRequest};
+use route::Route;
 use rustix::process::Signal;
 use state::{metadata_of, states};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,16 +29,15 @@ use std::fs;
 use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
-use way::Way;
 
 /// Long enough for elections and JVM startup on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]
-struct Place {
+struct ClusterNode {
     node: TestNode,
     roles: Roles,
-    way: Way,
+    route: Route,
     /// The node is paused or unplugged, so requests to it would hang.
     is_silent: bool,
 }
@@ -45,7 +45,7 @@ struct Place {
 /// A running cluster. Dropping it kills every process.
 #[derive(Debug)]
 pub struct TestCluster {
-    places: BTreeMap<i32, Place>,
+    places: BTreeMap<i32, ClusterNode>,
     network: Network,
     switch: Option<Switch>,
     plan: ClusterPlan,
@@ -58,21 +58,23 @@ impl TestCluster {
         let network = Network::default();
         let mut switch = plan.is_on_switch.then(Switch::start).transpose()?;
         let ids = (1..).zip(&plan.nodes);
-        let ways: Result<Vec<Way>> =
-            ids.clone().map(|(id, _)| Way::new(&network, switch.as_mut(), id)).collect();
+        let ways: Result<Vec<Route>> =
+            ids.clone().map(|(id, _)| Route::new(&network, switch.as_mut(), id)).collect();
         let ways = ways?;
         let controllers = ids.zip(&ways).filter(|((_, node), _)| node.roles.is_controller());
         let quorum = if plan.is_dynamic {
-            let addresses: Vec<String> = controllers.map(|(_, way)| way.controllers()).collect();
+            let addresses: Vec<String> =
+                controllers.map(|(_, route)| route.controllers()).collect();
             format!("controller.quorum.bootstrap.servers={}", addresses.join(","))
         } else {
-            let voters = controllers.map(|((id, _), way)| format!("{id}@{}", way.controllers()));
+            let voters =
+                controllers.map(|((id, _), route)| format!("{id}@{}", route.controllers()));
             format!("controller.quorum.voters={}", voters.collect::<Vec<_>>().join(","))
         };
         let mut cluster = Self { places: BTreeMap::new(), network, switch, plan, quorum };
         let nodes = cluster.plan.nodes.clone();
-        for ((id, node), way) in (1..).zip(&nodes).zip(ways) {
-            cluster.place(id, node, way)?;
+        for ((id, node), route) in (1..).zip(&nodes).zip(ways) {
+            cluster.place(id, node, route)?;
         }
         cluster.format_all()?;
         let ids: Vec<i32> = cluster.places.keys().copied().collect();
@@ -81,12 +83,12 @@ impl TestCluster {
         Ok(cluster)
     }
 
-    fn place(&mut self, id: i32, plan: &NodePlan, way: Way) -> Result<()> {
-        let [advertised_port, advertised_controller_port] = way.ports();
+    fn place(&mut self, id: i32, plan: &NodePlan, route: Route) -> Result<()> {
+        let [advertised_port, advertised_controller_port] = route.ports();
         let member = Member {
             id,
             roles: plan.roles,
-            address: way.address(),
+            address: route.address(),
             advertised_port,
             advertised_controller_port,
             quorum: self.quorum.clone(),
@@ -98,11 +100,11 @@ impl TestCluster {
             log_dirs: 1,
             small_disk: plan.small_disk,
             member: Some(member),
-            space: way.space().cloned(),
+            space: route.space().cloned(),
         };
         let node = TestNode::prepared(plan.broker, options)?;
         let roles = plan.roles;
-        self.places.insert(id, Place { node, roles, way, is_silent: false });
+        self.places.insert(id, ClusterNode { node, roles, route, is_silent: false });
         Ok(())
     }
 
@@ -151,15 +153,15 @@ impl TestCluster {
         place.node.spawn()?;
         place.is_silent = false;
         network.set_pid(id, place.node.pid());
-        place.way.set_targets(place.node.port(), place.node.controller_port());
+        place.route.set_targets(place.node.port(), place.node.controller_port());
         Ok(())
     }
 
-    fn find(&self, id: i32) -> Result<&Place> {
+    fn find(&self, id: i32) -> Result<&ClusterNode> {
         self.places.get(&id).with_context(|| format!("there is no node {id}"))
     }
 
-    fn find_mut(&mut self, id: i32) -> Result<&mut Place> {
+    fn find_mut(&mut self, id: i32) -> Result<&mut ClusterNode> {
         self.places.get_mut(&id).with_context(|| format!("there is no node {id}"))
     }
 
@@ -193,7 +195,7 @@ impl TestCluster {
 
     /// The IDs of the brokers that are running and are neither paused nor unplugged.
     pub fn running_brokers(&self) -> Vec<i32> {
-        let runs = |place: &Place| place.node.pid().is_some() && !place.is_silent;
+        let runs = |place: &ClusterNode| place.node.pid().is_some() && !place.is_silent;
         let places = self.places.iter().filter(|(_, place)| place.roles.is_broker() && runs(place));
         places.map(|(id, _)| *id).collect()
     }
@@ -206,21 +208,21 @@ impl TestCluster {
     /// Bootstrap servers: the advertised addresses of all brokers, running or not.
     pub fn bootstrap(&self) -> String {
         let brokers = self.places.values().filter(|place| place.roles.is_broker());
-        brokers.map(|place| place.way.brokers()).collect::<Vec<String>>().join(",")
+        brokers.map(|place| place.route.brokers()).collect::<Vec<String>>().join(",")
     }
 
     /// Bootstrap controllers: the advertised addresses of all controllers.
     pub fn bootstrap_controllers(&self) -> String {
         let controllers = self.places.values().filter(|place| place.roles.is_controller());
-        controllers.map(|place| place.way.controllers()).collect::<Vec<String>>().join(",")
+        controllers.map(|place| place.route.controllers()).collect::<Vec<String>>().join(",")
     }
 
     /// Adds and formats a node without starting it, and returns its ID.
     #[track_caller]
     pub fn prepare_node(&mut self, plan: &NodePlan) -> i32 {
         let id = self.places.keys().last().map_or(1, |last| last + 1);
-        Self::done(Way::new(&self.network, self.switch.as_mut(), id).and_then(|way| {
-            self.place(id, plan, way)?;
+        Self::done(Route::new(&self.network, self.switch.as_mut(), id).and_then(|route| {
+            self.place(id, plan, route)?;
             self.format(id)
         }));
         id
@@ -247,7 +249,7 @@ impl TestCluster {
         self.network.set_pid(id, None);
         let place = Self::done(self.find_mut(id));
         place.node.kill();
-        place.way.forget_ports();
+        place.route.forget_ports();
     }
 
     /// Stops a node cleanly with SIGTERM.
@@ -255,7 +257,7 @@ impl TestCluster {
     pub fn stop(&mut self, id: i32) {
         let place = Self::done(self.find_mut(id));
         Self::done(place.node.stop());
-        place.way.forget_ports();
+        place.route.forget_ports();
         self.network.set_pid(id, None);
     }
 
@@ -307,7 +309,7 @@ impl TestCluster {
 
     /// Undoes [`Self::lose`]. Unplugged nodes stay unplugged.
     #[track_caller]
-    pub fn lose_nothing(&mut self) {
+    pub fn stop_dropping_packets(&mut self) {
         Self::done(self.switch().and_then(Switch::heal));
     }
 
@@ -357,7 +359,7 @@ impl TestCluster {
     #[track_caller]
     pub fn await_brokers(&self, ids: &[i32]) {
         let wanted: BTreeSet<i32> = ids.iter().copied().collect();
-        eventually_within("the brokers are there", PATIENCE, || {
+        eventually_within("the brokers are there", TIMEOUT, || {
             for id in ids {
                 let request =
                     MetadataRequest { topics: Some(vec![]), ..MetadataRequest::default() };
@@ -387,7 +389,7 @@ impl TestCluster {
         topic: &str,
         wanted: impl Fn(&PartitionState) -> bool,
     ) -> Vec<PartitionState> {
-        eventually_within(what, PATIENCE, || {
+        eventually_within(what, TIMEOUT, || {
             let found = self.partitions(topic)?;
             ensure!(found.iter().all(&wanted), "{found:?}");
             Ok(found)
@@ -396,12 +398,12 @@ impl TestCluster {
 
     /// Waits until every running broker reports a leader and a full ISR for every partition.
     #[track_caller]
-    pub fn await_whole(&self, topic: &str) -> Vec<PartitionState> {
-        eventually_within("all replicas are in sync", PATIENCE, || {
+    pub fn await_in_sync(&self, topic: &str) -> Vec<PartitionState> {
+        eventually_within("all replicas are in sync", TIMEOUT, || {
             let mut last = Vec::new();
             for id in self.running_brokers() {
                 last = self.partitions_seen_by(id, topic)?;
-                ensure!(last.iter().all(PartitionState::is_whole), "by node {id}: {last:?}");
+                ensure!(last.iter().all(PartitionState::is_in_sync), "by node {id}: {last:?}");
             }
             ensure!(!last.is_empty(), "no broker runs");
             Ok(last)
@@ -411,7 +413,7 @@ impl TestCluster {
     /// Waits until a partition has a leader other than `but`, and returns it.
     #[track_caller]
     pub fn await_leader(&self, topic: &str, partition: i32, but: Option<i32>) -> i32 {
-        eventually_within("the partition is led", PATIENCE, || {
+        eventually_within("the partition is led", TIMEOUT, || {
             let found = self.partitions(topic)?;
             let state = found.iter().find(|one| one.index == partition);
             let state = state.with_context(|| format!("no partition {partition}"))?;
@@ -423,7 +425,7 @@ impl TestCluster {
     /// Waits until there is an active controller other than `but`, and returns its ID.
     #[track_caller]
     pub fn await_controller(&self, but: Option<i32>) -> i32 {
-        eventually_within("there is an active controller", PATIENCE, || {
+        eventually_within("there is an active controller", TIMEOUT, || {
             let partition = PartitionData { partition_index: 0, ..PartitionData::default() };
             let topics = vec![TopicData {
                 topic_name: "__cluster_metadata".into(),

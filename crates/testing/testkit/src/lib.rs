@@ -40,7 +40,7 @@ pub use member::{Member, Roles};
 pub use node::{Broker, CLUSTER_ID, NodeOptions, SmallDisk, TestNode};
 pub use program::Program;
 pub use proxy::{Network, Proxy};
-pub use switch::{Space, in_own_network};
+pub use switch::{Namespace, in_own_network};
 pub use tools::{ToolOutput, Tools};
 pub use wait::{eventually, eventually_within, now_ms, try_within};
 pub use workload::{Outcome, Reader, Workload};

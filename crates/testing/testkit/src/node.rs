@@ -5,7 +5,7 @@
 use crate::connection::Connection;
 use crate::member::{Member, Roles};
 use crate::setup;
-use crate::switch::Space;
+use crate::switch::Namespace;
 use crate::wait::eventually_within;
 use anyhow::{Context, Result, bail, ensure};
 use keld_env::os::free_port;
@@ -64,7 +64,7 @@ pub struct NodeOptions {
     /// The node's cluster membership. The default is a single node 1 with both roles.
     pub member: Option<Member>,
     /// The network namespace to run in, at the member's address.
-    pub space: Option<Space>,
+    pub space: Option<Namespace>,
 }
 
 /// A tmpfs volume in the node's own mount namespace, which disappears when the process exits. Tests
@@ -432,7 +432,7 @@ impl TestNode {
 
     fn pick_ports(&mut self) -> Result<()> {
         [self.port, self.controller_port] = match &self.options.space {
-            Some(_) => Space::PORTS,
+            Some(_) => Namespace::PORTS,
             None => [free_port()?, free_port()?],
         };
         self.write_properties()

@@ -16,13 +16,13 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// Environment variable that marks a process as running in its own network namespace.
-const INSIDE: &str = "KELD_TEST_IN_OWN_NETWORK";
+const IN_NAMESPACE_VARIABLE: &str = "KELD_TEST_IN_OWN_NETWORK";
 
 /// An unused MAC address. Packets sent to it are dropped silently.
-const NOBODY: &str = "02:00:00:00:ff:ff";
+const UNUSED_MAC: &str = "02:00:00:00:ff:ff";
 
 /// Timeout for `unshare` to create the namespace.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs the calling test's body in its own network namespace, by rerunning the test in a new
 /// process. Tests that do not run as root also get a user namespace.
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The test fails with the reason if namespaces are not permitted.
 #[track_caller]
 pub fn in_own_network(body: impl FnOnce()) {
-    if std::env::var_os(INSIDE).is_some() {
+    if std::env::var_os(IN_NAMESPACE_VARIABLE).is_some() {
         return body();
     }
     // Install first, because the namespace has no network access.
@@ -45,7 +45,7 @@ pub fn in_own_network(body: impl FnOnce()) {
     command.arg("--net").arg(test);
     // `--quiet` keeps the outer test runner from seeing a second test.
     command.args([name.as_str(), "--exact", "--nocapture", "--quiet"]);
-    let output = command.env(INSIDE, "1").output();
+    let output = command.env(IN_NAMESPACE_VARIABLE, "1").output();
     let output = output.unwrap_or_else(|error| panic!("NOT RUN: {command:?}: {error}"));
     let said = String::from_utf8_lossy(&output.stdout);
     let complained = String::from_utf8_lossy(&output.stderr);
@@ -57,14 +57,14 @@ pub fn in_own_network(body: impl FnOnce()) {
 
 /// A node's own network namespace.
 #[derive(Clone, Debug)]
-pub struct Space {
+pub struct Namespace {
     /// The address of the namespace's interface.
     pub address: Ipv4Addr,
     /// A process in the namespace.
     pid: u32,
 }
 
-impl Space {
+impl Namespace {
     /// These ports are always free, because nothing else listens in the namespace.
     pub(crate) const PORTS: [u16; 2] = [9092, 9093];
 
@@ -86,14 +86,14 @@ impl Space {
 /// The bridge and its attached namespaces. Dropping it ends the namespaces.
 #[derive(Debug)]
 pub(crate) struct Switch {
-    spaces: BTreeMap<i32, (Space, Child)>,
+    spaces: BTreeMap<i32, (Namespace, Child)>,
     lost: BTreeSet<(i32, i32)>,
 }
 
 impl Switch {
     /// Creates an empty switch in this process's namespace.
     pub(crate) fn start() -> Result<Self> {
-        let is_inside = std::env::var_os(INSIDE).is_some();
+        let is_inside = std::env::var_os(IN_NAMESPACE_VARIABLE).is_some();
         ensure!(is_inside, "a switch is made only by a test that is `in_own_network`");
         for line in [
             "link set lo up",
@@ -107,17 +107,17 @@ impl Switch {
     }
 
     /// Creates a namespace for node `id` and attaches it to the switch.
-    pub(crate) fn attach(&mut self, id: i32) -> Result<Space> {
+    pub(crate) fn attach(&mut self, id: i32) -> Result<Namespace> {
         let last = u8::try_from(id).ok().filter(|id| *id < 254).context("an id below 254")?;
         let mut holder = Command::new("unshare");
         // `cat` exits when its input closes, so it cannot outlive this process.
         let holder = holder.args(["--net", "cat"]).stdin(Stdio::piped()).stdout(Stdio::null());
         let holder = holder.spawn().context("start unshare")?;
-        let space = Space { address: Ipv4Addr::new(10, 77, 0, last), pid: holder.id() };
+        let space = Namespace { address: Ipv4Addr::new(10, 77, 0, last), pid: holder.id() };
         let own = fs::read_link("/proc/self/ns/net")?;
         let folder = format!("/proc/{}/ns/net", space.pid);
         self.spaces.insert(id, (space.clone(), holder));
-        eventually_within("a network namespace", PATIENCE, || match fs::read_link(&folder) {
+        eventually_within("a network namespace", TIMEOUT, || match fs::read_link(&folder) {
             Ok(other) if other != own => Ok(()),
             other => Err(format!("{other:?}")),
         });
@@ -129,7 +129,7 @@ impl Switch {
         Ok(space)
     }
 
-    fn find(&self, id: i32) -> Result<&Space> {
+    fn find(&self, id: i32) -> Result<&Namespace> {
         let (space, _) = self.spaces.get(&id).with_context(|| format!("no namespace of {id}"))?;
         Ok(space)
     }
@@ -143,7 +143,7 @@ impl Switch {
     /// Drops all packets from `from` to `to`, including responses and TCP ACKs.
     pub(crate) fn lose(&mut self, from: i32, to: i32) -> Result<()> {
         let address = self.find(to)?.address;
-        let line = format!("neigh replace {address} lladdr {NOBODY} nud permanent dev eth0");
+        let line = format!("neigh replace {address} lladdr {UNUSED_MAC} nud permanent dev eth0");
         self.find(from)?.ip(&line)?;
         self.lost.insert((from, to));
         Ok(())

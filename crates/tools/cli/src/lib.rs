@@ -10,12 +10,12 @@
 //! kafka-console-share-consumer (also with .sh, or as the name of a symlink)
 //! ```
 //!
-//! Subcommands (called verbs in the code) print tables or JSON and suggest a fix when they fail.
+//! Subcommands print tables or JSON and suggest a fix when they fail.
 //! The scripts accept Kafka's flags and print Kafka's output, so existing automation keeps working.
 
+mod commands;
 mod manual;
 mod profiles;
-mod verbs;
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -25,7 +25,7 @@ use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use keld_ops::files::SURROUNDINGS;
 pub use keld_ops::stop::StopSignals;
-pub use keld_terminal::console::{Buffer, Terminal};
+pub use keld_terminal::streams::{Buffer, Terminal};
 pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
 
 use keld_kafka_tools::scripts::Script;
@@ -41,18 +41,18 @@ pub fn kafka_scripts() -> impl Iterator<Item = &'static str> {
 }
 
 /// Whether `name` is a subcommand of this crate.
-pub fn is_verb(name: &str) -> bool {
-    verbs::NAMES.iter().any(|(verb, _)| *verb == name)
+pub fn is_command(name: &str) -> bool {
+    commands::NAMES.iter().any(|(verb, _)| *verb == name)
 }
 
 /// The name and summary of each subcommand, for the binary's help.
-pub fn verbs() -> impl Iterator<Item = (&'static str, &'static str)> {
-    verbs::NAMES.into_iter()
+pub fn commands() -> impl Iterator<Item = (&'static str, &'static str)> {
+    commands::NAMES.into_iter()
 }
 
 /// The clap definition of all subcommands, for shell completions.
 pub fn command() -> clap::Command {
-    verbs::command()
+    commands::command()
 }
 
 /// Runs a command to completion on a runtime of its own. `arguments` starts with the program name.
@@ -69,21 +69,21 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
     };
     let env = runtime.env();
     let code = runtime.block_on(async move {
-        let mut console = Terminal::process();
-        run_with(&mut console, &env, arguments).await
+        let mut terminal = Terminal::process();
+        run_with(&mut terminal, &env, arguments).await
     });
     // `None` means a panic, whose message has already been printed.
     ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(70))
 }
 
 /// Runs a command with the given streams and environment, and returns the exit code.
-pub async fn run_with(console: &mut Terminal, env: &Env, arguments: Vec<OsString>) -> i32 {
+pub async fn run_with(terminal: &mut Terminal, env: &Env, arguments: Vec<OsString>) -> i32 {
     let mut words: Vec<String> = Vec::with_capacity(arguments.len());
     for argument in arguments {
         match argument.into_string() {
             Ok(word) => words.push(word),
             Err(argument) => {
-                console.error(format!("argument {} is not UTF-8", argument.display()));
+                terminal.error(format!("argument {} is not UTF-8", argument.display()));
                 return 2;
             }
         }
@@ -91,20 +91,20 @@ pub async fn run_with(console: &mut Terminal, env: &Env, arguments: Vec<OsString
     let by_program = words.first().and_then(|name| Script::by_name(name));
     let by_argument = words.get(1).and_then(|name| Script::by_name(name));
     if by_program.is_some() || by_argument.is_some() {
-        console.keep_redirected_output_exact();
+        terminal.keep_redirected_output_exact();
     }
     let code = match (by_program, by_argument) {
-        (Some(script), _) => script.run(console, env, &words[1..]).await,
-        (None, Some(script)) => script.run(console, env, &words[2..]).await,
-        (None, None) => verbs::run(console, env, &words).await,
+        (Some(script), _) => script.run(terminal, env, &words[1..]).await,
+        (None, Some(script)) => script.run(terminal, env, &words[2..]).await,
+        (None, None) => commands::run(terminal, env, &words).await,
     };
-    console.flush();
-    match console.take_failure() {
+    terminal.flush();
+    match terminal.take_failure() {
         // A broken pipe is no error: a reader such as `head` has seen enough.
         None => code,
         Some(error) if error.kind() == ErrorKind::BrokenPipe => code,
         Some(error) => {
-            console.error(format!("error: cannot write to standard output: {error}"));
+            terminal.error(format!("error: cannot write to standard output: {error}"));
             code.max(1)
         }
     }

@@ -117,35 +117,35 @@ fn page(command: &Command, name: &str) -> ManualPage {
     let mut roff = Roff::new(name, &about(command));
     roff.heading("synopsis");
     // Top-level subcommands have their own pages.
-    let verbs: Vec<&Command> = visible(command).collect();
+    let commands: Vec<&Command> = visible(command).collect();
     let has_pages = !name.contains('-');
-    if verbs.is_empty() || has_pages {
+    if commands.is_empty() || has_pages {
         roff.verbatim(&usage(command));
     } else {
-        roff.verbatim(&verbs.iter().map(|verb| usage(verb)).collect::<Vec<_>>().join("\n"));
+        roff.verbatim(&commands.iter().map(|verb| usage(verb)).collect::<Vec<_>>().join("\n"));
     }
     if let Some(text) = command.get_long_about() {
         roff.heading("description");
         roff.paragraph(&text.to_string());
     }
-    if has_pages && !verbs.is_empty() {
+    if has_pages && !commands.is_empty() {
         roff.heading("commands");
-        for verb in verbs {
+        for verb in commands {
             roff.term(&format!("{name}-{}(1)", verb.get_name()), &about(verb));
         }
-    } else if verbs.is_empty() {
+    } else if commands.is_empty() {
         roff.heading("options");
         options(command).for_each(|option| describe(&mut roff, option));
     } else {
         // Compare options by their help text too: a flag may mean different things in different
         // subcommands.
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-        for option in verbs.iter().flat_map(|verb| options(verb)) {
+        for option in commands.iter().flat_map(|verb| options(verb)) {
             *counts.entry(shown(option)).or_default() += 1;
         }
         let is_shared = |option: &&Arg| counts.get(&shown(option)).is_some_and(|count| *count > 1);
         roff.heading("commands");
-        for verb in &verbs {
+        for verb in &commands {
             roff.part(verb.get_name());
             roff.paragraph(&about(verb));
             let own = options(verb).filter(|option| !is_shared(option));
@@ -153,7 +153,7 @@ fn page(command: &Command, name: &str) -> ManualPage {
         }
         roff.heading("options of several commands");
         let mut told = Vec::new();
-        for option in verbs.iter().flat_map(|verb| options(verb)).filter(is_shared) {
+        for option in commands.iter().flat_map(|verb| options(verb)).filter(is_shared) {
             let text = shown(option);
             if !told.contains(&text) {
                 describe(&mut roff, option);

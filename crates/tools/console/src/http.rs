@@ -388,7 +388,7 @@ impl Caller<'_> {
     fn start_rebalance(&self, params: &Map<String, Value>) -> Result<Value, HttpError> {
         let params = Params::parse(MOVES_START, &[rebalance::THROTTLE], params)?;
         let command = rebalance::command(&params, self.broker_access.advertised.as_deref());
-        let (stopper, stop) = Stop::by_wish();
+        let (stopper, stop) = Stop::manual();
         let ConsoleRuntime { env, rebalances, .. } = self.runtime;
         let handle = rebalances.begin(env.clock.wall_ms(), self.session.user.clone(), stopper);
         let handle = handle.ok_or_else(|| {

@@ -49,18 +49,18 @@ pub use reset::parse_datetime;
 
 use crate::options::{CommandSpec, OptionSpec, Options, Short, command_help, flag};
 use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 /// A supported Kafka script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Script {
     /// `kafka-topics`
     Topics,
-    /// `kafka-console-producer`
+    /// `kafka-terminal-producer`
     ConsoleProducer,
-    /// `kafka-console-consumer`
+    /// `kafka-terminal-consumer`
     ConsoleConsumer,
-    /// `kafka-console-share-consumer`
+    /// `kafka-terminal-share-consumer`
     ConsoleShareConsumer,
     /// `kafka-consumer-groups`
     ConsumerGroups,
@@ -298,10 +298,10 @@ impl Script {
     }
 
     /// Runs the script and returns the exit code.
-    pub async fn run(self, console: &mut Terminal, env: &Env, arguments: &[String]) -> i32 {
+    pub async fn run(self, terminal: &mut Terminal, env: &Env, arguments: &[String]) -> i32 {
         let arguments = &match self {
             Self::ProducerPerformance => performance::expand_multi_value_options(arguments),
-            Self::EndToEndLatency => performance::name_positionals(console, arguments),
+            Self::EndToEndLatency => performance::name_positionals(terminal, arguments),
             Self::MetadataShell => metadata_shell::positionals_as_options(arguments),
             _ => arguments.to_vec(),
         };
@@ -319,73 +319,73 @@ impl Script {
                 Err(Failure::usage(purpose))
             }
             Ok(options) if options.has("version") => {
-                console.line(KAFKA_VERSION);
+                terminal.line(KAFKA_VERSION);
                 Ok(())
             }
-            Ok(options) => self.execute(console, env, &options).await,
+            Ok(options) => self.execute(terminal, env, &options).await,
         };
-        console.flush();
+        terminal.flush();
         match outcome {
             Ok(()) => 0,
             Err(Failure::Silent) => 1,
             Err(Failure::Usage(message)) => {
-                console.error(message);
-                console.error(command_help("Options:", &specs, commands));
+                terminal.error(message);
+                terminal.error(command_help("Options:", &specs, commands));
                 1
             }
             Err(Failure::Failed { message, hint }) => {
-                console.error(message);
+                terminal.error(message);
                 if let Some(hint) = hint {
-                    console.error(format!("hint: {hint}"));
+                    terminal.error(format!("hint: {hint}"));
                 }
                 1
             }
         }
     }
 
-    async fn execute(self, console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+    async fn execute(self, terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
         options.reject_repeated(self.target_options())?;
         match self {
-            Self::Topics => topics::run(console, env, options).await,
-            Self::ConsoleProducer => console_producer::run(console, env, options).await,
-            Self::ConsoleConsumer => console_consumer::run(console, env, options).await,
-            Self::ConsoleShareConsumer => console_share_consumer::run(console, env, options).await,
-            Self::ConsumerGroups => consumer_groups::run(console, env, options).await,
-            Self::ShareGroups => share_groups::run(console, env, options).await,
-            Self::StreamsGroups => streams_groups::run(console, env, options).await,
-            Self::Configs => configs::run(console, env, options).await,
-            Self::GetOffsets => get_offsets::run(console, env, options).await,
-            Self::DumpLog => dump_log::run(console, options),
-            Self::ReassignPartitions => reassign_partitions::run(console, env, options).await,
-            Self::LeaderElection => leader_election::run(console, env, options).await,
-            Self::MetadataQuorum => metadata_quorum::run(console, env, options).await,
-            Self::Features => features::run(console, env, options).await,
-            Self::Cluster => cluster::run(console, env, options).await,
-            Self::LogDirs => log_dirs::run(console, env, options).await,
-            Self::BrokerApiVersions => broker_api_versions::run(console, env, options).await,
-            Self::Transactions => transactions::run(console, env, options).await,
-            Self::DeleteRecords => delete_records::run(console, env, options).await,
-            Self::Groups => groups::run(console, env, options).await,
-            Self::ClientMetrics => client_metrics::run(console, env, options).await,
-            Self::ProducerPerformance => performance::run_producer(console, env, options).await,
-            Self::ConsumerPerformance => performance::run_consumer(console, env, options).await,
-            Self::EndToEndLatency => performance::run_latency(console, env, options).await,
-            Self::VerifiableProducer => verifiable::run_producer(console, env, options).await,
-            Self::VerifiableConsumer => verifiable::run_consumer(console, env, options).await,
-            Self::Acls => acls::run(console, env, options).await,
+            Self::Topics => topics::run(terminal, env, options).await,
+            Self::ConsoleProducer => console_producer::run(terminal, env, options).await,
+            Self::ConsoleConsumer => console_consumer::run(terminal, env, options).await,
+            Self::ConsoleShareConsumer => console_share_consumer::run(terminal, env, options).await,
+            Self::ConsumerGroups => consumer_groups::run(terminal, env, options).await,
+            Self::ShareGroups => share_groups::run(terminal, env, options).await,
+            Self::StreamsGroups => streams_groups::run(terminal, env, options).await,
+            Self::Configs => configs::run(terminal, env, options).await,
+            Self::GetOffsets => get_offsets::run(terminal, env, options).await,
+            Self::DumpLog => dump_log::run(terminal, options),
+            Self::ReassignPartitions => reassign_partitions::run(terminal, env, options).await,
+            Self::LeaderElection => leader_election::run(terminal, env, options).await,
+            Self::MetadataQuorum => metadata_quorum::run(terminal, env, options).await,
+            Self::Features => features::run(terminal, env, options).await,
+            Self::Cluster => cluster::run(terminal, env, options).await,
+            Self::LogDirs => log_dirs::run(terminal, env, options).await,
+            Self::BrokerApiVersions => broker_api_versions::run(terminal, env, options).await,
+            Self::Transactions => transactions::run(terminal, env, options).await,
+            Self::DeleteRecords => delete_records::run(terminal, env, options).await,
+            Self::Groups => groups::run(terminal, env, options).await,
+            Self::ClientMetrics => client_metrics::run(terminal, env, options).await,
+            Self::ProducerPerformance => performance::run_producer(terminal, env, options).await,
+            Self::ConsumerPerformance => performance::run_consumer(terminal, env, options).await,
+            Self::EndToEndLatency => performance::run_latency(terminal, env, options).await,
+            Self::VerifiableProducer => verifiable::run_producer(terminal, env, options).await,
+            Self::VerifiableConsumer => verifiable::run_consumer(terminal, env, options).await,
+            Self::Acls => acls::run(terminal, env, options).await,
             Self::ShareConsumerPerformance => {
-                performance::run_share_consumer(console, env, options).await
+                performance::run_share_consumer(terminal, env, options).await
             }
             Self::StreamsApplicationReset => {
-                streams_application_reset::run(console, env, options).await
+                streams_application_reset::run(terminal, env, options).await
             }
             Self::Jmx => jmx::run(),
-            Self::MetadataShell => metadata_shell::run(console, options),
-            Self::ReplicaVerification => replica_verification::run(console, env, options).await,
+            Self::MetadataShell => metadata_shell::run(terminal, options),
+            Self::ReplicaVerification => replica_verification::run(terminal, env, options).await,
             Self::VerifiableShareConsumer => {
-                verifiable::run_share_consumer(console, env, options).await
+                verifiable::run_share_consumer(terminal, env, options).await
             }
-            Self::DelegationTokens => delegation_tokens::run(console, env, options).await,
+            Self::DelegationTokens => delegation_tokens::run(terminal, env, options).await,
         }
     }
 }

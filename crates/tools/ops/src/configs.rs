@@ -7,8 +7,9 @@ use keld_config::{Scope, Support};
 use keld_types::ErrorCode;
 use serde::Serialize;
 
+use crate::arguments::{meant, settings};
 use crate::failure::Failure;
-use crate::shared::{meant, settings, words};
+use crate::kafka_messages::kafka_message;
 
 /// The `ConfigEntry::source` of a static broker config and of a built-in default.
 const STATIC_SOURCES: [i8; 2] = [4, 5];
@@ -110,7 +111,7 @@ fn resource_error(resource: &ConfigResource, error: &ApiError) -> Failure {
             .with_hint("`keld topic list` shows all topics");
     }
     let name = if name.is_empty() { "brokers" } else { name };
-    let failure = Failure::failed(format!("{name}: {}", words(error)));
+    let failure = Failure::failed(format!("{name}: {}", kafka_message(error)));
     match error.advice() {
         Some(advice) => failure.with_hint(advice),
         None => failure,

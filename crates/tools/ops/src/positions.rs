@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use keld_client::{Admin, Consumer, OffsetSpec};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 
+use crate::arguments::joined;
 use crate::failure::{Failure, Outcome};
-use crate::moment::utc_ms;
-use crate::shared::joined;
+use crate::time_spec::utc_ms;
 
 /// A start position in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

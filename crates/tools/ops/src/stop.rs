@@ -91,19 +91,19 @@ impl Stopper {
 
 impl Stop {
     /// Creates a manually triggered pair. Dropping the `Stopper` does not stop the command.
-    pub fn by_wish() -> (Stopper, Self) {
-        let (wished, stop) = watch::channel(None);
-        (Stopper(wished), Self(stop))
+    pub fn manual() -> (Stopper, Self) {
+        let (requested, stop) = watch::channel(None);
+        (Stopper(requested), Self(stop))
     }
 
     /// Installs signal handlers. A second signal after [`GRACE`] exits the process.
     pub fn on_signals(env: &Env) -> io::Result<Self> {
         let mut signals = StopSignals::catch()?;
-        let (wished, stop) = watch::channel(None);
+        let (requested, stop) = watch::channel(None);
         let clock = env.clock.clone();
         let task = async move {
             signals.received().await;
-            wished.send_replace(Some(clock.monotonic()));
+            requested.send_replace(Some(clock.monotonic()));
             signals.insisted(&*clock).await;
             // As if the signal had not been caught.
             std::process::exit(130);
@@ -113,7 +113,7 @@ impl Stop {
     }
 
     /// Completes when a stop is requested.
-    pub async fn wished(&mut self) {
+    pub async fn requested(&mut self) {
         if self.0.wait_for(Option::is_some).await.is_err() {
             // The sender was dropped, so no stop request can arrive.
             std::future::pending::<()>().await;
@@ -122,7 +122,7 @@ impl Stop {
 
     /// Completes `patience` after the stop request.
     pub async fn overdue(&mut self, clock: &dyn Clock, patience: Duration) {
-        self.wished().await;
+        self.requested().await;
         let since = self.0.borrow().unwrap_or_else(|| clock.monotonic());
         clock.sleep_until(since + patience).await;
     }

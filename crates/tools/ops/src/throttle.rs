@@ -7,7 +7,7 @@ use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType, Re
 use keld_types::{BrokerId, TopicName, TopicPartition};
 
 use crate::failure::Failure;
-use crate::shared::words;
+use crate::kafka_messages::kafka_message;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
@@ -154,7 +154,7 @@ fn at_brokers(brokers: &BTreeSet<BrokerId>, changes: &[(&str, ConfigOperation)])
 async fn apply(admin: &Admin, changes: &Changes) -> Result<(), Failure> {
     for (resource, altered) in admin.alter_configs(changes, false).await? {
         altered.map_err(|error| {
-            Failure::failed(format!("throttle of {}: {}", resource.name, words(&error)))
+            Failure::failed(format!("throttle of {}: {}", resource.name, kafka_message(&error)))
         })?;
     }
     Ok(())

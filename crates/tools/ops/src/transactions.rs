@@ -5,9 +5,9 @@ use keld_types::{ErrorCode, Offset, TopicName, TopicPartition, TransactionalId};
 use serde::Serialize;
 
 use crate::failure::Failure;
-use crate::hanging;
+use crate::hanging_transactions;
+use crate::kafka_messages::kafka_message;
 use crate::report::Done;
-use crate::shared::words;
 
 /// A transactional ID and the state of its transaction.
 #[derive(Clone, Debug, Serialize)]
@@ -87,9 +87,9 @@ pub async fn find_hanging(
     idle_minutes: u32,
 ) -> Result<Vec<HangingTransaction>, Failure> {
     let now_ms = admin.client().env().clock.wall_ms();
-    let partitions = hanging::partitions(admin, topics, None).await?;
+    let partitions = hanging_transactions::partitions(admin, topics, None).await?;
     let idle_since_ms = now_ms.saturating_sub(i64::from(idle_minutes) * 60_000);
-    let found = hanging::find(admin, &partitions, None, idle_since_ms).await?;
+    let found = hanging_transactions::find(admin, &partitions, None, idle_since_ms).await?;
     let found = found.into_iter().map(|open| HangingTransaction {
         topic: open.partition.topic.to_string(),
         partition: open.partition.partition.get(),
@@ -104,7 +104,7 @@ pub async fn find_hanging(
 fn id_error(id: &TransactionalId, error: &ApiError) -> Failure {
     let message = match error.code {
         ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => format!("transactional ID {id} does not exist"),
-        _ => format!("transactional ID {id}: {}", words(error)),
+        _ => format!("transactional ID {id}: {}", kafka_message(error)),
     };
     Failure::failed(message).with_hint("`keld transaction list` shows all transactional IDs")
 }
@@ -140,7 +140,8 @@ pub async fn abort_hanging(
     let producers = admin.active_producers(std::slice::from_ref(partition), None).await?;
     let producers = producers.into_values().next().transpose()?.unwrap_or_default();
     let found = producers.iter().find(|producer| producer.transaction_start == Some(start));
-    let Some(transaction) = found.and_then(|found| hanging::aborted(partition, found)) else {
+    let Some(transaction) = found.and_then(|found| hanging_transactions::aborted(partition, found))
+    else {
         let message = format!("no open transaction begins at offset {start} of {partition}");
         return Err(Failure::failed(message)
             .with_hint("`keld transaction find-hanging` shows the start offsets"));

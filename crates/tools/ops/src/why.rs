@@ -30,7 +30,7 @@ pub use self::history::MetricHistory;
 use self::samples::Samples;
 use crate::failure::Failure;
 use crate::groups::{self, LagOptions};
-use crate::slow::{self, SlowRequest};
+use crate::slow_requests::{self, SlowRequest};
 use crate::text::plural;
 
 /// Maximum number of groups described concurrently.
@@ -163,7 +163,7 @@ async fn diagnose_subject(admin: &Admin, about: Subject, watch: u32) -> Result<D
         }
     };
     // Without permission to see slow requests, report the rest.
-    let slow = async { slow::slowest(admin).await.unwrap_or_default() };
+    let slow = async { slow_requests::slowest(admin).await.unwrap_or_default() };
     let (history, cluster, samples, mut slow) =
         join4(Histories::take(admin, &about), cluster, samples, slow).await;
     let samples = samples?;

@@ -21,14 +21,14 @@ const PIECE_BYTES_MAX: usize = 64 << 20;
 
 /// A stream of input records, split at a delimiter that is not included.
 #[derive(Debug)]
-pub struct Pieces {
+pub struct InputRecords {
     receiver: mpsc::Receiver<std::io::Result<Vec<u8>>>,
     /// `None` once a stop was requested. After that, only records already read are returned.
     stop: Option<Stop>,
     is_cut: bool,
 }
 
-impl Pieces {
+impl InputRecords {
     /// Starts reading; `delimiter` ends each piece.
     pub fn start(env: &Env, input: Box<dyn BufRead + Send>, delimiter: u8) -> Self {
         let (sender, receiver) = mpsc::channel(PIECES_AHEAD_MAX);
@@ -71,7 +71,7 @@ impl Pieces {
             None => self.receiver.recv().await,
             Some(stop) => tokio::select! {
                 biased;
-                () = stop.wished() => {
+                () = stop.requested() => {
                     self.stop = None;
                     self.is_cut = true;
                     self.receiver.close();

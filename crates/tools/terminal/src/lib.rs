@@ -1,10 +1,10 @@
 //! Terminal input and output: streams, tables and progress bars.
 
-pub mod console;
+pub mod consumer_output;
+pub mod delivery_tracker;
 mod escape;
 pub mod input;
 pub mod output;
 pub mod progress;
-pub mod receiving;
-pub mod sending;
-pub mod sharing;
+pub mod share_output;
+pub mod streams;

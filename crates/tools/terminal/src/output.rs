@@ -3,15 +3,15 @@
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 
-use crate::console::Terminal;
 use crate::escape;
+use crate::streams::Terminal;
 
 /// Minimum width of wrapped text.
 const WIDTH_MIN: usize = 20;
 
 /// The output format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
-pub enum Form {
+pub enum OutputFormat {
     /// Human-readable table.
     #[default]
     Table,
@@ -21,12 +21,12 @@ pub enum Form {
 
 /// Rows with named columns.
 #[derive(Clone, Debug)]
-pub struct Rows {
+pub struct ReportTable {
     columns: Vec<&'static str>,
     rows: Vec<Vec<Value>>,
 }
 
-impl Rows {
+impl ReportTable {
     /// Creates an empty table. The column names are also the JSON field names.
     pub fn new(columns: &[&'static str]) -> Self {
         Self { columns: columns.to_vec(), rows: Vec::new() }
@@ -43,10 +43,10 @@ impl Rows {
     }
 
     /// Writes all rows.
-    pub fn print(&self, console: &mut Terminal, form: Form) {
+    pub fn print(&self, terminal: &mut Terminal, form: OutputFormat) {
         match form {
-            Form::Json => console.json(self.json()),
-            Form::Table => console.line(self.table()),
+            OutputFormat::Json => terminal.json(self.json()),
+            OutputFormat::Table => terminal.line(self.table()),
         }
     }
 
@@ -85,21 +85,21 @@ impl Rows {
 
 /// Prints a list of reports: as they are in JSON, or as a table of the fields named in `columns`.
 pub fn print_list<T: serde::Serialize>(
-    console: &mut Terminal,
-    form: Form,
+    terminal: &mut Terminal,
+    form: OutputFormat,
     columns: &[&'static str],
     reports: &[T],
 ) {
-    if form == Form::Json {
-        return console.report(&reports);
+    if form == OutputFormat::Json {
+        return terminal.report(&reports);
     }
-    let mut rows = Rows::new(columns);
+    let mut rows = ReportTable::new(columns);
     for report in reports {
         let fields = serde_json::to_value(report).unwrap_or_default();
         debug_assert!(columns.iter().all(|name| fields.get(name).is_some()), "{columns:?}");
         rows.push(columns.iter().map(|name| fields[name].clone()).collect());
     }
-    rows.print(console, form);
+    rows.print(terminal, form);
 }
 
 /// Prints `text` after `first` with a hanging indent, wrapped at `columns`. `None` disables
@@ -142,8 +142,8 @@ mod tests {
 
     use super::*;
 
-    fn rows() -> Rows {
-        let mut rows = Rows::new(&["topic", "lag_max"]);
+    fn rows() -> ReportTable {
+        let mut rows = ReportTable::new(&["topic", "lag_max"]);
         rows.push(vec![json!("a"), json!(5)]);
         rows.push(vec![json!("longer"), json!(17)]);
         rows
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_cell_stays_on_its_row() {
-        let mut rows = Rows::new(&["group", "lag"]);
+        let mut rows = ReportTable::new(&["group", "lag"]);
         rows.push(vec![json!("a\nb\x1b"), json!(5)]);
         assert_eq!(rows.table(), "GROUP           LAG\na\\u000ab\\u001b    5");
     }

@@ -9,7 +9,7 @@ use keld_ops::failure::Failure;
 use keld_ops::monitor::{Monitor, PhaseProgress};
 use keld_ops::stop::Stop;
 
-use crate::console::Terminal;
+use crate::streams::Terminal;
 
 /// Interval between redraws on a terminal.
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
@@ -38,18 +38,18 @@ impl Progress {
     }
 
     /// Reports progress if the interval has elapsed.
-    pub fn tell(&mut self, console: &mut Terminal, text: impl FnOnce(Duration) -> String) {
+    pub fn tell(&mut self, terminal: &mut Terminal, text: impl FnOnce(Duration) -> String) {
         let now = self.clock.monotonic();
-        let interval = if console.is_watched { DRAW_INTERVAL } else { LINE_INTERVAL };
+        let interval = if terminal.is_watched { DRAW_INTERVAL } else { LINE_INTERVAL };
         if now - self.told < interval {
             return;
         }
         self.told = now;
         let text = text(now - self.began);
-        if console.is_watched {
-            console.status(&text);
+        if terminal.is_watched {
+            terminal.status(&text);
         } else {
-            console.error(text);
+            terminal.error(text);
         }
     }
 }
@@ -57,33 +57,33 @@ impl Progress {
 /// Shows an operation's progress and notes on standard error, and stops it on Ctrl-C.
 #[derive(Debug)]
 pub struct TerminalMonitor<'a> {
-    console: &'a mut Terminal,
+    terminal: &'a mut Terminal,
     env: &'a Env,
     progress: Progress,
 }
 
 impl<'a> TerminalMonitor<'a> {
-    /// Creates a monitor. The next write to `console` after its last use erases the status line.
-    pub fn new(console: &'a mut Terminal, env: &'a Env) -> Self {
-        Self { console, env, progress: Progress::new(&env.clock) }
+    /// Creates a monitor. The next write to `terminal` after its last use erases the status line.
+    pub fn new(terminal: &'a mut Terminal, env: &'a Env) -> Self {
+        Self { terminal, env, progress: Progress::new(&env.clock) }
     }
 }
 
 impl Monitor for TerminalMonitor<'_> {
     fn start_phase(&mut self) {
-        self.console.clear_status();
+        self.terminal.clear_status();
         self.progress = Progress::new(&self.env.clock);
     }
 
     fn progress(&mut self, PhaseProgress { label, done, total, bytes }: PhaseProgress<'_>) {
-        self.progress.tell(self.console, |elapsed| {
+        self.progress.tell(self.terminal, |elapsed| {
             let rate = bytes.map(|bytes| format!(", {}", rate(bytes, elapsed)));
             format!("{label}: {}{}", part(done, total, elapsed), rate.unwrap_or_default())
         });
     }
 
     fn note(&mut self, text: &str) {
-        self.console.error(text);
+        self.terminal.error(text);
     }
 
     fn stop_handle(&mut self) -> Result<Stop, Failure> {

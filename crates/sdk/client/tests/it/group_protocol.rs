@@ -244,7 +244,7 @@ async fn a_member_follows_its_coordinator_to_another_broker() {
     let mut consumer = group.join(|builder| builder.auto_commit(false));
     group.read_all(&mut consumer).await;
     consumer.take_events();
-    cluster.await_whole("__consumer_offsets");
+    cluster.await_in_sync("__consumer_offsets");
 
     cluster.kill(group.describe().await.coordinator.get());
     consumer.commit().await.expect("the new coordinator knows the member");

@@ -228,7 +228,7 @@ fn every_record_counts_once_though_leaders_die_too() {
             cluster.kill(leader);
             cluster.await_leader(topic, 0, Some(leader));
             cluster.restart(leader);
-            led.iter().for_each(|topic| drop(cluster.await_whole(topic)));
+            led.iter().for_each(|topic| drop(cluster.await_in_sync(topic)));
         }
         counting.join().expect("it counts");
     });

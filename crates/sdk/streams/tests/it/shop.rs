@@ -21,11 +21,11 @@ fn the_shop_shows_its_reports() {
     // Carts count as abandoned only after a minute.
     let lines = ["Sales a minute\n  ", "Top searches\n  ", "\"] for \""];
     let shown = || fs::read_to_string(&board).unwrap_or_default();
-    let is_whole = try_within(crate::support::RECORD_TIMEOUT, || {
+    let is_in_sync = try_within(crate::support::RECORD_TIMEOUT, || {
         let shown = shown();
         lines.iter().all(|line| shown.contains(line)).then_some(())
     });
     shop.kill().expect("it is ours");
     shop.wait().expect("it ends");
-    assert!(is_whole.is_some(), "{:?}", shown().rsplit("Sales a minute").next());
+    assert!(is_in_sync.is_some(), "{:?}", shown().rsplit("Sales a minute").next());
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use keld_pipes::{Form, Kind, Setting};
+use keld_pipes::{Kind, Setting, SettingType};
 use serde_json::{Value, json};
 
 use crate::connector_types::KINDS;
@@ -79,11 +79,17 @@ pub(super) fn plugins(version: &str) -> Value {
     all().map(plugin).collect()
 }
 
-fn definition(name: &str, required: bool, default: Option<&str>, form: Form, about: &str) -> Value {
+fn definition(
+    name: &str,
+    required: bool,
+    default: Option<&str>,
+    form: SettingType,
+    about: &str,
+) -> Value {
     let kind = match form {
-        Form::Number(..) => "LONG",
-        Form::Secret => "PASSWORD",
-        Form::Text | Form::Word(_) | Form::Pattern => "STRING",
+        SettingType::Number(..) => "LONG",
+        SettingType::Secret => "PASSWORD",
+        SettingType::Text | SettingType::Word(_) | SettingType::Pattern => "STRING",
     };
     json!({
         "name": name,
@@ -104,7 +110,7 @@ fn definition(name: &str, required: bool, default: Option<&str>, form: Form, abo
 pub(super) fn described(class: &str) -> Result<Value, String> {
     let (kind, is_source) = find(class)?;
     let text = |name: &str, required: bool, about: &str| {
-        definition(name, required, None, Form::Text, about)
+        definition(name, required, None, SettingType::Text, about)
     };
     let common = match is_source {
         true => text("to", false, "The target topic. {class} is replaced by each event's class."),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use keld_env::{Disk, File, OpenMode};
-use keld_pipes::{Form, Item, Kind, Payload, Setting};
+use keld_pipes::{Item, Kind, Payload, Setting, SettingType};
 use keld_types::TopicPartition;
 
 use crate::interface::{Batch, Sink, SinkContext, SinkError, SinkFuture, SinkKind, WriteOutcome};
@@ -25,7 +25,7 @@ const KIND: Kind = Kind {
     settings: &[Setting {
         name: "folder",
         default: None,
-        form: Form::Text,
+        form: SettingType::Text,
         about: "the output directory, which must exist",
     }],
 };

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use jiff::fmt::rfc2822::DateTimeParser;
 use keld_env::Clock;
-use keld_pipes::{Form, Item, Kind, Options, Payload, Setting, time};
+use keld_pipes::{Item, Kind, Options, Payload, Setting, SettingType, time};
 use keld_transport::https::{Answer, Endpoint, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
@@ -29,25 +29,25 @@ const KIND: Kind = Kind {
         Setting {
             name: "url",
             default: None,
-            form: Form::Text,
+            form: SettingType::Text,
             about: "the http:// or https:// URL to post to",
         },
         Setting {
             name: "format",
             default: Some("json"),
-            form: Form::Word(&["json", "ndjson", "cloudevents"]),
+            form: SettingType::Word(&["json", "ndjson", "cloudevents"]),
             about: "the request body: a JSON array, one value per line, or a CloudEvents batch whose IDs identify duplicates",
         },
         Setting {
             name: "batch",
             default: Some("100"),
-            form: Form::Number(1, 1000),
+            form: SettingType::Number(1, 1000),
             about: "the maximum number of values per request",
         },
         Setting {
             name: "timeout.ms",
             default: Some("30000"),
-            form: Form::Number(1, 240_000),
+            form: SettingType::Number(1, 240_000),
             about: "the request timeout in milliseconds",
         },
         HEADER,
@@ -59,7 +59,7 @@ const KIND: Kind = Kind {
 pub(super) const HEADER: Setting = Setting {
     name: "header.",
     default: None,
-    form: Form::Secret,
+    form: SettingType::Secret,
     about: "a header to send with each request, such as sink.header.Authorization=Bearer TOKEN",
 };
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_env::Clock;
-use keld_pipes::{Form, Item, Kind, Payload, Setting, lossless_text, time};
+use keld_pipes::{Item, Kind, Payload, Setting, SettingType, lossless_text, time};
 use keld_transport::https::{Answer, Endpoint, Request};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -36,19 +36,19 @@ const KIND: Kind = Kind {
         Setting {
             name: "url",
             default: Some("http://127.0.0.1:9200"),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "the http:// or https:// URL of the server",
         },
         Setting {
             name: "index",
             default: Some("{topic}"),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "the index or data stream; {topic} is replaced by the topic name in lower case",
         },
         Setting {
             name: "id",
             default: Some("offset"),
-            form: Form::Word(&["offset", "key"]),
+            form: SettingType::Word(&["offset", "key"]),
             about: "the document ID: offset writes one document per record; key writes one per key, which a tombstone deletes",
         },
         HEADER,

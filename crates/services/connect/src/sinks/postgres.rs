@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use keld_env::{Env, Monotonic};
 use keld_pipes::postgres::{Type, literal, quoted};
 use keld_pipes::upsert::{TargetColumn, TargetTable, UpsertError, Writable};
-use keld_pipes::{Form, Item, Kind, Setting};
+use keld_pipes::{Item, Kind, Setting, SettingType};
 use keld_types::{TopicName, TopicPartition};
 use serde_json::{Value, json};
 
@@ -35,26 +35,26 @@ const KIND: Kind = Kind {
         Setting {
             name: "user",
             default: None,
-            form: Form::Text,
+            form: SettingType::Text,
             about: "a user that can write to the tables and create the table keld_offsets",
         },
         postgres::PASSWORD,
         Setting {
             name: "table",
             default: Some(""),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "the target table; {topic} is replaced by the topic name; if empty, the last part of the topic name",
         },
         Setting {
             name: "truncate",
             default: Some("false"),
-            form: Form::Word(&["true", "false"]),
+            form: SettingType::Word(&["true", "false"]),
             about: "whether a TRUNCATE event deletes all rows of the table; needs a topic with one partition",
         },
         Setting {
             name: "foreign.key.wait.ms",
             default: Some("300000"),
-            form: Form::Number(0, 86_400_000),
+            form: SettingType::Number(0, 86_400_000),
             about: "how long a record that violates a foreign key waits for other records, in milliseconds",
         },
     ],

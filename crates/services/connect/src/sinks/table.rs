@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use keld_pipes::{Form, Kind, Setting};
+use keld_pipes::{Kind, Setting, SettingType};
 use keld_schemas::Schema;
 use keld_tables::{
     Columns, CommitContext, CommitError, DataFile, OffsetRange, Row, TableChange, TimeUnits,
@@ -32,56 +32,61 @@ const KIND: Kind = Kind {
         Setting {
             name: "location",
             default: None,
-            form: Form::Text,
+            form: SettingType::Text,
             about: "a directory or s3://BUCKET/PREFIX, under which each table is stored by topic name",
         },
         Setting {
             name: "interval.ms",
             default: Some("60000"),
-            form: Form::Number(100, 3_600_000),
+            form: SettingType::Number(100, 3_600_000),
             about: "the commit interval in milliseconds",
         },
         Setting {
             name: "file.bytes",
             default: Some("67108864"),
-            form: Form::Number(1 << 20, 1 << 30),
+            form: SettingType::Number(1 << 20, 1 << 30),
             about: "the size in bytes up to which small files are compacted, in memory",
         },
         Setting {
             name: "history.ms",
             default: Some("3600000"),
-            form: Form::Number(60_000, i64::MAX as u64),
+            form: SettingType::Number(60_000, i64::MAX as u64),
             about: "how long replaced snapshots and files are kept for running queries, in milliseconds",
         },
         Setting {
             name: "column.",
             default: None,
-            form: Form::Word(&keld_tables::ColumnType::NAMES),
+            form: SettingType::Word(&keld_tables::ColumnType::NAMES),
             about: "the type of a new column, such as sink.column.total=double; by default inferred from its first values",
         },
         Setting {
             name: "s3.endpoint",
             default: Some(""),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "the URL of the object store; if empty, Amazon S3 in sink.s3.region",
         },
         Setting {
             name: "s3.region",
             default: Some("us-east-1"),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "the region of the bucket",
         },
-        Setting { name: "s3.key", default: Some(""), form: Form::Text, about: "the access key ID" },
+        Setting {
+            name: "s3.key",
+            default: Some(""),
+            form: SettingType::Text,
+            about: "the access key ID",
+        },
         Setting {
             name: "s3.secret",
             default: Some(""),
-            form: Form::Secret,
+            form: SettingType::Secret,
             about: "the secret access key",
         },
         Setting {
             name: "s3.session.token",
             default: Some(""),
-            form: Form::Secret,
+            form: SettingType::Secret,
             about: "the session token, if the access key is temporary",
         },
         CA_CERTIFICATES,

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keld_pipes::lines::{MultilineStart, TextSegment};
-use keld_pipes::{Event, Form, Item, Kind, LevelScale, Options, Setting};
+use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType};
 use keld_transport::timer;
 
 use self::discovery::{FileId, Glob, read, scan};
@@ -35,26 +35,26 @@ const KIND: Kind = Kind {
         Setting {
             name: "paths",
             default: None,
-            form: Form::Text,
+            form: SettingType::Text,
             about: "absolute file paths, comma separated; * matches any characters in a name, as in /var/log/shop/*.log",
         },
         Setting {
             name: "events",
             default: Some("lines"),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "where an event starts: at every line (lines), at every unindented line (traces), or at \
                     every line that matches a regular expression, such as ^[0-9]{4}-",
         },
         Setting {
             name: "from",
             default: Some("start"),
-            form: Form::Word(&["start", "end"]),
+            form: SettingType::Word(&["start", "end"]),
             about: "where to start reading files that exist when the pipe first runs",
         },
         Setting {
             name: "event.bytes.max",
             default: Some("524288"),
-            form: Form::Number(1024, 900_000),
+            form: SettingType::Number(1024, 900_000),
             about: "the maximum event size in bytes; a longer line is split into events with attrs.part",
         },
         LEVEL_SCALE,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
+use keld_pipes::{Event, Item, Kind, Options, Setting, SettingType};
 use keld_transport::timer;
 use serde_json::{Value, json};
 
@@ -18,13 +18,13 @@ const KIND: Kind = Kind {
         Setting {
             name: "rate",
             default: Some("10"),
-            form: Form::Number(1, 100_000),
+            form: SettingType::Number(1, 100_000),
             about: "the number of events per second",
         },
         Setting {
             name: "count",
             default: Some("0"),
-            form: Form::Number(0, u64::MAX),
+            form: SettingType::Number(0, u64::MAX),
             about: "the total number of events; 0 means no limit",
         },
     ],

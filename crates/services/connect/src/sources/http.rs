@@ -15,7 +15,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use keld_http::unescaped;
-use keld_pipes::{Event, Form, Item, Kind, LevelScale, Options, Setting, bodies};
+use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType, bodies};
 use serde_json::{Map, Value, json};
 
 use crate::http_server::{self, RequestGuard, answer, field, refusal};
@@ -31,13 +31,13 @@ const KIND: Kind = Kind {
         Setting {
             name: "listen",
             default: Some("127.0.0.1:8088"),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "addresses to listen on, comma separated; write https://HOST:PORT for TLS",
         },
         Setting {
             name: "envelope",
             default: Some("true"),
-            form: Form::Word(&["true", "false"]),
+            form: SettingType::Word(&["true", "false"]),
             about: "whether to normalize each value to a log event with ts, level and msg; false keeps the JSON as sent",
         },
         LEVEL_SCALE,

@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use keld_pipes::{Event, Form, Item, Kind, Options, Setting, otlp};
+use keld_pipes::{Event, Item, Kind, Options, Setting, SettingType, otlp};
 use serde_json::json;
 
 use crate::grpc;
@@ -22,7 +22,7 @@ const KIND: Kind = Kind {
         Setting {
             name: "listen",
             default: Some("127.0.0.1:4318"),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "addresses to listen on, comma separated, each for both gRPC and HTTP; write https://HOST:PORT for TLS",
         },
         http_server::TOKEN,

@@ -22,7 +22,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use keld_pipes::postgres::PgOutputDecoder;
-use keld_pipes::{Form, Item, Kind, Options, Setting};
+use keld_pipes::{Item, Kind, Options, Setting, SettingType};
 
 use self::checkpoint::{Checkpoint, WalPosition};
 use self::publications::Publications;
@@ -47,20 +47,20 @@ const KIND: Kind = Kind {
         Setting {
             name: "user",
             default: None,
-            form: Form::Text,
+            form: SettingType::Text,
             about: "a user with the REPLICATION attribute and SELECT on the tables",
         },
         postgres::PASSWORD,
         Setting {
             name: "tables",
             default: Some(""),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "tables to capture, comma separated, such as public.orders; if empty, all tables, which needs a superuser",
         },
         Setting {
             name: "prefix",
             default: Some(""),
-            form: Form::Text,
+            form: SettingType::Text,
             about: "the prefix of the topics, which are named PREFIX.SCHEMA.TABLE; if empty, the pipe's name",
         },
     ],

@@ -14,7 +14,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use keld_env::{Address, Datagrams, Stream};
 use keld_pipes::syslog::SyslogFramer;
-use keld_pipes::{Event, Form, Item, Kind, Options, Setting};
+use keld_pipes::{Event, Item, Kind, Options, Setting, SettingType};
 use keld_transport::timer;
 use keld_transport::tls::TlsAcceptor;
 
@@ -30,7 +30,7 @@ const KIND: Kind = Kind {
     settings: &[Setting {
         name: "listen",
         default: Some("udp://127.0.0.1:5514,tcp://127.0.0.1:5514"),
-        form: Form::Text,
+        form: SettingType::Text,
         about: "addresses to listen on, comma separated, each starting with udp://, tcp:// or tls://",
     }],
 };

@@ -59,7 +59,7 @@ impl ClusterPlan {
     }
 
     /// One Keld controller (node 1) and `brokers` Keld brokers.
-    pub fn keld_apart(brokers: usize) -> Self {
+    pub fn keld_with_dedicated_controller(brokers: usize) -> Self {
         let mut nodes = vec![NodePlan::new(Broker::Keld, Roles::Controller)];
         nodes.extend(vec![NodePlan::new(Broker::Keld, Roles::Broker); brokers]);
         Self::new(nodes)
@@ -74,7 +74,7 @@ impl ClusterPlan {
 
     /// Sets a property on node `id` only.
     #[must_use]
-    pub fn with_own(mut self, id: i32, name: &str, value: &str) -> Self {
+    pub fn with_node_option(mut self, id: i32, name: &str, value: &str) -> Self {
         let index = usize::try_from(id - 1).unwrap_or(usize::MAX);
         if let Some(node) = self.nodes.get_mut(index) {
             node.properties.push((name.to_owned(), value.to_owned()));

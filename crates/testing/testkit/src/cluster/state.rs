@@ -21,7 +21,7 @@ pub struct PartitionState {
 
 impl PartitionState {
     /// Whether the partition has a leader and all replicas are in sync.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_in_sync(&self) -> bool {
         self.leader >= 0 && self.isr.len() == self.replicas.len()
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! Each scenario prints its record count and the longest time without an acknowledgement.
 
+mod cpu_starvation;
 mod crashes;
 mod disks;
 mod five;
@@ -15,9 +16,8 @@ mod operations;
 mod pauses;
 mod promotion;
 mod reassigned;
-mod refusals;
+mod rejected_nodes;
 mod shares;
-mod starved;
 mod switch;
 mod tools;
 
@@ -94,7 +94,7 @@ impl Stage {
         let assignments: Vec<Vec<i32>> = (0..3).map(replicas).collect();
         let topic = unique("staged");
         create(&cluster, &topic, &assignments, &[]);
-        cluster.await_whole(&topic);
+        cluster.await_in_sync(&topic);
         let partitions = vec![0, 1, 2];
         let (client, bootstrap) = (Client::ConfluentPython, cluster.bootstrap());
         let producer = ok(Workload::start(client, &bootstrap, &topic, &partitions, RATE));
@@ -178,7 +178,7 @@ impl Stage {
     #[track_caller]
     fn finish(mut self) -> Silence {
         self.flows();
-        self.cluster.await_whole(&self.topic);
+        self.cluster.await_in_sync(&self.topic);
         let mut history = History::default();
         for producer in self.producers {
             let outcome = ok(producer.finish(&mut history));
@@ -290,7 +290,7 @@ fn reassign(cluster: &TestCluster, topic: &str, partition: i32, replicas: Option
 /// replicas must be in sync, so that all data is below the high watermark.
 #[track_caller]
 fn assert_equal_logs(cluster: &TestCluster, topic: &str) {
-    for state in cluster.await_whole(topic) {
+    for state in cluster.await_in_sync(topic) {
         let what = format!("the logs of {topic}-{} are equal", state.index);
         eventually(&what, || {
             let logs: Result<Vec<Vec<u8>>, _> = state

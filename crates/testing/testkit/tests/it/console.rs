@@ -222,7 +222,12 @@ fn every_page_shows_data_and_its_actions_work() {
         (
             "group",
             "groups/billing%2Feu%20%231%20%E2%98%83",
-            &["Consumer lag: 300 records", "has no members and a lag of 300 records", "Next step:", "consumer lag (records)"],
+            &[
+                "Consumer lag: 300 records",
+                "has no members and a lag of 300 records",
+                "Next step:",
+                "consumer lag (records)",
+            ],
         ),
         ("letters", "letters", &["dlq.jobs", "keld group letters"]),
         ("pipes", "pipes", &["No pipes"]),
@@ -552,12 +557,12 @@ fn pages_report_node_failures_and_survive_a_restart() {
     let ports: Vec<u16> = (0..3).map(|_| free_port().expect("a port")).collect();
     let mut plan = ClusterPlan::keld(3);
     for (node, port) in (1..).zip(&ports) {
-        plan = plan.with_own(node, "keld.http.listeners", &format!("127.0.0.1:{port}"));
+        plan = plan.with_node_option(node, "keld.http.listeners", &format!("127.0.0.1:{port}"));
     }
     let mut cluster = TestCluster::start(plan).expect("a cluster");
     let bootstrap = cluster.bootstrap();
     keld(&bootstrap, &["topic", "create", "orders", "-p", "3", "-r", "3"], "");
-    cluster.await_whole("orders");
+    cluster.await_in_sync("orders");
     let leader = cluster.await_leader("orders", 0, None);
     let own = (1..=3).find(|id| *id != leader).expect("another node");
     let mut visitor = Visitor::at(&console(cluster.node(own)));
@@ -583,7 +588,7 @@ fn pages_report_node_failures_and_survive_a_restart() {
 
     // The node that serves the page.
     cluster.restart(leader);
-    cluster.await_whole("orders");
+    cluster.await_in_sync("orders");
     visitor.see("all online");
     rebalance(&mut visitor, &bootstrap, &ports);
     visitor.go("");

@@ -4,17 +4,17 @@
 //! differences in `differential/differences.txt`. `KELD_TEST_BROKER=kafka` compares Kafka with
 //! itself, which shows the unavoidable differences.
 
+mod acls;
 mod admin;
+mod authentication;
 mod configs;
 mod consumer_groups;
 mod differences;
 mod engine;
 mod groups;
 mod histories;
-mod hostile;
-mod logins;
+mod malformed;
 mod records;
-mod rights;
 mod streams_groups;
 mod topics;
 mod transactions;
@@ -39,8 +39,8 @@ fn keld_answers_as_kafka_does() {
     histories::run(&mut pair);
     configs::run(&mut pair);
     admin::run(&mut pair);
-    hostile::run(&mut pair);
-    rights::without_authorizer(&mut pair);
+    malformed::run(&mut pair);
+    acls::without_authorizer(&mut pair);
     check(&pair.finish(), REQUESTS_MIN);
 }
 
@@ -51,10 +51,10 @@ fn keld_refuses_as_kafka_does() {
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
     ];
-    let settings = [&settings[..], &logins::SETTINGS].concat();
+    let settings = [&settings[..], &authentication::SETTINGS].concat();
     let mut pair = Pair::start(&settings, include_str!("differential/rights.txt"));
-    rights::run(&mut pair);
-    logins::run(&mut pair);
+    acls::run(&mut pair);
+    authentication::run(&mut pair);
     check(&pair.finish(), RIGHTS_REQUESTS_MIN);
 }
 

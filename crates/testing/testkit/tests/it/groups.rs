@@ -3,7 +3,7 @@
 use crate::support::{
     Member, covers, node, numbered, poll, produce, start, unique, until_assigned,
 };
-use crate::transactions::verbs::keld;
+use crate::transactions::commands::keld;
 use keld_testkit::{Client, Driver, eventually};
 use serde_json::{Value, json};
 

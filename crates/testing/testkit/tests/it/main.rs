@@ -3,29 +3,28 @@
 //! `KELD_TEST_BROKER=kafka` runs the client and tool suites against Apache Kafka, which validates
 //! the suites' expectations.
 
+mod acls;
 mod bad_input;
 mod clients;
 mod cluster;
 mod compaction;
 mod console;
 mod consumer_groups;
+mod crash_recovery;
 mod dashboards;
 mod differential;
-mod faults_fetch;
+mod ecosystem;
 mod fuzz;
 mod groups;
-mod killing;
 mod links;
 mod matrix;
-mod moving;
+mod migration;
 mod pipes;
-mod programs;
 mod quorum;
 mod raw;
 mod registry;
 mod released;
 mod rest;
-mod rights;
 #[path = "../../../../../xtask/src/schema.rs"]
 mod schema;
 mod scripts;
@@ -33,6 +32,7 @@ mod security;
 #[path = "../../../../formats/wire/tests/it/seeded.rs"]
 mod seeded;
 mod shares;
+mod slow_consumers;
 mod steps;
 mod streams_groups;
 mod support;

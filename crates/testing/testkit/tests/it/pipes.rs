@@ -1,11 +1,11 @@
 //! Pipes with stock clients, killed nodes and failing sinks. Every event must be accounted for.
 
 mod bad_records;
-mod calls;
 mod converting;
 mod copying;
 mod databases;
 mod debezium;
+mod grpc;
 mod killing;
 mod postgres;
 mod recipes;
@@ -17,7 +17,7 @@ use crate::console::http;
 use crate::dashboards::scrape;
 use crate::registry::call;
 use crate::support::unique;
-use crate::transactions::verbs::keld;
+use crate::transactions::commands::keld;
 use keld_testkit::{Broker, NodeOptions, TestNode, free_port, setup};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};

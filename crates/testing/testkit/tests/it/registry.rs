@@ -2,9 +2,9 @@
 //! written by several at once.
 
 mod avro;
+mod commands;
 mod contracts;
 mod validation;
-mod verbs;
 
 use keld_testkit::{
     Broker, ClusterPlan, NodeOptions, Serializer, TestCluster, TestNode, eventually, from_hex,
@@ -245,7 +245,7 @@ fn no_id_is_given_twice_while_writers_race_and_leaders_die() {
             cluster.await_leader("_schemas", 0, Some(dead));
             if kill < KILLS {
                 cluster.restart(dead);
-                cluster.await_whole("_schemas");
+                cluster.await_in_sync("_schemas");
             }
         }
         is_calm.store(true, Ordering::Relaxed);

@@ -1,24 +1,24 @@
 //! Secured listeners with stock clients, Kafka property files and other nodes: TLS, mTLS and every
 //! SASL mechanism.
 
+mod bad_handshakes;
 mod cluster;
 mod console;
 mod delegation;
-mod hostile;
-mod keys;
+mod fixture;
+mod internal_clients;
+mod jwks;
 mod links;
 mod manual;
-mod own;
-mod place;
-mod renewal;
+mod overload;
+mod reauthentication;
 mod secrets;
-mod siege;
 
 use crate::support::{numbered, offsets, unique};
 use crate::transactions::coordinated;
+use fixture::{SecuredNode, keld};
+pub(crate) use fixture::{certify, provider};
 use keld_testkit::{Client, Driver, eventually};
-use place::{Place, keld};
-pub(crate) use place::{certify, provider};
 use serde_json::{Value, json};
 use std::thread;
 
@@ -43,7 +43,7 @@ fn writes_and_reads(driver: &mut Driver, bootstrap: &str, protection: &Value) {
 }
 
 /// Writes a transaction over the driver's existing connections.
-fn transacts(driver: &mut Driver, place: &Place) {
+fn transacts(driver: &mut Driver, place: &SecuredNode) {
     let (topic, id) = (unique("protected"), coordinated(&place.node));
     driver.call("create_topic", json!({ "topic": topic, "partitions": 1 }));
     driver.call("transactor", json!({ "producer": id, "transactional_id": id }));
@@ -58,7 +58,7 @@ fn transacts(driver: &mut Driver, place: &Place) {
 /// and then with invalid ones.
 #[test]
 fn stock_clients_get_in_by_every_mechanism_and_not_without() {
-    let place = Place::start();
+    let place = SecuredNode::start();
     thread::scope(|scope| {
         for client in CLIENTS {
             let place = &place;
@@ -93,7 +93,7 @@ fn stock_clients_get_in_by_every_mechanism_and_not_without() {
     ] {
         assert!(output.contains(reason), "{reason}:\n{output}");
     }
-    assert!(!output.contains(place::PASSWORD), "a password stands in the log");
+    assert!(!output.contains(fixture::PASSWORD), "a password stands in the log");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn without_listeners_nobody_is_served_unless_that_is_asked_for() {
 
 #[test]
 fn kafkas_property_files_work_with_the_tools() {
-    let place = Place::start();
+    let place = SecuredNode::start();
     let list = |listener: &str, lines: &str| {
         let file = place.file("client.properties", lines);
         let address = place.address(listener);
@@ -129,7 +129,7 @@ fn kafkas_property_files_work_with_the_tools() {
              username=\"anna\" \\\n  password=\"{password}\";\n"
         )
     };
-    let (is_good, output) = list("LOGIN", &scram(place::PASSWORD));
+    let (is_good, output) = list("LOGIN", &scram(fixture::PASSWORD));
     assert!(is_good, "{output}");
     let (is_good, output) = list("LOGIN", &scram("other"));
     assert!(!is_good && output.contains("invalid credentials"), "{output}");
@@ -141,10 +141,7 @@ fn kafkas_property_files_work_with_the_tools() {
     assert!(!is_good && output.contains("requires a client certificate"), "{output}");
     let stranger = trust.replace("/certs/", "/others/");
     let (is_good, output) = list("MUTUAL", &format!("{stranger}{own}security.protocol=SSL\n"));
-    assert!(
-        !is_good && output.contains("a CA that is not in the truststore"),
-        "{output}"
-    );
+    assert!(!is_good && output.contains("a CA that is not in the truststore"), "{output}");
 
     // The certificate reloads without a restart, and the new one has a different CA.
     place.renew_node_by("others");

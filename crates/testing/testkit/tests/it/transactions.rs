@@ -1,8 +1,8 @@
 //! Transactions with stock clients: committed records are read once, and uncommitted records never.
 
-mod own;
+pub(crate) mod commands;
+mod keld_client_api;
 mod two_phase;
-pub(crate) mod verbs;
 
 use crate::support::{node, numbered, offsets, produce, read, start, unique};
 use keld_testkit::{Client, Driver, TestNode, ask, eventually, to_hex};

@@ -119,7 +119,7 @@ fn a_follower_that_stands_still_is_named() {
     let mut cluster = TestCluster::start(plan).expect("a cluster");
     let bootstrap = cluster.bootstrap();
     keld(&bootstrap, &["topic", "create", "orders", "-r", "3"], "");
-    cluster.await_whole("orders");
+    cluster.await_in_sync("orders");
     let leader = cluster.await_leader("orders", 0, None);
     let controller = cluster.await_controller(None);
     let still = cluster.ids().into_iter().find(|id| *id != leader && *id != controller);

@@ -4,7 +4,7 @@ use keld_ops::cluster::health::{self, FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
 use keld_ops::cluster::reassign::ReassignmentPlan;
 use keld_ops::cluster::{info, reassignments};
 use keld_ops::failure::Failure;
-use keld_ops::slow;
+use keld_ops::slow_requests;
 use keld_ops::why::{self, WhyRequest};
 
 use crate::endpoint::{Call, Endpoint, Handled, Param, get, option, positional, post, reply};
@@ -55,7 +55,7 @@ async fn log_dirs(call: Call) -> Handled {
 }
 
 async fn slow_requests(call: Call) -> Handled {
-    reply(slow::slowest(&call.admin).await?)
+    reply(slow_requests::slowest(&call.admin).await?)
 }
 
 async fn diagnose(call: Call) -> Handled {

@@ -1,8 +1,8 @@
 //! Endpoints for groups and transactions.
 
+use keld_ops::arguments::topic_name;
 use keld_ops::failure::Failure;
 use keld_ops::groups::{self, LagOptions, RESET_PREVIEW_NOTE, ResetRequest};
-use keld_ops::shared::topic_name;
 use keld_ops::transactions;
 use keld_types::GroupId;
 

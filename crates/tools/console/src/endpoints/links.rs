@@ -1,8 +1,8 @@
 //! Endpoints for cluster links.
 
+use keld_ops::arguments::topic_name;
 use keld_ops::failure::Failure;
 use keld_ops::links::{self, MirrorSelection};
-use keld_ops::shared::topic_name;
 
 use crate::endpoint::{
     Call, Endpoint, Handled, Param, Params, flag, get, positional, post, reply, reply_with_notes,

@@ -1,6 +1,6 @@
 //! Endpoints that list, describe and change topics.
 
-use keld_ops::shared::topic_name;
+use keld_ops::arguments::topic_name;
 use keld_ops::topics::trim::{TrimPlan, TrimRequest};
 use keld_ops::topics::usage::{self, UsageRequest};
 use keld_ops::topics::{self, CreateRequest, readers};

@@ -12,9 +12,9 @@ use keld_security::acl::{
 
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
+use keld_ops::arguments::{joined, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{joined, properties};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to manage acls on kafka.";
 
@@ -137,16 +137,16 @@ impl Resource {
     }
 }
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = check(options)?;
     // Report usage errors before connecting.
     let requested = if action == "list" { ByResource::new() } else { requested(options)? };
     let file = properties(options.get("command-config"))?;
     let admin = admin_by_options(env, options, &file, "adminclient-1").await?;
     let outcome = match action {
-        "add" => add(console, &admin, &requested).await,
-        "remove" => remove(console, &admin, &requested, options.has("force")).await,
-        _ => list(console, &admin, options).await,
+        "add" => add(terminal, &admin, &requested).await,
+        "remove" => remove(terminal, &admin, &requested, options.has("force")).await,
+        _ => list(terminal, &admin, options).await,
     };
     outcome.map_err(|failure| match failure {
         Failure::Failed { message, hint } => Failure::Failed {
@@ -361,20 +361,20 @@ fn lines<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> String {
     joined(entries.into_iter().map(|entry| format!("\t{entry}")), "\n")
 }
 
-async fn add(console: &mut Terminal, admin: &Admin, requested: &ByResource) -> Outcome {
+async fn add(terminal: &mut Terminal, admin: &Admin, requested: &ByResource) -> Outcome {
     for (resource, entries) in requested {
         let PatternFilter::Is(pattern) = resource.pattern else { continue };
         let known = admin.describe_acls(&resource.filter()).await?;
         let known: BTreeSet<Entry> = known.iter().map(Entry::of).collect();
         for entry in entries.intersection(&known) {
-            console.line(format!("Acl (pattern={resource}, entry={entry}) already exists."));
+            terminal.line(format!("Acl (pattern={resource}, entry={entry}) already exists."));
         }
         let new: Vec<&Entry> = entries.difference(&known).collect();
         if new.is_empty() {
             continue;
         }
         let formatted = lines(new.iter().copied());
-        console.line(format!("Adding ACLs for resource `{resource}`: \n {formatted}\n"));
+        terminal.line(format!("Adding ACLs for resource `{resource}`: \n {formatted}\n"));
         let acls: Vec<Acl> = new.iter().map(|entry| entry.on(resource, pattern)).collect();
         for created in admin.create_acls(&acls).await? {
             created?;
@@ -384,7 +384,7 @@ async fn add(console: &mut Terminal, admin: &Admin, requested: &ByResource) -> O
 }
 
 async fn remove(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     requested: &ByResource,
     is_sure: bool,
@@ -403,9 +403,9 @@ async fn remove(
             )
         };
         if !is_sure {
-            console.line(question);
-            console.flush();
-            let input = input.get_or_insert_with(|| console.take_input());
+            terminal.line(question);
+            terminal.flush();
+            let input = input.get_or_insert_with(|| terminal.take_input());
             if !confirm(input)? {
                 continue;
             }
@@ -438,7 +438,7 @@ fn confirm(input: &mut Option<Box<dyn BufRead + Send + Sync>>) -> Result<bool, F
     Ok(line.trim().eq_ignore_ascii_case("y"))
 }
 
-async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+async fn list(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let resources = resources(options)?;
     let mut filters: Vec<AclFilter> = resources.iter().map(Resource::filter).collect();
     if filters.is_empty() {
@@ -451,26 +451,26 @@ async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outco
         }
     }
     if !options.has("principal") {
-        print_acls(console, &known, None);
+        print_acls(terminal, &known, None);
         return Ok(());
     }
     let principals = options.all("principal").iter().map(|text| principal(text));
     for principal in principals.collect::<Result<BTreeSet<_>, _>>()? {
-        console.line(format!("ACLs for principal `{principal}`"));
-        print_acls(console, &known, Some(&principal));
+        terminal.line(format!("ACLs for principal `{principal}`"));
+        print_acls(terminal, &known, Some(&principal));
     }
     Ok(())
 }
 
 /// Prints entries by resource, those of one principal or all.
-fn print_acls(console: &mut Terminal, known: &ByResource, principal: Option<&str>) {
+fn print_acls(terminal: &mut Terminal, known: &ByResource, principal: Option<&str>) {
     for (resource, entries) in known {
         let requested =
             |entry: &&Entry| principal.is_none_or(|requested| entry.principal == requested);
         let entries: Vec<&Entry> = entries.iter().filter(requested).collect();
         if !entries.is_empty() {
             let formatted = lines(entries);
-            console.line(format!("Current ACLs for resource `{resource}`:\n{formatted}\n"));
+            terminal.line(format!("Current ACLs for resource `{resource}`:\n{formatted}\n"));
         }
     }
 }

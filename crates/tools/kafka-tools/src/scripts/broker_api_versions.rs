@@ -10,9 +10,9 @@ use keld_wire::messages::api_versions_response::ApiVersion;
 use keld_wire::messages::describe_cluster_response::DescribeClusterBroker;
 
 use crate::options::{OptionSpec, Options, value};
+use keld_ops::arguments::{admin, client_config, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, properties};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to retrieve broker version information.";
 
@@ -21,7 +21,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with client configs."),
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     let file = properties(options.get("command-config"))?;
     let admin = admin(env, client_config(bootstrap, &file, "admin-1")?);
@@ -35,8 +35,8 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
             broker.is_fenced
         );
         match answer {
-            Ok(apis) => console.line(format!("{node} -> {}", text(&apis))),
-            Err(error) => console.line(format!("{node} -> ERROR: {error}")),
+            Ok(apis) => terminal.line(format!("{node} -> {}", text(&apis))),
+            Err(error) => terminal.line(format!("{node} -> ERROR: {error}")),
         }
     }
     Ok(())

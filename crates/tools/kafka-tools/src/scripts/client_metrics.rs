@@ -4,9 +4,10 @@ use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType};
 use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{admin, client_config, joined, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, joined, properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to manipulate and describe client metrics configurations.";
@@ -31,7 +32,7 @@ const ACTIONS: [&str; 4] = ["alter", "delete", "describe", "list"];
 const SETTINGS: [(&str, &str); 3] =
     [("interval", "interval.ms"), ("metrics", "metrics"), ("match", "match")];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = options.exactly_one(
         &ACTIONS,
         "Command must include exactly one action: --alter, --delete, --describe or --list.",
@@ -43,14 +44,14 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let file = properties(options.get("command-config"))?;
     let admin = admin(env, client_config(bootstrap, &file, "admin-1")?);
     let done = match action {
-        "alter" => alter(console, env, &admin, options).await,
-        "delete" => delete(console, &admin, options.required("name")?).await,
-        "describe" => describe(console, &admin, options.get("name")).await,
-        _ => names(&admin).await.map(|names| console.line(names.join("\n"))),
+        "alter" => alter(terminal, env, &admin, options).await,
+        "delete" => delete(terminal, &admin, options.required("name")?).await,
+        "describe" => describe(terminal, &admin, options.get("name")).await,
+        _ => names(&admin).await.map(|names| terminal.line(names.join("\n"))),
     };
     done.map_err(|failure| {
         let reason = failure.message();
-        console.line(format!("Error while executing client metrics command : {reason}"));
+        terminal.line(format!("Error while executing client metrics command : {reason}"));
         Failure::Silent
     })
 }
@@ -94,10 +95,10 @@ async fn change(admin: &Admin, name: &str, changes: Vec<(String, ConfigOperation
     let altered = admin.alter_configs(&[(resource(name), changes)].into(), false).await?;
     altered
         .into_values()
-        .try_for_each(|result| result.map_err(|error| Failure::failed(words(&error))))
+        .try_for_each(|result| result.map_err(|error| Failure::failed(kafka_message(&error))))
 }
 
-async fn alter(console: &mut Terminal, env: &Env, admin: &Admin, options: &Options) -> Outcome {
+async fn alter(terminal: &mut Terminal, env: &Env, admin: &Admin, options: &Options) -> Outcome {
     let drawn = env.random.uuid().to_string();
     let name = options.get("name").unwrap_or(&drawn);
     let changes = SETTINGS.into_iter().filter_map(|(option, setting)| {
@@ -116,7 +117,7 @@ async fn alter(console: &mut Terminal, env: &Env, admin: &Admin, options: &Optio
         Some((setting.to_owned(), operation))
     });
     change(admin, name, changes.collect()).await?;
-    console.line(format!("Altered client metrics config for {name}."));
+    terminal.line(format!("Altered client metrics config for {name}."));
     Ok(())
 }
 
@@ -124,7 +125,7 @@ async fn entries(admin: &Admin, name: &str) -> Result<Vec<(String, String)>, Fai
     let described = admin.describe_configs(&[resource(name)], false, false).await?;
     let mut found = Vec::new();
     for entries in described.into_values() {
-        let entries = entries.map_err(|error| Failure::failed(words(&error)))?.into_iter();
+        let entries = entries.map_err(|error| Failure::failed(kafka_message(&error)))?.into_iter();
         found.extend(
             entries.map(|entry| (entry.name, entry.value.unwrap_or_else(|| "null".to_owned()))),
         );
@@ -132,28 +133,28 @@ async fn entries(admin: &Admin, name: &str) -> Result<Vec<(String, String)>, Fai
     Ok(found)
 }
 
-async fn delete(console: &mut Terminal, admin: &Admin, name: &str) -> Outcome {
+async fn delete(terminal: &mut Terminal, admin: &Admin, name: &str) -> Outcome {
     let settings = entries(admin, name).await?.into_iter();
     let changes = settings.map(|(setting, _)| (setting, ConfigOperation::Delete));
     change(admin, name, changes.collect()).await?;
-    console.line(format!("Deleted client metrics config for {name}."));
+    terminal.line(format!("Deleted client metrics config for {name}."));
     Ok(())
 }
 
-async fn describe(console: &mut Terminal, admin: &Admin, only: Option<&str>) -> Outcome {
+async fn describe(terminal: &mut Terminal, admin: &Admin, only: Option<&str>) -> Outcome {
     let mut names = names(admin).await?;
     if let Some(only) = only {
         names.retain(|name| name == only);
         if names.is_empty() {
-            console.line(format!(
+            terminal.line(format!(
                 "The client metric resource {only} doesn't exist and doesn't have dynamic config."
             ));
         }
     }
     for name in names {
-        console.line(format!("Client metrics configs for {name} are:"));
+        terminal.line(format!("Client metrics configs for {name} are:"));
         for (setting, value) in entries(admin, &name).await? {
-            console.line(format!("  {setting}={value}"));
+            terminal.line(format!("  {setting}={value}"));
         }
     }
     Ok(())

@@ -7,9 +7,10 @@ use keld_wire::messages::describe_cluster_response::DescribeClusterBroker;
 
 use crate::options::{CommandSpec, OptionSpec, Options, Short, flag, value};
 use crate::scripts::connection::admin_by_options;
+use keld_ops::arguments::properties;
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "The Kafka cluster tool.";
 
@@ -44,7 +45,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     },
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let id = match options.command {
         "unregister" => {
             options.required("id")?;
@@ -63,14 +64,14 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     match (options.command, id) {
         ("cluster-id", _) => {
             let cluster = describe(&admin, of_controllers, false).await?;
-            console.line(format!("Cluster ID: {}", &*cluster.cluster_id));
+            terminal.line(format!("Cluster ID: {}", &*cluster.cluster_id));
             Ok(())
         }
-        ("unregister", Some(id)) => unregister(console, &admin, BrokerId::new(id)).await,
+        ("unregister", Some(id)) => unregister(terminal, &admin, BrokerId::new(id)).await,
         _ => {
             let fenced = options.has("include-fenced-brokers");
             let cluster = describe(&admin, of_controllers, fenced).await?;
-            endpoints(console, &cluster.brokers, of_controllers);
+            endpoints(terminal, &cluster.brokers, of_controllers);
             Ok(())
         }
     }
@@ -88,18 +89,18 @@ async fn describe(
     }
 }
 
-async fn unregister(console: &mut Terminal, admin: &Admin, id: BrokerId) -> Outcome {
+async fn unregister(terminal: &mut Terminal, admin: &Admin, id: BrokerId) -> Outcome {
     match admin.unregister_broker(id).await {
         Ok(()) => {
-            console.line(format!("Broker {id} is no longer registered."));
+            terminal.line(format!("Broker {id} is no longer registered."));
             Ok(())
         }
         Err(ClientError::Unsupported { .. }) => {
-            console.line("The target cluster does not support the broker unregistration API.");
+            terminal.line("The target cluster does not support the broker unregistration API.");
             Ok(())
         }
         Err(ClientError::Api { error, .. }) => {
-            let failure = Failure::failed(words(&error));
+            let failure = Failure::failed(kafka_message(&error));
             Err(if error.code == ErrorCode::BROKER_ID_NOT_REGISTERED {
                 failure.with_hint(
                     "list the registered brokers with `kafka-cluster list-endpoints \
@@ -113,14 +114,15 @@ async fn unregister(console: &mut Terminal, admin: &Admin, id: BrokerId) -> Outc
     }
 }
 
-fn endpoints(console: &mut Terminal, nodes: &[DescribeClusterBroker], of_controllers: bool) {
+fn endpoints(terminal: &mut Terminal, nodes: &[DescribeClusterBroker], of_controllers: bool) {
     let host = nodes.iter().map(|node| node.host.len()).max().unwrap_or(100);
     let racks = nodes.iter().filter_map(|node| node.rack.as_ref());
     let rack = racks.map(|rack| rack.len()).max().unwrap_or(10);
     let mut row = |id: &str, at: (&str, &str, &str), state: &str, kind: &str| {
         let (name, port, place) = at;
         let state = if of_controllers { String::new() } else { format!("{state:<10} ") };
-        console.line(format!("{id:<10} {name:<host$} {port:<10} {place:<rack$} {state}{kind:<15}"));
+        terminal
+            .line(format!("{id:<10} {name:<host$} {port:<10} {place:<rack$} {state}{kind:<15}"));
     };
     row("ID", ("HOST", "PORT", "RACK"), "STATE", "ENDPOINT_TYPE");
     for node in nodes {
@@ -147,8 +149,8 @@ mod tests {
             ..DescribeClusterBroker::default()
         };
         let shown = |of_controllers| {
-            let (mut console, out, _) = Terminal::buffers("");
-            endpoints(&mut console, &[node(1, false), node(2, true)], of_controllers);
+            let (mut terminal, out, _) = Terminal::buffers("");
+            endpoints(&mut terminal, &[node(1, false), node(2, true)], of_controllers);
             out.text()
         };
         assert_eq!(

@@ -14,11 +14,10 @@ pub use self::users::CLIENT_QUOTAS as QUOTAS_OF_CLIENTS;
 use self::users::QuotaTarget;
 pub(super) use self::users::format_java_double;
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{admin, client_config, meant, properties, settings, topic_name};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{
-    admin, client_config, exception, meant, properties, settings, topic_name, words,
-};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::{exception, kafka_message};
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to manipulate and describe entity config for a \
     topic, client, user, broker, ip, client-metrics or group";
@@ -103,7 +102,7 @@ struct Entity {
     name: Option<String>,
 }
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = options.exactly_one(
         &["alter", "describe"],
         "Command must include exactly one action: --describe, --alter",
@@ -127,14 +126,14 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let admin = admin(env, client_config(bootstrap, &file, "kafka-configs")?);
     match (entity, action == "describe") {
         (ConfigTarget::Resource(entity), true) => {
-            describe(console, &admin, &entity, options.has("all")).await
+            describe(terminal, &admin, &entity, options.has("all")).await
         }
-        (ConfigTarget::Resource(entity), false) => alter(console, &admin, &entity, options).await,
+        (ConfigTarget::Resource(entity), false) => alter(terminal, &admin, &entity, options).await,
         (ConfigTarget::Clients(quota_target), true) => {
-            users::describe(console, &admin, &quota_target).await
+            users::describe(terminal, &admin, &quota_target).await
         }
         (ConfigTarget::Clients(quota_target), false) => {
-            users::alter(console, &admin, &quota_target, options).await
+            users::alter(terminal, &admin, &quota_target, options).await
         }
     }
 }
@@ -267,11 +266,11 @@ impl Entity {
     }
 }
 
-async fn describe(console: &mut Terminal, admin: &Admin, entity: &Entity, all: bool) -> Outcome {
+async fn describe(terminal: &mut Terminal, admin: &Admin, entity: &Entity, all: bool) -> Outcome {
     let names = match &entity.name {
         Some(name) => {
             if !all && !exists(admin, entity, name).await? {
-                console.line(format!(
+                terminal.line(format!(
                     "The {} '{name}' doesn't exist and doesn't have dynamic config.",
                     entity.singular()
                 ));
@@ -283,10 +282,10 @@ async fn describe(console: &mut Terminal, admin: &Admin, entity: &Entity, all: b
     };
     for name in names {
         if name.is_empty() {
-            console.line(format!("Default configs for {} in the cluster are:", entity.kind));
+            terminal.line(format!("Default configs for {} in the cluster are:", entity.kind));
         } else {
             let which = if all { "All" } else { "Dynamic" };
-            console.line(format!("{which} configs for {} {name} are:", entity.singular()));
+            terminal.line(format!("{which} configs for {} {name} are:", entity.singular()));
         }
         let own = match entity.resource_type() {
             ConfigResourceType::Topic => Some(1),
@@ -300,12 +299,12 @@ async fn describe(console: &mut Terminal, admin: &Admin, entity: &Entity, all: b
         let described =
             admin.describe_configs(std::slice::from_ref(&resource), true, false).await?;
         for entries in described.into_values() {
-            let mut entries = entries.map_err(|error| Failure::failed(words(&error)))?;
+            let mut entries = entries.map_err(|error| Failure::failed(kafka_message(&error)))?;
             entries.sort_by(|left, right| left.name.cmp(&right.name));
             for entry in
                 entries.iter().filter(|entry| all || own.is_none_or(|own| entry.source == own))
             {
-                console.line(entry_line(entry));
+                terminal.line(entry_line(entry));
             }
         }
     }
@@ -367,7 +366,7 @@ async fn every_name(admin: &Admin, entity: &Entity) -> Result<Vec<String>, Failu
 }
 
 async fn alter(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     entity: &Entity,
     options: &Options,
@@ -401,9 +400,9 @@ async fn alter(
     }
     if let Some(hint) = hint {
         // Brokers accept unknown config names.
-        console.error(format!("warning: an unknown config name has no effect; {hint}"));
+        terminal.error(format!("warning: an unknown config name has no effect; {hint}"));
     }
-    console.line(if name.is_empty() {
+    terminal.line(if name.is_empty() {
         format!("Completed updating default config for {} in the cluster.", entity.kind)
     } else {
         format!("Completed updating config for {} {name}.", entity.singular())

@@ -5,8 +5,8 @@ use keld_config::Properties;
 use keld_env::{Address, Env};
 
 use crate::options::Options;
+use keld_ops::arguments::{admin, client_config};
 use keld_ops::failure::Failure;
-use keld_ops::shared::{admin, client_config};
 
 /// Creates an admin client from `--bootstrap-server` or `--bootstrap-controller`. The latter
 /// connects to the active controller, which handles the requests that brokers would forward.

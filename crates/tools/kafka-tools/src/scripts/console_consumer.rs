@@ -1,4 +1,4 @@
-//! `kafka-console-consumer`: records to standard output.
+//! `kafka-terminal-consumer`: records to standard output.
 
 mod printer;
 
@@ -11,11 +11,11 @@ use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, Top
 
 pub(super) use self::printer::Printer;
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{add_pairs, client_config, number, properties, topic_pattern};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{add_pairs, client_config, number, properties, topic_pattern};
 use keld_ops::stop::Stop;
-use keld_terminal::console::Terminal;
-use keld_terminal::receiving::{self, Receiving};
+use keld_terminal::consumer_output::{self, ConsumerOutput};
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to read data from Kafka topics and outputs it to standard output.";
@@ -61,7 +61,7 @@ const DEPRECATED: [(&str, &str); 3] = [
     ("property", "formatter-property"),
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     options.exactly_one(
         &["topic", "include"],
         "Exactly one of the following arguments is required: [topic], [include]",
@@ -69,7 +69,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let partition: Option<i32> = options.number("partition")?;
     check_position(options, partition.is_some())?;
     let bootstrap = options.required("bootstrap-server")?;
-    warn_deprecated(console, options, &DEPRECATED)?;
+    warn_deprecated(terminal, options, &DEPRECATED)?;
     let mut settings =
         properties(options.get("command-config").or(options.get("consumer.config")))?;
     add_pairs(&mut settings, options.all("consumer-property"));
@@ -99,27 +99,27 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let timeout: i64 = options.number("timeout-ms")?.unwrap_or(-1);
     let timeout = u64::try_from(timeout).ok().map(Duration::from_millis);
     let mut stop = Stop::on_signals(env)?;
-    let mut receiving = Receiving::new(env, console, &mut consumer);
+    let mut receiving = ConsumerOutput::new(env, terminal, &mut consumer);
     let outcome = tokio::select! {
         outcome = read(&mut receiving, env, &printer, u64::try_from(limit).ok(), timeout) => {
             outcome
         }
-        () = stop.wished() => Ok(()),
+        () = stop.requested() => Ok(()),
     };
     let settled = receiving.settle().await;
     let count = receiving.count;
     if let Err(failure) = &outcome
         && !failure.message().is_empty()
     {
-        console.error(format!(
+        terminal.error(format!(
             "Error processing message, terminating consumer process: {}",
             failure.message()
         ));
     }
     let closed = consumer.close(Duration::from_secs(30)).await;
-    console.error(format!("Processed a total of {count} messages"));
+    terminal.error(format!("Processed a total of {count} messages"));
     if options.has("enable-systest-events") {
-        console.line("shutdown_complete");
+        terminal.line("shutdown_complete");
     }
     match outcome {
         // Already reported above. Kafka's consumer also exits with 0 here.
@@ -128,7 +128,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
         Ok(()) => {
             settled?;
             if let Some(group) = committing {
-                receiving::check_written(console, group.as_str())?;
+                consumer_output::check_written(terminal, group.as_str())?;
             }
             Ok(closed?)
         }
@@ -137,7 +137,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
 
 /// Consumes until the limit is reached, nothing arrives for `timeout`, or standard output closes.
 async fn read(
-    receiving: &mut Receiving<'_>,
+    receiving: &mut ConsumerOutput<'_>,
     env: &Env,
     printer: &Printer,
     limit: Option<u64>,
@@ -151,7 +151,7 @@ async fn read(
         if records.is_empty() {
             if timeout.is_some_and(|timeout| clock.monotonic() - heard >= timeout) {
                 receiving
-                    .console
+                    .terminal
                     .error("Error processing message, terminating consumer process: timeout");
                 return Err(Failure::Silent);
             }
@@ -159,8 +159,8 @@ async fn read(
         }
         heard = clock.monotonic();
         receiving.write(&records, limit, |record| Some(printer.print(record, None))).await?;
-        if receiving.console.is_closed {
-            receiving.console.error("Unable to write to standard out, closing consumer.");
+        if receiving.terminal.is_closed {
+            receiving.terminal.error("Unable to write to standard out, closing consumer.");
             return Ok(());
         }
     }
@@ -169,7 +169,7 @@ async fn read(
 
 /// Warns about deprecated options. Fails if both the old and the new name are given.
 pub(super) fn warn_deprecated(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     options: &Options,
     renamed: &[(&str, &str)],
 ) -> Outcome {
@@ -180,7 +180,7 @@ pub(super) fn warn_deprecated(
             )));
         }
         if options.has(old) {
-            console.line(format!(
+            terminal.line(format!(
                 "Option --{old} is deprecated and will be removed in a future version. Use --{new} \
                  instead."
             ));

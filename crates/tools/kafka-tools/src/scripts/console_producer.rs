@@ -1,4 +1,4 @@
-//! `kafka-console-producer`: produces one record per line of standard input.
+//! `kafka-terminal-producer`: produces one record per line of standard input.
 
 mod lines;
 
@@ -12,11 +12,11 @@ use keld_types::RequiredAcks;
 
 use self::lines::LineParser;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
+use keld_ops::arguments::{add_pairs, client_config, number, properties, topic_name};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{add_pairs, client_config, number, properties, topic_name};
-use keld_terminal::console::Terminal;
-use keld_terminal::input::Pieces;
-use keld_terminal::sending::Sending;
+use keld_terminal::delivery_tracker::DeliveryTracker;
+use keld_terminal::input::InputRecords;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to read data from standard input and publish it to Kafka.";
@@ -67,7 +67,7 @@ const DEPRECATED: [(&str, &str); 3] = [
     ("property", "reader-property"),
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let topic = topic_name(options.required("topic")?)?;
     let bootstrap = options.required("bootstrap-server")?;
     for (old, new) in DEPRECATED {
@@ -77,7 +77,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
             )));
         }
         if options.has(old) {
-            console.line(format!(
+            terminal.line(format!(
                 "Warning: --{old} is deprecated and will be removed in a future version. Use \
                  --{new} instead."
             ));
@@ -98,27 +98,28 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     merge(&mut settings, options);
     let client =
         Client::lazy(env.clone(), client_config(bootstrap, &settings, "console-producer")?);
-    let mut sending = Sending::start(&client, producer_config(&settings)?, options.has("sync"))?;
-    let Some(input) = console.take_input() else { return Ok(()) };
-    let mut lines = Pieces::start(env, input, b'\n');
-    let outcome = send_all(console, &mut parser, &mut lines, &mut sending).await;
-    let finished = sending.finish(console, true).await.map(drop);
+    let mut sending =
+        DeliveryTracker::start(&client, producer_config(&settings)?, options.has("sync"))?;
+    let Some(input) = terminal.take_input() else { return Ok(()) };
+    let mut lines = InputRecords::start(env, input, b'\n');
+    let outcome = send_all(terminal, &mut parser, &mut lines, &mut sending).await;
+    let finished = sending.finish(terminal, true).await.map(drop);
     outcome.and(finished)
 }
 
 async fn send_all(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     parser: &mut LineParser,
-    lines: &mut Pieces,
-    sending: &mut Sending,
+    lines: &mut InputRecords,
+    sending: &mut DeliveryTracker,
 ) -> Outcome {
     loop {
-        if console.is_interactive {
-            console.print(">");
-            console.flush();
+        if terminal.is_interactive {
+            terminal.print(">");
+            terminal.flush();
         }
         match lines.next().await? {
-            Some(line) => sending.send(console, parser.parse(&line)?).await?,
+            Some(line) => sending.send(terminal, parser.parse(&line)?).await?,
             None => return Ok(()),
         }
     }

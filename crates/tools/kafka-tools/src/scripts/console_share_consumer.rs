@@ -1,4 +1,4 @@
-//! `kafka-console-share-consumer`: prints a share group's records to standard output.
+//! `kafka-terminal-share-consumer`: prints a share group's records to standard output.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use keld_types::{GroupId, TopicName};
 
 use super::console_consumer::{Printer, printer, warn_deprecated};
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{add_pairs, client_config, number, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{add_pairs, client_config, number, properties};
 use keld_ops::stop::Stop;
-use keld_terminal::console::Terminal;
-use keld_terminal::sharing::Sharing;
+use keld_terminal::share_output::ShareOutput;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to read data from Kafka topics using share groups and outputs it to standard \
      output.";
@@ -55,7 +55,7 @@ const DEPRECATED: [(&str, &str); 3] = [
     ("property", "formatter-property"),
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let Some(topic) = options.get("topic") else {
         return Err(Failure::usage("--topic is a required argument"));
     };
@@ -69,7 +69,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
         (false, true) => AcknowledgeType::Release,
         (false, false) => AcknowledgeType::Accept,
     };
-    warn_deprecated(console, options, &DEPRECATED)?;
+    warn_deprecated(terminal, options, &DEPRECATED)?;
     let mut settings =
         properties(options.get("command-config").or(options.get("consumer-config")))?;
     add_pairs(&mut settings, options.all("consumer-property"));
@@ -87,28 +87,32 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let timeout: i64 = options.number("timeout-ms")?.unwrap_or(-1);
     let timeout = u64::try_from(timeout).ok().map(Duration::from_millis);
     let mut stop = Stop::on_signals(env)?;
-    let mut sharing = Sharing { env, console, consumer, kind, limit, count: 0 };
+    let mut sharing = ShareOutput { env, terminal, consumer, kind, limit, count: 0 };
     let outcome = tokio::select! {
         outcome = read(&mut sharing, &printer, timeout) => outcome,
-        () = stop.wished() => Ok(()),
+        () = stop.requested() => Ok(()),
     };
     if let Err(failure) = &outcome {
         let message = failure.message();
         sharing
-            .console
+            .terminal
             .error(format!("Error processing message, terminating consumer process: {message}"));
     }
     let count = sharing.count;
     let closed = sharing.close().await;
-    console.error(format!("Processed a total of {count} messages"));
+    terminal.error(format!("Processed a total of {count} messages"));
     if options.has("enable-systest-events") {
-        console.line("shutdown_complete");
+        terminal.line("shutdown_complete");
     }
     outcome.and(closed)
 }
 
 /// Consumes until the limit is reached, nothing arrives for `timeout`, or standard output closes.
-async fn read(sharing: &mut Sharing<'_>, printer: &Printer, timeout: Option<Duration>) -> Outcome {
+async fn read(
+    sharing: &mut ShareOutput<'_>,
+    printer: &Printer,
+    timeout: Option<Duration>,
+) -> Outcome {
     let clock = sharing.env.clock.clone();
     let mut heard = clock.monotonic();
     while !sharing.is_over() {
@@ -117,7 +121,7 @@ async fn read(sharing: &mut Sharing<'_>, printer: &Printer, timeout: Option<Dura
         if records.is_empty() {
             if timeout.is_some_and(|timeout| clock.monotonic() - heard >= timeout) {
                 sharing
-                    .console
+                    .terminal
                     .error("Error processing message, terminating consumer process: timeout");
                 return Ok(());
             }
@@ -127,8 +131,8 @@ async fn read(sharing: &mut Sharing<'_>, printer: &Printer, timeout: Option<Dura
         let print = |it: &keld_client::ShareRecord| printer.print(&it.record, Some(it.deliveries));
         sharing.write(&records, print).await;
     }
-    if sharing.console.is_closed {
-        sharing.console.error("Unable to write to standard out, closing consumer.");
+    if sharing.terminal.is_closed {
+        sharing.terminal.error("Unable to write to standard out, closing consumer.");
     }
     Ok(())
 }

@@ -16,9 +16,10 @@ use super::group_options::{
 };
 use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
 use crate::options::{OptionSpec, Options, maybe, value};
+use keld_ops::arguments::{admin, client_config, number, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, exception, number, properties};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::exception;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list all consumer groups, describe a \
     consumer group, delete consumer group info, or reset consumer group offsets.";
@@ -39,15 +40,15 @@ pub(super) const SPECS: &[OptionSpec] = &with::<6, { all(6) }>([
 const ACTIONS: [&str; 6] =
     ["list", "describe", "delete", "reset-offsets", "delete-offsets", "validate-regex"];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
-    check(console, options)?;
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+    check(terminal, options)?;
     let action = options.exactly_one(
         &ACTIONS,
         "Command must include exactly one action: --list, --describe, --delete, --reset-offsets, \
          --delete-offsets, --validate-regex",
     )?;
     if let Some(pattern) = options.get("validate-regex") {
-        console.line(match regex::Regex::new(pattern) {
+        terminal.line(match regex::Regex::new(pattern) {
             Ok(_) => format!("The regular expression `{pattern}` is valid."),
             Err(error) => {
                 let reason = error.to_string();
@@ -67,7 +68,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
         options.get("timeout").unwrap_or("30000"),
     )?);
     let admin = admin(env, config);
-    let mut command = Command { console, env, admin: &admin, options };
+    let mut command = Command { terminal, env, admin: &admin, options };
     let outcome = match action {
         "list" => command.list().await,
         "describe" => command.describe().await,
@@ -76,18 +77,18 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
         _ => {
             let group = GroupId::new(options.required("group")?);
             let named = options.all("topic");
-            delete_offsets(command.console, &admin, &group, BTreeSet::new(), named).await
+            delete_offsets(command.terminal, &admin, &group, BTreeSet::new(), named).await
         }
     };
     match outcome {
         // Kafka's tool prints the error on standard output and exits with 0.
         Err(Failure::Failed { message, hint }) => {
             print_error(
-                console,
+                terminal,
                 &format!("Executing consumer group command failed due to {message}"),
             );
             if let Some(hint) = hint {
-                console.error(format!("hint: {hint}"));
+                terminal.error(format!("hint: {hint}"));
             }
             Ok(())
         }
@@ -95,11 +96,11 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     }
 }
 
-fn print_error(console: &mut Terminal, message: &str) {
-    console.line(format!("\nError: {message}"));
+fn print_error(terminal: &mut Terminal, message: &str) {
+    terminal.line(format!("\nError: {message}"));
 }
 
-fn check(console: &mut Terminal, options: &Options) -> Outcome {
+fn check(terminal: &mut Terminal, options: &Options) -> Outcome {
     if !options.has("validate-regex") {
         options.required("bootstrap-server")?;
     }
@@ -143,7 +144,7 @@ fn check(console: &mut Terminal, options: &Options) -> Outcome {
             ));
         }
         if !options.has("dry-run") && !options.has("execute") {
-            console.error(
+            terminal.error(
                 "WARN: No action will be performed as the --execute option is missing. In version \
                  5.0, this command will require either --dry-run or --execute to be specified. \
                  You should add the --dry-run option explicitly if you are scripting this command \
@@ -162,7 +163,7 @@ fn check(console: &mut Terminal, options: &Options) -> Outcome {
 }
 
 struct Command<'a> {
-    console: &'a mut Terminal,
+    terminal: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
     options: &'a Options,
@@ -194,7 +195,7 @@ impl Command<'_> {
         let groups = self.listings(&states, &types).await?;
         if !with_type && !with_state {
             for group in groups {
-                self.console.line(group.group.as_str());
+                self.terminal.line(group.group.as_str());
             }
             return Ok(());
         }
@@ -210,10 +211,10 @@ impl Command<'_> {
             }
             line
         };
-        self.console.line(row("GROUP", "TYPE", "STATE"));
+        self.terminal.line(row("GROUP", "TYPE", "STATE"));
         for group in &groups {
             let kind = capitalised(&group.group_type);
-            self.console.line(row(group.group.as_str(), &kind, &group.state));
+            self.terminal.line(row(group.group.as_str(), &kind, &group.state));
         }
         Ok(())
     }
@@ -251,13 +252,13 @@ impl Command<'_> {
         let group = &description.group;
         match description.state.as_str() {
             "Dead" => {
-                print_error(self.console, &format!("Consumer group '{group}' does not exist."));
+                print_error(self.terminal, &format!("Consumer group '{group}' does not exist."));
             }
             "Empty" => {
-                self.console.error(format!("\nConsumer group '{group}' has no active members."));
+                self.terminal.error(format!("\nConsumer group '{group}' has no active members."));
             }
             "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
-                self.console.error(format!("\nWarning: Consumer group '{group}' is rebalancing."));
+                self.terminal.error(format!("\nWarning: Consumer group '{group}' is rebalancing."));
             }
             _ => {}
         }
@@ -320,13 +321,13 @@ impl Command<'_> {
                 client: client.to_owned(),
             });
         }
-        self.console.print(offset_table(&lines, verbose));
+        self.terminal.print(offset_table(&lines, verbose));
         Ok(())
     }
 
     fn members(&mut self, description: &GroupDescription, verbose: bool) {
         self.warn_about_state(description, description.members.len());
-        self.console.print(member_table(description, verbose));
+        self.terminal.print(member_table(description, verbose));
     }
 
     fn state(&mut self, description: &GroupDescription, verbose: bool) {
@@ -339,7 +340,7 @@ impl Command<'_> {
             .get(&description.coordinator)
             .map_or_else(|| MISSING.to_owned(), |broker| broker.address.to_string());
         let coordinator = format!("{address}  ({})", description.coordinator);
-        self.console.print(state_table(description, &coordinator, verbose));
+        self.terminal.print(state_table(description, &coordinator, verbose));
     }
 
     async fn reset(&mut self) -> Outcome {
@@ -359,13 +360,13 @@ impl Command<'_> {
                     "Assignments can only be reset if the group '{group}' is inactive, but the \
                      current state is {state}."
                 );
-                print_error(self.console, &message);
+                print_error(self.terminal, &message);
                 plans.insert(group, Plan::new());
                 continue;
             }
             let (env, admin, options) = (self.env, self.admin, self.options);
-            let (console, kind) = (&mut *self.console, Kind::Consumers);
-            let mut resetter = Resetter { console, env, admin, options, kind };
+            let (terminal, kind) = (&mut *self.terminal, Kind::Consumers);
+            let mut resetter = Resetter { terminal, env, admin, options, kind };
             let plan = resetter.plan(&group).await?;
             if execute {
                 commit(self.admin, &group, &plan).await?;
@@ -373,9 +374,9 @@ impl Command<'_> {
             plans.insert(group, plan);
         }
         if self.options.has("export") {
-            self.console.print(csv(&plans, self.options.all("group").len() == 1));
+            self.terminal.print(csv(&plans, self.options.all("group").len() == 1));
         } else {
-            self.console.print(table(&plans));
+            self.terminal.print(table(&plans));
         }
         Ok(())
     }
@@ -394,16 +395,16 @@ impl Command<'_> {
         }
         let deleted = deleted.join(", ");
         if failed.is_empty() {
-            self.console
+            self.terminal
                 .line(format!("Deletion of requested consumer groups ({deleted}) was successful."));
             return Ok(());
         }
-        print_error(self.console, "Deletion of some consumer groups failed:");
+        print_error(self.terminal, "Deletion of some consumer groups failed:");
         for line in failed {
-            self.console.line(line);
+            self.terminal.line(line);
         }
         if !deleted.is_empty() {
-            self.console
+            self.terminal
                 .line(format!("\nThese consumer groups were deleted successfully: {deleted}"));
         }
         Ok(())

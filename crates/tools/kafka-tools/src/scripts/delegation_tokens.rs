@@ -9,9 +9,9 @@ use keld_types::base64;
 
 use super::acls::principal;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
+use keld_ops::arguments::{admin, client_config, joined, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, joined, properties};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to create, renew, expire, or describe delegation tokens.";
@@ -58,7 +58,7 @@ const LIFETIME: &str = "max-life-time-period";
 const RENEWAL: &str = "renew-time-period";
 const EXPIRY: &str = "expiry-time-period";
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = options.exactly_one(
         &ACTIONS,
         "Command must include exactly one action: --create, --renew, --expire or --describe",
@@ -81,9 +81,9 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let file = properties(Some(config))?;
     let admin = admin(env, client_config(bootstrap, &file, "adminclient-1")?);
     match action {
-        "create" => create(console, &admin, options).await,
-        "describe" => describe(console, &admin, options).await,
-        _ => change(console, &admin, options, action).await,
+        "create" => create(terminal, &admin, options).await,
+        "describe" => describe(terminal, &admin, options).await,
+        _ => change(terminal, &admin, options, action).await,
     }
 }
 
@@ -108,57 +108,62 @@ fn minute(ms: i64) -> String {
     time.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M").to_string()
 }
 
-async fn create(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+async fn create(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let renewers = principals(options, "renewer-principal")?;
     let lifetime_ms = options.number(LIFETIME)?.unwrap_or(-1);
-    console.line(format!(
+    terminal.line(format!(
         "Calling create token operation with renewers :{} , max-life-time-period :{lifetime_ms}",
         listed(&renewers)
     ));
     let owners = principals(options, OWNER)?;
     let token = admin.create_delegation_token(owners.first(), &renewers, lifetime_ms).await?;
-    console.line(format!("Created delegation token with tokenId : {}", token.id));
-    table(console, &[token]);
+    terminal.line(format!("Created delegation token with tokenId : {}", token.id));
+    table(terminal, &[token]);
     Ok(())
 }
 
-async fn change(console: &mut Terminal, admin: &Admin, options: &Options, action: &str) -> Outcome {
+async fn change(
+    terminal: &mut Terminal,
+    admin: &Admin,
+    options: &Options,
+    action: &str,
+) -> Outcome {
     let hmac = options.required("hmac")?;
     let secret = base64::decode(hmac);
     let secret = secret.ok_or_else(|| Failure::failed("--hmac is not valid base64"))?;
     let name = if action == "renew" { RENEWAL } else { EXPIRY };
     let period_ms = options.number(name)?.unwrap_or(-1);
-    console
+    terminal
         .line(format!("Calling {action} token operation with hmac :{hmac} , {name} :{period_ms}"));
     let end = match action {
         "renew" => admin.renew_delegation_token(&secret, period_ms).await?,
         _ => admin.expire_delegation_token(&secret, period_ms).await?,
     };
     let end = minute(end);
-    console.line(format!("Completed {action} operation. New expiry date : {end}"));
+    terminal.line(format!("Completed {action} operation. New expiry date : {end}"));
     Ok(())
 }
 
-async fn describe(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+async fn describe(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let owners = principals(options, OWNER)?;
     if owners.is_empty() {
-        console.line("Calling describe token operation for current user.");
+        terminal.line("Calling describe token operation for current user.");
     } else {
         let owners = listed(&owners);
-        console.line(format!("Calling describe token operation for owners: {owners}"));
+        terminal.line(format!("Calling describe token operation for owners: {owners}"));
     }
     // An empty owner list means no owners to the broker, but all owners to Kafka's tool.
     let tokens = admin.describe_delegation_tokens(Some(&*owners).filter(|it| !it.is_empty()));
     let tokens = tokens.await?;
-    console.print(format!("Total number of tokens : {}", tokens.len()));
-    table(console, &tokens);
+    terminal.print(format!("Total number of tokens : {}", tokens.len()));
+    table(terminal, &tokens);
     Ok(())
 }
 
-fn table(console: &mut Terminal, tokens: &[DelegationToken]) {
+fn table(terminal: &mut Terminal, tokens: &[DelegationToken]) {
     let mut row = |cells: [&str; 8]| {
         let [id, secret, owner, requester, renewers, issued, expires, ends] = cells;
-        console.line(format!(
+        terminal.line(format!(
             "\n{id:<15} {secret:<30} {owner:<15} {requester:<15} {renewers:<25} {issued:<15} \
              {expires:<15} {ends:<15}"
         ));

@@ -7,8 +7,8 @@ use keld_types::{ErrorCode, GroupId, TopicName, TopicPartition};
 
 use super::reset::parse_partitions;
 use keld_ops::failure::Outcome;
-use keld_ops::shared::{exception, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::{exception, kafka_message};
+use keld_terminal::streams::Terminal;
 
 /// Placeholder in the partition column when a topic could not be described.
 const MISSING: &str = "-";
@@ -16,7 +16,7 @@ const MISSING: &str = "-";
 /// Deletes a group's offsets for `partitions` and for `named`, whose entries are `topic` or
 /// `topic:0,1`.
 pub(super) async fn delete_offsets(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     group: &GroupId,
     mut partitions: BTreeSet<TopicPartition>,
@@ -73,39 +73,41 @@ pub(super) async fn delete_offsets(
             None => return Err(error.into()),
         },
     }
-    report(console, group, worst);
+    report(terminal, group, worst);
     let width = rows.keys().map(|(topic, _)| topic.len()).max().unwrap_or(0).max(15);
     let mut text = format!("\n{:width$} {:<10} {:<15}", "TOPIC", "PARTITION", "STATUS");
     for ((topic, partition), status) in &rows {
         text.push_str(&format!("\n{topic:width$} {partition:<10} {status:<15}"));
     }
-    console.line(text);
+    terminal.line(text);
     Ok(())
 }
 
-fn report(console: &mut Terminal, group: &GroupId, worst: Option<ErrorCode>) {
+fn report(terminal: &mut Terminal, group: &GroupId, worst: Option<ErrorCode>) {
     match worst {
-        None => console.line(format!("Request succeeded for deleting offsets from group {group}.")),
+        None => {
+            terminal.line(format!("Request succeeded for deleting offsets from group {group}."))
+        }
         Some(
             code @ (ErrorCode::INVALID_GROUP_ID
             | ErrorCode::GROUP_ID_NOT_FOUND
             | ErrorCode::GROUP_AUTHORIZATION_FAILED
             | ErrorCode::NON_EMPTY_GROUP),
         ) => {
-            let message = words(&ApiError { code, message: None });
-            error(console, &message);
+            let message = kafka_message(&ApiError { code, message: None });
+            error(terminal, &message);
         }
         Some(
             ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
             | ErrorCode::TOPIC_AUTHORIZATION_FAILED
             | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        ) => error(console, "Encountered some partition-level error, see the follow-up details."),
+        ) => error(terminal, "Encountered some partition-level error, see the follow-up details."),
         Some(code) => {
-            error(console, &format!("Encountered some unknown error: {code}"));
+            error(terminal, &format!("Encountered some unknown error: {code}"));
         }
     }
 }
 
-fn error(console: &mut Terminal, message: &str) {
-    console.line(format!("\nError: {message}"));
+fn error(terminal: &mut Terminal, message: &str) {
+    terminal.line(format!("\nError: {message}"));
 }

@@ -7,10 +7,11 @@ use keld_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
 use crate::options::{OptionSpec, Options, value};
+use keld_ops::arguments::{admin, client_config, joined, properties};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::shared::{admin, client_config, joined, properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to delete records of the given partitions down to the specified offset.";
@@ -26,18 +27,18 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with client configs."),
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     let before = parse(&files::text(options.required("offset-json-file")?)?)?;
     let file = properties(options.get("command-config"))?;
     let admin = admin(env, client_config(bootstrap, &file, "admin-1")?);
-    console.line("Executing records delete operation");
+    terminal.line("Executing records delete operation");
     let deleted = admin.delete_records(&before).await?;
-    console.line("Records delete operation completed:");
+    terminal.line("Records delete operation completed:");
     for (partition, result) in deleted {
-        console.line(match result {
+        terminal.line(match result {
             Ok(low) => format!("partition: {partition}\tlow_watermark: {low}"),
-            Err(error) => format!("partition: {partition}\terror: {}", words(&error)),
+            Err(error) => format!("partition: {partition}\terror: {}", kafka_message(&error)),
         });
     }
     Ok(())

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::console::Terminal;
-use keld_terminal::output::Form;
+use keld_terminal::output::OutputFormat;
+use keld_terminal::streams::Terminal;
 
 use decoders::RecordDecoder;
 pub(super) use log::BatchReader;
@@ -80,7 +80,7 @@ struct DumpOptions {
     bytes_max: u64,
 }
 
-pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
+pub(super) fn run(terminal: &mut Terminal, options: &Options) -> Outcome {
     let files = options.required("files")?;
     let contents =
         options.has("print-data-log") || DECODERS.iter().any(|decoder| options.has(decoder));
@@ -93,11 +93,16 @@ pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
         sanity_only: options.has("index-sanity-check"),
         bytes_max: options.number("max-bytes")?.unwrap_or(u64::MAX),
     };
-    dump(console, files.split(','), choice)
+    dump(terminal, files.split(','), choice)
 }
 
 /// Dumps files with all records, for `keld log dump`.
-pub fn dump_files(console: &mut Terminal, files: &[String], contents: bool, form: Form) -> Outcome {
+pub fn dump_files(
+    terminal: &mut Terminal,
+    files: &[String],
+    contents: bool,
+    form: OutputFormat,
+) -> Outcome {
     let choice = DumpOptions {
         deep: true,
         contents,
@@ -108,28 +113,28 @@ pub fn dump_files(console: &mut Terminal, files: &[String], contents: bool, form
         bytes_max: u64::MAX,
     };
     match form {
-        Form::Table => dump(console, files.iter().map(String::as_str), choice),
-        Form::Json => json::dump_files(console, files, choice),
+        OutputFormat::Table => dump(terminal, files.iter().map(String::as_str), choice),
+        OutputFormat::Json => json::dump_files(terminal, files, choice),
     }
 }
 
 fn dump<'a>(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     files: impl Iterator<Item = &'a str>,
     choice: DumpOptions,
 ) -> Outcome {
     let mut findings = Findings::default();
     for file in files {
-        console.line(format!("Dumping {file}"));
+        terminal.line(format!("Dumping {file}"));
         let path = Path::new(file);
         let outcome = match path.extension().and_then(|suffix| suffix.to_str()) {
-            Some("log" | "checkpoint") => log::dump(console, path, choice, &mut findings),
-            Some("index") => indexes::offsets(console, path, choice, &mut findings),
-            Some("timeindex") => indexes::times(console, path, choice, &mut findings),
-            Some("snapshot") => indexes::producers(console, path),
-            Some("txnindex") => indexes::transactions(console, path),
+            Some("log" | "checkpoint") => log::dump(terminal, path, choice, &mut findings),
+            Some("index") => indexes::offsets(terminal, path, choice, &mut findings),
+            Some("timeindex") => indexes::times(terminal, path, choice, &mut findings),
+            Some("snapshot") => indexes::producers(terminal, path),
+            Some("txnindex") => indexes::transactions(terminal, path),
             _ => {
-                console.error(format!("Ignoring unknown file {file}"));
+                terminal.error(format!("Ignoring unknown file {file}"));
                 Ok(())
             }
         };
@@ -140,45 +145,45 @@ fn dump<'a>(
             other => other,
         })?;
     }
-    findings.report(console);
+    findings.report(terminal);
     Ok(())
 }
 
 impl Findings {
-    fn report(&self, console: &mut Terminal) {
+    fn report(&self, terminal: &mut Terminal) {
         for (file, pairs) in &self.mismatches {
-            console.error(format!("Mismatches in :{}", file.display()));
+            terminal.error(format!("Mismatches in :{}", file.display()));
             for (index, log) in pairs.iter().rev() {
-                console.error(format!("  Index offset: {index}, log offset: {log}"));
+                terminal.error(format!("  Index offset: {index}, log offset: {log}"));
             }
         }
         for (file, pairs) in &self.timestamps {
-            console.error(format!("Found timestamp mismatch in :{}", file.display()));
+            terminal.error(format!("Found timestamp mismatch in :{}", file.display()));
             for (index, log) in pairs {
-                console.error(format!("  Index timestamp: {index}, log timestamp: {log}"));
+                terminal.error(format!("  Index timestamp: {index}, log timestamp: {log}"));
             }
         }
         for (file, pairs) in &self.disorder {
-            console.error(format!("Found out of order timestamp in :{}", file.display()));
+            terminal.error(format!("Found out of order timestamp in :{}", file.display()));
             for (index, before) in pairs {
-                console.error(format!(
+                terminal.error(format!(
                     "  Index timestamp: {index}, Previously indexed timestamp: {before}"
                 ));
             }
         }
         for (file, pairs) in &self.missing {
-            console.error(format!(
+            terminal.error(format!(
                 "The following indexed offsets are not found in :{}",
                 file.display()
             ));
             for (index, log) in pairs {
-                console.error(format!("Indexed offset: {index}, found log offset: {log}"));
+                terminal.error(format!("Indexed offset: {index}, found log offset: {log}"));
             }
         }
         for (file, pairs) in &self.gaps {
-            console.error(format!("Non-consecutive offsets in {}", file.display()));
+            terminal.error(format!("Non-consecutive offsets in {}", file.display()));
             for (offset, next) in pairs {
-                console.error(format!("  {offset} is followed by {next}"));
+                terminal.error(format!("  {offset} is followed by {next}"));
             }
         }
     }

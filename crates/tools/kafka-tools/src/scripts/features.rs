@@ -10,9 +10,10 @@ use keld_wire::messages::ApiVersionsResponse;
 
 use crate::options::{CommandSpec, OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
+use keld_ops::arguments::{self, joined, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{self, joined, properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool manages feature flags in Kafka.";
 
@@ -67,7 +68,7 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     // Kafka's tool requires an address even for subcommands that never connect.
     let file = properties(options.get("command-config"))?;
     let kind = match options.command {
@@ -76,10 +77,10 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
         _ => SAFE_DOWNGRADE,
     };
     match options.command {
-        "version-mapping" => version_mapping(console, options.get("release-version")),
+        "version-mapping" => version_mapping(terminal, options.get("release-version")),
         "feature-dependencies" => {
             options.required("feature")?;
-            dependencies(console, options.all("feature"))
+            dependencies(terminal, options.all("feature"))
         }
         "describe" => {
             let admin = admin_by_options(env, options, &file, "adminclient-1").await?;
@@ -90,14 +91,14 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
                     of_node(env, &admin, BrokerId::new(id), is_controller).await?
                 }
             };
-            describe(console, &versions);
+            describe(terminal, &versions);
             Ok(())
         }
         command => {
             let updates = if command == "disable" {
                 disabled(options.all("feature"))?
             } else {
-                levels(console, options, kind)?
+                levels(terminal, options, kind)?
             };
             if updates.is_empty() {
                 return Err(Failure::failed(format!(
@@ -105,7 +106,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
                 )));
             }
             let admin = admin_by_options(env, options, &file, "adminclient-1").await?;
-            update(console, &admin, &updates, (command, kind, options.has("dry-run"))).await
+            update(terminal, &admin, &updates, (command, kind, options.has("dry-run"))).await
         }
     }
 }
@@ -130,7 +131,7 @@ async fn of_node(
     let port = u16::try_from(node.port).unwrap_or(0);
     let address = Address { host: node.host.to_string(), port };
     let config = ClientConfig { bootstrap: vec![address], ..admin.client().config().clone() };
-    Ok(shared::admin(env, config).describe_features(None).await?)
+    Ok(arguments::admin(env, config).describe_features(None).await?)
 }
 
 fn level_text(feature: &str, level: i16) -> String {
@@ -141,7 +142,7 @@ fn level_text(feature: &str, level: i16) -> String {
         .map_or_else(|_| format!("UNKNOWN [{level}]"), |version| version.to_string())
 }
 
-fn describe(console: &mut Terminal, versions: &ApiVersionsResponse) {
+fn describe(terminal: &mut Terminal, versions: &ApiVersionsResponse) {
     let mut supported: Vec<_> = versions.supported_features.iter().collect();
     supported.sort_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
     let epoch = match versions.finalized_features_epoch {
@@ -152,7 +153,7 @@ fn describe(console: &mut Terminal, versions: &ApiVersionsResponse) {
         let name = &*feature.name;
         let mut finalized = versions.finalized_features.iter();
         let finalized = finalized.find(|found| found.name == feature.name);
-        console.line(format!(
+        terminal.line(format!(
             "Feature: {name:<42}SupportedMinVersion: {:<17}SupportedMaxVersion: {:<17}FinalizedVersionLevel: {:<17}Epoch: {epoch}",
             level_text(name, feature.min_version),
             level_text(name, feature.max_version),
@@ -201,7 +202,7 @@ fn disabled(features: &[String]) -> Result<BTreeMap<String, i16>, Failure> {
 
 /// The target feature levels of an upgrade or downgrade.
 fn levels(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     options: &Options,
     kind: i8,
 ) -> Result<BTreeMap<String, i16>, Failure> {
@@ -224,7 +225,7 @@ fn levels(
         return Ok(updates);
     }
     if let Some(text) = options.get("metadata") {
-        console.line(" `metadata` flag is deprecated and may be removed in a future release.");
+        terminal.line(" `metadata` flag is deprecated and may be removed in a future release.");
         updates.insert(MetadataVersion::FEATURE_NAME.to_owned(), release(text)?.level());
     }
     for text in options.all("feature") {
@@ -235,7 +236,7 @@ fn levels(
 }
 
 async fn update(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     updates: &BTreeMap<String, i16>,
     (command, upgrade_type, is_dry): (&str, i8, bool),
@@ -267,7 +268,7 @@ async fn update(
                     "disable" => format!("disable {name}"),
                     command => format!("{command} {name} to {level}"),
                 };
-                console.line(format!("{could} {what}. {}", words(error)));
+                terminal.line(format!("{could} {what}. {}", kafka_message(error)));
             }
             Some(Ok(())) | None => {
                 let verb = if is_dry { "can be" } else { "was" };
@@ -275,7 +276,7 @@ async fn update(
                     "disable" => "disabled.".to_owned(),
                     command => format!("{command}d to {level}."),
                 };
-                console.line(format!("{name} {verb} {what}"));
+                terminal.line(format!("{name} {verb} {what}"));
             }
         }
     }
@@ -287,7 +288,7 @@ async fn update(
     }
 }
 
-fn version_mapping(console: &mut Terminal, text: Option<&str>) -> Outcome {
+fn version_mapping(terminal: &mut Terminal, text: Option<&str>) -> Outcome {
     let latest = MetadataVersion::LATEST_PRODUCTION.to_string();
     let text = text.unwrap_or(&latest);
     let version = MetadataVersion::from_release(text, true).map_err(|_| {
@@ -297,20 +298,20 @@ fn version_mapping(console: &mut Terminal, text: Option<&str>) -> Outcome {
             first.unwrap_or_default()
         ))
     })?;
-    console.line(format!("metadata.version={} ({text})", version.level()));
+    terminal.line(format!("metadata.version={} ({text})", version.level()));
     for feature in Feature::production() {
-        console.line(format!("{}={}", feature.name, feature.default_level(version)));
+        terminal.line(format!("{}={}", feature.name, feature.default_level(version)));
     }
     Ok(())
 }
 
-fn dependencies(console: &mut Terminal, features: &[String]) -> Outcome {
+fn dependencies(terminal: &mut Terminal, features: &[String]) -> Outcome {
     for text in features {
         let (name, level) = name_and_level(text)?;
         if name == MetadataVersion::FEATURE_NAME {
             let version = MetadataVersion::from_level(level)
                 .map_err(|_| Failure::failed(format!("Unknown metadata.version {level}")))?;
-            console.line(format!("{name}={level} ({version}) has no dependencies."));
+            terminal.line(format!("{name}={level} ({version}) has no dependencies."));
             continue;
         }
         let feature = Feature::named(name)
@@ -320,16 +321,16 @@ fn dependencies(console: &mut Terminal, features: &[String]) -> Outcome {
         }
         let needed: Vec<_> = feature.dependencies(level).collect();
         if needed.is_empty() {
-            console.line(format!("{name}={level} has no dependencies."));
+            terminal.line(format!("{name}={level} has no dependencies."));
             continue;
         }
-        console.line(format!("{name}={level} requires:"));
+        terminal.line(format!("{name}={level} requires:"));
         for (other, least) in needed {
             let version = match level_text(other, least) {
                 text if other == MetadataVersion::FEATURE_NAME => format!(" ({text})"),
                 _ => String::new(),
             };
-            console.line(format!("    {other}={least}{version}"));
+            terminal.line(format!("    {other}={least}{version}"));
         }
     }
     Ok(())
@@ -354,10 +355,10 @@ mod tests {
 
     #[test]
     fn versions_map_to_levels() {
-        let (mut console, out, _) = Terminal::buffers("");
-        version_mapping(&mut console, Some("4.0-IV3")).expect("known");
+        let (mut terminal, out, _) = Terminal::buffers("");
+        version_mapping(&mut terminal, Some("4.0-IV3")).expect("known");
         assert!(out.text().starts_with("metadata.version=25 (4.0-IV3)\n"), "{}", out.text());
-        let failure = version_mapping(&mut console, Some("9.9")).expect_err("unknown");
+        let failure = version_mapping(&mut terminal, Some("9.9")).expect_err("unknown");
         assert!(failure.message().starts_with("Unknown release version '9.9'."));
     }
 }

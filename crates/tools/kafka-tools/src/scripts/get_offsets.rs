@@ -8,9 +8,10 @@ use keld_types::{IsolationLevel, TopicName, TopicPartition};
 use regex::Regex;
 
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{admin, client_config, properties, topic_pattern};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, properties, topic_pattern, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "An interactive shell for getting topic-partition offsets.";
 
@@ -33,9 +34,9 @@ pub(super) const SPECS: &[OptionSpec] = &[
     flag("exclude-internal-topics", "Exclude internal topics."),
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
-    offsets(console, env, bootstrap, options).await.map_err(|failure| match failure {
+    offsets(terminal, env, bootstrap, options).await.map_err(|failure| match failure {
         Failure::Failed { message, hint } => {
             Failure::Failed { message: format!("Error occurred: {message}"), hint }
         }
@@ -43,7 +44,12 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     })
 }
 
-async fn offsets(console: &mut Terminal, env: &Env, bootstrap: &str, options: &Options) -> Outcome {
+async fn offsets(
+    terminal: &mut Terminal,
+    env: &Env,
+    bootstrap: &str,
+    options: &Options,
+) -> Outcome {
     if options.has("topic-partitions") && (options.has("topic") || options.has("partitions")) {
         return Err(Failure::failed(
             "--topic-partitions cannot be used with --topic or --partitions",
@@ -68,7 +74,7 @@ async fn offsets(console: &mut Terminal, env: &Env, bootstrap: &str, options: &O
         .collect();
     let mut wanted = BTreeMap::new();
     for (topic, description) in admin.describe_topics(&topics).await? {
-        let description = description.map_err(|error| Failure::failed(words(&error)))?;
+        let description = description.map_err(|error| Failure::failed(kafka_message(&error)))?;
         for partition in description.partitions {
             let index = partition.index.get();
             if rules.iter().any(|rule| rule.allows(topic.as_str(), index)) {
@@ -91,15 +97,15 @@ async fn offsets(console: &mut Terminal, env: &Env, bootstrap: &str, options: &O
                 format!("{}:{}:{}", partition.topic, partition.partition, found.offset),
             )),
             Ok(_) => {}
-            Err(error) => console.error(format!(
+            Err(error) => terminal.error(format!(
                 "Skip getting offsets for topic-partition {partition} due to error: {}",
-                words(&error)
+                kafka_message(&error)
             )),
         }
     }
     lines.sort();
     for (_, line) in lines {
-        console.line(line);
+        terminal.line(line);
     }
     Ok(())
 }

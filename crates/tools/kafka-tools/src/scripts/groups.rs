@@ -4,9 +4,9 @@ use keld_client::GroupListing;
 use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{admin, client_config, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, properties};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list groups of all types.";
 
@@ -26,7 +26,7 @@ const WIDTH_MIN: usize = 20;
 
 const TYPES: [&str; 4] = ["classic", "consumer", "share", "streams"];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     if !options.has("list") {
         return Err(Failure::usage("Command must include exactly one action: --list."));
@@ -59,9 +59,9 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     });
     let rows: Vec<[String; 3]> = rows.collect();
     let width = rows.iter().flatten().map(String::len).max().unwrap_or(0).max(WIDTH_MIN);
-    console.line(format!("{:width$} {:width$} {:width$}", "GROUP", "TYPE", "PROTOCOL"));
+    terminal.line(format!("{:width$} {:width$} {:width$}", "GROUP", "TYPE", "PROTOCOL"));
     for row in &rows {
-        console.line(row.iter().map(|cell| format!("{cell:width$} ")).collect::<String>());
+        terminal.line(row.iter().map(|cell| format!("{cell:width$} ")).collect::<String>());
     }
     Ok(())
 }

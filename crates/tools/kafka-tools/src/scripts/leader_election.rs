@@ -8,10 +8,11 @@ use keld_types::{ErrorCode, PartitionIndex, TopicPartition};
 use serde_json::Value;
 
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{admin, client_config, joined, properties, topic_name};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::shared::{admin, client_config, exception, joined, properties, topic_name};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::exception;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool attempts to elect a new leader for a set of topic \
      partitions. The type of elections supported are preferred replicas and unclean replicas.";
@@ -31,7 +32,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
 const DEFAULT_TIMEOUTS: [(&str, &str); 2] =
     [("default.api.timeout.ms", "30000"), ("request.timeout.ms", "15000")];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     check(options)?;
     let (election, name) = match options.get("election-type").unwrap_or_default() {
         text if text.eq_ignore_ascii_case("preferred") => (Election::Preferred, "PREFERRED"),
@@ -59,7 +60,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     }
     let bootstrap = options.required("bootstrap-server")?;
     let admin = admin(env, client_config(bootstrap, &settings, "adminclient-1")?);
-    elect(console, &admin, election, name, partitions.as_deref()).await
+    elect(terminal, &admin, election, name, partitions.as_deref()).await
 }
 
 fn check(options: &Options) -> Result<(), Failure> {
@@ -116,7 +117,7 @@ fn parse(text: &str) -> Result<Vec<TopicPartition>, Failure> {
 }
 
 async fn elect(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     election: Election,
     name: &str,
@@ -125,23 +126,23 @@ async fn elect(
     let elected = match admin.elect_leaders(election, partitions).await {
         Ok(elected) => elected,
         Err(ClientError::Timeout { .. }) => {
-            console.line("Timeout waiting for election results");
+            terminal.line("Timeout waiting for election results");
             return Err(Failure::failed("Timeout waiting for election results")
                 .with_hint("check that a controller is active: `keld cluster health`"));
         }
         Err(ClientError::Api { error, .. })
             if error.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED =>
         {
-            console.line("Not authorized to perform leader election");
+            terminal.line("Not authorized to perform leader election");
             return Err(Failure::failed("Not authorized to perform leader election"));
         }
         Err(error) => return Err(error.into()),
     };
-    print_results(console, name, &elected)
+    print_results(terminal, name, &elected)
 }
 
 fn print_results(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     election: &str,
     elected: &BTreeMap<TopicPartition, Result<(), ApiError>>,
 ) -> Outcome {
@@ -156,19 +157,19 @@ fn print_results(
         }
     }
     if !done.is_empty() {
-        console.line(format!(
+        terminal.line(format!(
             "Successfully completed leader election ({election}) for partitions {}",
             joined(done, ", ")
         ));
     }
     if !not_needed.is_empty() {
-        console.line(format!(
+        terminal.line(format!(
             "Valid replica already elected for partitions {}",
             joined(not_needed, ", ")
         ));
     }
     for (partition, error) in &failed {
-        console.line(format!(
+        terminal.line(format!(
             "Error completing leader election ({election}) for partition: {partition}: {}",
             exception(error)
         ));
@@ -208,9 +209,9 @@ mod tests {
             (partition(1), refused(ErrorCode::ELECTION_NOT_NEEDED)),
             (partition(2), refused(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE)),
         ];
-        let (mut console, out, _) = Terminal::buffers("");
+        let (mut terminal, out, _) = Terminal::buffers("");
         let failure =
-            print_results(&mut console, "PREFERRED", &elected.into()).expect_err("one failed");
+            print_results(&mut terminal, "PREFERRED", &elected.into()).expect_err("one failed");
         assert_eq!(failure.message(), "1 replica(s) could not be elected");
         assert_eq!(
             out.text(),

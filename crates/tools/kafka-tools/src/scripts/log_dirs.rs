@@ -9,9 +9,9 @@ use serde_json::{Map, Value, json};
 
 use super::topics::java_hash_order;
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{admin, client_config, joined, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, joined, properties};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to query log directory usage on the specified brokers.";
@@ -24,7 +24,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("broker-list", "0,1,2", "Brokers to query (default: all)."),
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     options.required_flag("describe")?;
     let list = |name| options.get(name).unwrap_or_default().split(',').filter(|t| !t.is_empty());
@@ -49,11 +49,11 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
         )));
     }
     let brokers: Vec<BrokerId> = if asked.is_empty() { known } else { asked }.into_iter().collect();
-    console.line("Querying brokers for log directories information");
+    terminal.line("Querying brokers for log directories information");
     let described = admin.describe_log_dirs(&brokers, None).await?;
-    console
+    terminal
         .line(format!("Received log directory information from brokers {}", joined(&brokers, ",")));
-    console.line(as_json(&described, &topics).to_string());
+    terminal.line(as_json(&described, &topics).to_string());
     Ok(())
 }
 

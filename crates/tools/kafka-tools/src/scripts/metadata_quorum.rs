@@ -12,9 +12,10 @@ use keld_wire::messages::describe_quorum_response::{PartitionData, ReplicaState}
 use super::table;
 use crate::options::{CommandSpec, OptionSpec, Options, Short, flag, value};
 use crate::scripts::connection::admin_by_options;
+use keld_ops::arguments::{joined, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{joined, properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool describes kraft metadata quorum status.";
 
@@ -60,7 +61,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     },
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let file = properties(options.get("command-config"))?;
     let is_dry = options.has("dry-run");
     match options.command {
@@ -86,10 +87,10 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
             let described = admin.describe_quorum().await?;
             let now_ms = human.then(|| env.clock.wall_ms());
             if replication {
-                print_replication(console, &described, now_ms)
+                print_replication(terminal, &described, now_ms)
             } else {
                 let cluster_id = cluster_id(&admin, options).await?;
-                print_status(console, &described, &cluster_id)
+                print_status(terminal, &described, &cluster_id)
             }
         }
         "add-controller" => {
@@ -100,7 +101,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
             }
             let admin =
                 admin_by_options(env, options, &client_properties(&file), "adminclient-1").await?;
-            add_controller(console, &admin, is_dry, &file).await
+            add_controller(terminal, &admin, is_dry, &file).await
         }
         _ => {
             options.required("controller-id")?;
@@ -118,7 +119,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
                 admin.remove_voter(BrokerId::new(id), directory).await.map_err(api_failure)?;
             }
             let done = if is_dry { "DRY RUN of removing " } else { "Removed " };
-            console.line(format!("{done} KRaft controller {id} with directory id {directory}"));
+            terminal.line(format!("{done} KRaft controller {id} with directory id {directory}"));
             Ok(())
         }
     }
@@ -127,7 +128,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
 /// Reports an API error with the controller's message, as Kafka's tool does.
 fn api_failure(error: ClientError) -> Failure {
     match error {
-        ClientError::Api { error, .. } => Failure::failed(words(&error)),
+        ClientError::Api { error, .. } => Failure::failed(kafka_message(&error)),
         other => other.into(),
     }
 }
@@ -154,7 +155,7 @@ fn partition(
 }
 
 fn print_replication(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     described: &DescribeQuorumResponse,
     now_ms: Option<i64>,
 ) -> Outcome {
@@ -188,12 +189,12 @@ fn print_replication(
     let others = found.current_voters.iter().filter(|voter| voter.replica_id != found.leader_id);
     rows.extend(others.map(|voter| row(voter, "Follower")));
     rows.extend(found.observers.iter().map(|observer| row(observer, "Observer")));
-    table::print(console, &rows);
+    table::print(terminal, &rows);
     Ok(())
 }
 
 fn print_status(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     described: &DescribeQuorumResponse,
     cluster_id: &str,
 ) -> Outcome {
@@ -222,7 +223,7 @@ fn print_status(
         ("CurrentVoters:", replicas(&found.current_voters)),
         ("CurrentObservers:", replicas(&found.observers)),
     ] {
-        console.line(format!("{name:<24}{text}"));
+        terminal.line(format!("{name:<24}{text}"));
     }
     Ok(())
 }
@@ -359,7 +360,7 @@ fn endpoints(file: &Properties) -> Result<Vec<VoterEndpoint>, Failure> {
 }
 
 async fn add_controller(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     is_dry: bool,
     file: &Properties,
@@ -372,7 +373,7 @@ async fn add_controller(
             .await
             .map_err(api_failure)?;
     }
-    console.line(format!(
+    terminal.line(format!(
         "{} controller {} with directory id {directory} and endpoints: {}",
         if is_dry { "DRY RUN of adding" } else { "Added" },
         new.id,
@@ -419,8 +420,8 @@ mod tests {
 
     #[test]
     fn the_status_is_that_of_kafka() {
-        let (mut console, out, _) = Terminal::buffers("");
-        print_status(&mut console, &described(), "abc").expect("a leader");
+        let (mut terminal, out, _) = Terminal::buffers("");
+        print_status(&mut terminal, &described(), "abc").expect("a leader");
         assert_eq!(
             out.text(),
             "ClusterId:              abc\n\
@@ -436,8 +437,8 @@ mod tests {
 
     #[test]
     fn replication_is_a_table_with_the_leader_first() {
-        let (mut console, out, _) = Terminal::buffers("");
-        print_replication(&mut console, &described(), Some(1_500)).expect("a leader");
+        let (mut terminal, out, _) = Terminal::buffers("");
+        print_replication(&mut terminal, &described(), Some(1_500)).expect("a leader");
         let text = out.text();
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].starts_with("NodeId\tDirectoryId           \tLogEndOffset\tLag\t"));

@@ -14,7 +14,7 @@ use self::tree::{Node, tree};
 use super::dump_log::BatchReader;
 use crate::options::{OptionSpec, Options, value};
 use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "The Apache Kafka metadata shell. It inspects a metadata snapshot or log with cat, \
          find, ls and tree, and is interactive if no command is given.";
@@ -59,7 +59,7 @@ pub(super) fn positionals_as_options(arguments: &[String]) -> Vec<String> {
     words
 }
 
-pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
+pub(super) fn run(terminal: &mut Terminal, options: &Options) -> Outcome {
     let Some(path) = options.get("snapshot") else {
         return Err(Failure::usage("argument --snapshot/-s is required"));
     };
@@ -69,17 +69,17 @@ pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
     let mut shell = Shell { root: tree(&image), place: Vec::new(), history: None };
     let command = options.all("command");
     if !command.is_empty() {
-        shell.execute_command(console, command);
+        shell.execute_command(terminal, command);
         return Ok(());
     }
     shell.history = Some(Vec::new());
-    console.line("[ Kafka Metadata Shell ]");
-    let Some(input) = console.take_input() else { return Ok(()) };
+    terminal.line("[ Kafka Metadata Shell ]");
+    let Some(input) = terminal.take_input() else { return Ok(()) };
     let mut lines = input.lines();
     loop {
-        if console.is_interactive {
-            console.print(">> ");
-            console.flush();
+        if terminal.is_interactive {
+            terminal.print(">> ");
+            terminal.flush();
         }
         let Some(line) = lines.next() else { return Ok(()) };
         let line = line?;
@@ -89,7 +89,7 @@ pub(super) fn run(console: &mut Terminal, options: &Options) -> Outcome {
         }
         shell.history.get_or_insert_default().push(line);
         if !words.is_empty() {
-            shell.execute_command(console, &words);
+            shell.execute_command(terminal, &words);
         }
     }
 }
@@ -123,7 +123,7 @@ struct Shell {
 }
 
 impl Shell {
-    fn execute_command(&mut self, console: &mut Terminal, words: &[String]) {
+    fn execute_command(&mut self, terminal: &mut Terminal, words: &[String]) {
         let Some((command, targets)) = words.split_first() else { return };
         let known = if self.history.is_some() {
             &COMMANDS[..]
@@ -135,28 +135,28 @@ impl Shell {
                 known.iter().map(|(name, _)| format!("'{name}'")).collect();
             names.sort();
             let names = names.join(", ");
-            return console.line(format!("invalid choice: '{command}' (choose from {names})"));
+            return terminal.line(format!("invalid choice: '{command}' (choose from {names})"));
         }
         let here = [".".to_owned()];
         let all = if targets.is_empty() { &here[..] } else { targets };
         match command.as_str() {
-            "cat" | "tree" if targets.is_empty() => console.line("too few arguments"),
-            "cat" => targets.iter().for_each(|target| self.cat(console, target)),
-            "tree" => targets.iter().for_each(|target| self.tree(console, target)),
-            "find" => all.iter().for_each(|target| self.find(console, target)),
-            "ls" => self.list(console, all),
-            "cd" => self.go(console, targets.first().map_or("/", String::as_str)),
-            "pwd" => console.line(format!("/{}", self.place.join("/"))),
+            "cat" | "tree" if targets.is_empty() => terminal.line("too few arguments"),
+            "cat" => targets.iter().for_each(|target| self.cat(terminal, target)),
+            "tree" => targets.iter().for_each(|target| self.tree(terminal, target)),
+            "find" => all.iter().for_each(|target| self.find(terminal, target)),
+            "ls" => self.list(terminal, all),
+            "cd" => self.go(terminal, targets.first().map_or("/", String::as_str)),
+            "pwd" => terminal.line(format!("/{}", self.place.join("/"))),
             "history" => {
                 for (at, line) in self.history.iter().flatten().enumerate() {
-                    console.line(format!("{at:>5}  {line}"));
+                    terminal.line(format!("{at:>5}  {line}"));
                 }
             }
             _help => {
-                console.line("Welcome to the Apache Kafka metadata shell.\n");
+                terminal.line("Welcome to the Apache Kafka metadata shell.\n");
                 let wanted = |name: &str| command == "help" || targets.iter().any(|it| it == name);
                 for (name, help) in COMMANDS.iter().filter(|(name, _)| wanted(name)) {
-                    console.line(format!("{name:<10}{help}"));
+                    terminal.line(format!("{name:<10}{help}"));
                 }
             }
         }
@@ -192,41 +192,41 @@ impl Shell {
         found
     }
 
-    fn cat(&self, console: &mut Terminal, target: &str) {
+    fn cat(&self, terminal: &mut Terminal, target: &str) {
         let found = self.matching(target);
         if found.is_empty() {
-            console.line(format!("cat: {target}: No such file or directory."));
+            terminal.line(format!("cat: {target}: No such file or directory."));
         }
         for (_, node) in found {
             match node {
-                Node::Text(text) => console.line(text),
-                Node::Folder(_) => console.line(format!("cat: {target}: Is a directory")),
+                Node::Text(text) => terminal.line(text),
+                Node::Folder(_) => terminal.line(format!("cat: {target}: Is a directory")),
             }
         }
     }
 
-    fn tree(&self, console: &mut Terminal, target: &str) {
+    fn tree(&self, terminal: &mut Terminal, target: &str) {
         let found = self.matching(target);
         if found.is_empty() {
-            console.line(format!("tree: {target}: No such file or directory."));
+            terminal.line(format!("tree: {target}: No such file or directory."));
         }
-        found.into_iter().for_each(|(_, node)| print(console, node, 0));
+        found.into_iter().for_each(|(_, node)| print(terminal, node, 0));
     }
 
-    fn find(&self, console: &mut Terminal, target: &str) {
+    fn find(&self, terminal: &mut Terminal, target: &str) {
         let found = self.matching(target);
         if found.is_empty() {
-            console.line(format!("find: {target}: no such file or directory."));
+            terminal.line(format!("find: {target}: no such file or directory."));
         }
-        found.into_iter().for_each(|(_, node)| walk(console, node, target));
+        found.into_iter().for_each(|(_, node)| walk(terminal, node, target));
     }
 
-    fn list(&self, console: &mut Terminal, targets: &[String]) {
+    fn list(&self, terminal: &mut Terminal, targets: &[String]) {
         let (mut files, mut folders) = (Vec::new(), Vec::new());
         for target in targets {
             let found = self.matching(target);
             if found.is_empty() {
-                console.line(format!("ls: {target}: no such file or directory."));
+                terminal.line(format!("ls: {target}: no such file or directory."));
             }
             for (path, node) in found {
                 let name = path.last().map_or("/", String::as_str).to_owned();
@@ -236,7 +236,7 @@ impl Shell {
                 }
             }
         }
-        files.iter().for_each(|file| console.line(file));
+        files.iter().for_each(|file| terminal.line(file));
         let needs_names = !files.is_empty() || folders.len() > 1;
         let mut is_first = files.is_empty();
         for (name, children) in folders {
@@ -244,42 +244,42 @@ impl Shell {
                 let before = if is_first { "" } else { "\n" };
                 is_first = false;
                 if !children.is_empty() {
-                    console.line(format!("{before}{name}:"));
+                    terminal.line(format!("{before}{name}:"));
                 }
             }
-            children.keys().for_each(|child| console.line(child));
+            children.keys().for_each(|child| terminal.line(child));
         }
     }
 
-    fn go(&mut self, console: &mut Terminal, target: &str) {
+    fn go(&mut self, terminal: &mut Terminal, target: &str) {
         let found = self.matching(target).pop();
         match found.map(|(path, node)| (path, matches!(node, Node::Folder(_)))) {
             Some((path, true)) => self.place = path,
-            Some((_, false)) => console.line(format!("cd: {target}: not a directory.")),
-            None => console.line(format!("cd: {target}: no such directory.")),
+            Some((_, false)) => terminal.line(format!("cd: {target}: not a directory.")),
+            None => terminal.line(format!("cd: {target}: no such directory.")),
         }
     }
 }
 
-fn print(console: &mut Terminal, node: &Node, depth: usize) {
+fn print(terminal: &mut Terminal, node: &Node, depth: usize) {
     let indent = "  ".repeat(depth);
     match node {
-        Node::Text(text) => console.line(format!("{indent}{text}")),
+        Node::Text(text) => terminal.line(format!("{indent}{text}")),
         Node::Folder(children) => {
             for (name, child) in children {
-                console.line(format!("{indent}{name}:"));
-                print(console, child, depth + 1);
+                terminal.line(format!("{indent}{name}:"));
+                print(terminal, child, depth + 1);
             }
         }
     }
 }
 
-fn walk(console: &mut Terminal, node: &Node, path: &str) {
-    console.line(path);
+fn walk(terminal: &mut Terminal, node: &Node, path: &str) {
+    terminal.line(path);
     let Node::Folder(children) = node else { return };
     let between = if path == "/" { "" } else { "/" };
     for (name, child) in children {
-        walk(console, child, &format!("{path}{between}{name}"));
+        walk(terminal, child, &format!("{path}{between}{name}"));
     }
 }
 
@@ -330,9 +330,9 @@ mod tests {
     }
 
     fn output_of(shell: &mut Shell, line: &str) -> String {
-        let (mut console, out, _) = Terminal::buffers("");
+        let (mut terminal, out, _) = Terminal::buffers("");
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        shell.execute_command(&mut console, &words);
+        shell.execute_command(&mut terminal, &words);
         out.text()
     }
 

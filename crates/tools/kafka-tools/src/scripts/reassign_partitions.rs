@@ -16,11 +16,12 @@ use serde_json::{Value, json};
 
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
+use keld_ops::arguments::{joined, properties};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::shared::{joined, properties, words};
+use keld_ops::kafka_messages::kafka_message;
 use keld_ops::throttle;
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to move topic partitions between replicas.";
 
@@ -81,14 +82,14 @@ const RULES: [(&str, &[&str], &[&str]); 5] = [
 /// Replicas by partition.
 type Replicas = BTreeMap<TopicPartition, Vec<BrokerId>>;
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let action = check(options)?;
-    let outcome = act(console, env, options, action).await;
+    let outcome = act(terminal, env, options, action).await;
     match outcome {
         Err(Failure::Failed { message, hint }) => {
-            console.line(message);
+            terminal.line(message);
             if let Some(hint) = hint {
-                console.error(format!("hint: {hint}"));
+                terminal.error(format!("hint: {hint}"));
             }
             Err(Failure::Silent)
         }
@@ -138,7 +139,7 @@ fn check(options: &Options) -> Result<&'static str, Failure> {
     Ok(action)
 }
 
-async fn act(console: &mut Terminal, env: &Env, options: &Options, action: &str) -> Outcome {
+async fn act(terminal: &mut Terminal, env: &Env, options: &Options, action: &str) -> Outcome {
     let read = |name: &str| {
         let text = files::text(options.required(name)?);
         text.map_err(|failure| Failure::failed(format!("Error: {}", failure.message())))
@@ -150,7 +151,7 @@ async fn act(console: &mut Terminal, env: &Env, options: &Options, action: &str)
             let topics = file::topics(&read("topics-to-move-json-file")?)?;
             let brokers = file::brokers(options.required("broker-list")?)?;
             let by_rack = !options.has("disable-rack-aware");
-            generate(console, env, &admin, (&topics, &brokers), by_rack).await
+            generate(terminal, env, &admin, (&topics, &brokers), by_rack).await
         }
         "execute" => {
             let plan = file::Plan::parse(&read("reassignment-json-file")?)?;
@@ -161,12 +162,12 @@ async fn act(console: &mut Terminal, env: &Env, options: &Options, action: &str)
                 is_additional: options.has("additional"),
                 keep_factor: options.has("disallow-replication-factor-change"),
             };
-            execute::execute(console, env, &admin, plan, limits).await
+            execute::execute(terminal, env, &admin, plan, limits).await
         }
         "verify" => {
             let plan = file::Plan::parse(&read("reassignment-json-file")?)?;
             let keep = options.has("preserve-throttles");
-            verify::verify(console, &admin, &plan, keep).await
+            verify::verify(terminal, &admin, &plan, keep).await
         }
         "cancel" => {
             let plan = file::Plan::parse(&read("reassignment-json-file")?)?;
@@ -178,9 +179,9 @@ async fn act(console: &mut Terminal, env: &Env, options: &Options, action: &str)
                 .with_hint("use --bootstrap-server, or add --preserve-throttles"));
             }
             let timeout_ms = options.number("timeout")?.unwrap_or(execute::TIMEOUT_MS);
-            execute::cancel(console, env, &admin, &plan, keep, timeout_ms).await
+            execute::cancel(terminal, env, &admin, &plan, keep, timeout_ms).await
         }
-        _ => list(console, &admin).await,
+        _ => list(terminal, &admin).await,
     }
 }
 
@@ -190,8 +191,8 @@ fn rate(options: &Options, name: &str) -> Result<Option<u64>, Failure> {
     Ok(rate.and_then(|rate| u64::try_from(rate).ok()))
 }
 
-async fn list(console: &mut Terminal, admin: &Admin) -> Outcome {
-    console.line(listed(&admin.list_reassignments(None).await?));
+async fn list(terminal: &mut Terminal, admin: &Admin) -> Outcome {
+    terminal.line(listed(&admin.list_reassignments(None).await?));
     Ok(())
 }
 
@@ -216,7 +217,7 @@ fn listed(reassignments: &BTreeMap<TopicPartition, Reassignment>) -> String {
 }
 
 async fn generate(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     admin: &Admin,
     (topics, brokers): (&[TopicName], &[BrokerId]),
@@ -259,8 +260,8 @@ async fn generate(
     let replica_dirs = describe_replica_dirs(admin, &present).await?;
     let (present, proposed) =
         (as_json(&present, &replica_dirs), as_json(&proposed, &BTreeMap::new()));
-    console.line(format!("Current partition replica assignment\n{present}\n"));
-    console.line(format!("Proposed partition reassignment configuration\n{proposed}"));
+    terminal.line(format!("Current partition replica assignment\n{present}\n"));
+    terminal.line(format!("Proposed partition reassignment configuration\n{proposed}"));
     Ok(())
 }
 
@@ -272,7 +273,7 @@ async fn replicas(admin: &Admin, topics: &[TopicName]) -> Result<Replicas, Failu
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Failure::failed(format!(
                 "Error: org.apache.kafka.common.errors.UnknownTopicOrPartitionException: Topic {name} not found."
             )),
-            _ => Failure::failed(format!("Error: {}", words(&error))),
+            _ => Failure::failed(format!("Error: {}", kafka_message(&error))),
         })?;
         found.extend(topic.partitions.into_iter().map(|partition| {
             (TopicPartition::new(name.clone(), partition.index), partition.replicas)
@@ -323,18 +324,18 @@ fn as_json(
 /// Formats one line for each partition that failed.
 fn failure_lines(answers: &BTreeMap<TopicPartition, Result<(), ApiError>>) -> Vec<String> {
     let refused = answers.iter().filter_map(|(name, answer)| Some((name, answer.as_ref().err()?)));
-    refused.map(|(name, error)| format!("{name}: {}", words(error))).collect()
+    refused.map(|(name, error)| format!("{name}: {}", kafka_message(error))).collect()
 }
 
 /// Removes the throttles that could have been set for a plan.
-async fn clear_throttles(console: &mut Terminal, admin: &Admin, plan: &file::Plan) -> Outcome {
+async fn clear_throttles(terminal: &mut Terminal, admin: &Admin, plan: &file::Plan) -> Outcome {
     let cluster = admin.describe_cluster(false).await?;
     let living: BTreeSet<BrokerId> =
         cluster.brokers.iter().map(|broker| BrokerId::new(broker.broker_id)).collect();
     let brokers: BTreeSet<BrokerId> =
         living.iter().chain(plan.partitions.iter().flat_map(|(_, ids)| ids)).copied().collect();
     let plural = |number: usize| if number == 1 { "" } else { "s" };
-    console.line(format!(
+    terminal.line(format!(
         "Clearing broker-level throttles on broker{} {}",
         plural(brokers.len()),
         joined(&brokers, ",")
@@ -343,7 +344,7 @@ async fn clear_throttles(console: &mut Terminal, admin: &Admin, plan: &file::Pla
     throttle::clear_brokers(admin, &living).await?;
     let topics: BTreeSet<TopicName> =
         plan.partitions.iter().map(|(name, _)| name.topic.clone()).collect();
-    console.line(format!(
+    terminal.line(format!(
         "Clearing topic-level throttles on topic{} {}",
         plural(topics.len()),
         joined(&topics, ",")

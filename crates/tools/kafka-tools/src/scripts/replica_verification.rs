@@ -12,11 +12,12 @@ use keld_env::Env;
 use keld_types::{BrokerId, IsolationLevel, Offset, TopicName, TopicPartition};
 
 use crate::options::{OptionSpec, Options, value};
+use keld_ops::arguments::{admin, client_config, properties, topic_pattern};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::moment;
-use keld_ops::shared::{admin, client_config, properties, topic_pattern, words};
+use keld_ops::kafka_messages::kafka_message;
 use keld_ops::stop::Stop;
-use keld_terminal::console::Terminal;
+use keld_ops::time_spec;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str =
     "Validate that all replicas for a set of topics have the same data.";
@@ -41,7 +42,7 @@ struct Lag {
     offset: Offset,
 }
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("broker-list")?;
     let bytes_max: i32 = options.number("fetch-size")?.unwrap_or(1 << 20);
     let wait: u64 = options.number("max-wait-ms")?.unwrap_or(1_000);
@@ -59,7 +60,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let mut replicas: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
     let mut counts: BTreeMap<TopicPartition, usize> = BTreeMap::new();
     for (name, described) in admin.describe_topics(&topics).await? {
-        let described = described.map_err(|error| Failure::failed(words(&error)))?;
+        let described = described.map_err(|error| Failure::failed(kafka_message(&error)))?;
         for partition in described.partitions {
             let place = TopicPartition::new(name.clone(), partition.index);
             counts.insert(place.clone(), partition.replicas.len());
@@ -77,24 +78,24 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let wanted = counts.keys().map(|partition| (partition.clone(), begin)).collect();
     let mut offsets = BTreeMap::new();
     for (place, found) in admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await? {
-        let found =
-            found.map_err(|error| Failure::failed(format!("{place}: {}", words(&error))))?;
+        let found = found
+            .map_err(|error| Failure::failed(format!("{place}: {}", kafka_message(&error))))?;
         offsets.insert(place, Offset::new(found.offset.get().max(0)));
     }
     let time = || {
         let now_ms = env.clock.wall_ms();
-        let now = moment::now(now_ms);
+        let now = time_spec::now(now_ms);
         format!("{},{:03}", now.strftime("%Y-%m-%d %H:%M:%S"), now_ms.rem_euclid(1000))
     };
-    console.line(format!("{}: verification process is started", time()));
-    console.flush();
+    terminal.line(format!("{}: verification process is started", time()));
+    terminal.flush();
     let mut stop = Stop::on_signals(env)?;
     let mut told_ms = env.clock.wall_ms();
     loop {
         let wait = Duration::from_millis(wait);
         let parts = tokio::select! {
             biased;
-            () = stop.wished() => return Ok(()),
+            () = stop.requested() => return Ok(()),
             parts = round(&admin, &replicas, &offsets, (bytes_max, wait)) => parts,
         };
         let mut furthest: Option<Lag> = None;
@@ -105,7 +106,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
                 Failure::failed(format!("{}: partition {place}: {}", time(), failure.message()))
             });
             for difference in found? {
-                console.line(format!("{}: partition {place}{difference}", time()));
+                terminal.line(format!("{}: partition {place}{difference}", time()));
             }
             let end = parts.values().map(|part| part.high_watermark).max().unwrap_or(*offset);
             let records = end.get() - offset.get();
@@ -117,15 +118,15 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
             && let Some(Lag { records, partition, offset }) = furthest
         {
             let among = counts.len();
-            console.line(format!(
+            terminal.line(format!(
                 "{}: max lag is {records} for partition {partition} at offset {offset} among {among} \
                  partitions",
                 time()
             ));
             told_ms = env.clock.wall_ms();
         }
-        console.flush();
-        if console.is_closed {
+        terminal.flush();
+        if terminal.is_closed {
             return Ok(());
         }
     }

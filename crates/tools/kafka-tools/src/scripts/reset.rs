@@ -16,9 +16,9 @@ use keld_types::{
 use crate::options::Options;
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::moment::duration_ms;
-use keld_ops::shared::words;
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_ops::time_spec::duration_ms;
+use keld_terminal::streams::Terminal;
 
 /// New offsets by partition.
 pub(super) type Plan = BTreeMap<TopicPartition, i64>;
@@ -37,7 +37,7 @@ pub(super) const SCENARIOS: [&str; 8] = [
 
 /// Works out new offsets for one group.
 pub(super) struct Resetter<'a> {
-    pub(super) console: &'a mut Terminal,
+    pub(super) terminal: &'a mut Terminal,
     pub(super) env: &'a Env,
     pub(super) admin: &'a Admin,
     pub(super) options: &'a Options,
@@ -150,7 +150,8 @@ impl Resetter<'_> {
         topics.dedup();
         let mut existing = BTreeSet::new();
         for (topic, description) in self.admin.describe_topics(&topics).await? {
-            let description = description.map_err(|error| Failure::failed(words(&error)))?;
+            let description =
+                description.map_err(|error| Failure::failed(kafka_message(&error)))?;
             for partition in description.partitions {
                 existing.insert(TopicPartition::new(topic.clone(), partition.index));
             }
@@ -163,7 +164,7 @@ impl Resetter<'_> {
                 // Only partitions with committed offsets can be reset for a Streams application.
                 let read = self.admin.list_group_offsets(group, None).await?;
                 if !named.iter().all(|partition| read.contains_key(partition)) {
-                    self.console.line(format!(
+                    self.terminal.line(format!(
                         "\nError: One or more topics are not part of the group '{group}'."
                     ));
                     return Ok(BTreeSet::new());
@@ -203,7 +204,7 @@ impl Resetter<'_> {
             .into_iter()
             .map(|(partition, result)| match result {
                 Ok(found) => Ok((partition, found.offset.get())),
-                Err(error) => Err(Failure::failed(words(&error))),
+                Err(error) => Err(Failure::failed(kafka_message(&error))),
             })
             .collect()
     }
@@ -220,7 +221,7 @@ impl Resetter<'_> {
             .map(|(partition, _)| partition.clone())
             .collect();
         for partition in &none {
-            self.console.line(format!(
+            self.terminal.line(format!(
                 "\nWarn: Partition {} from topic {} is empty. Falling back to latest known offset.",
                 partition.partition, partition.topic
             ));
@@ -248,7 +249,7 @@ impl Resetter<'_> {
                 plan.insert(partition, offset);
                 continue;
             };
-            self.console.error(format!(
+            self.terminal.error(format!(
                 "New offset ({offset}) is {text} offset for topic partition {partition}. Value \
                  will be set to {bound}"
             ));
@@ -262,7 +263,7 @@ impl Resetter<'_> {
         match file::parse(&files::text(path)?, group, single)? {
             Some(wanted) => self.within_range(wanted).await,
             None => {
-                self.console.line(format!("\nError: No reset plan for group {group} found"));
+                self.terminal.line(format!("\nError: No reset plan for group {group} found"));
                 Ok(Plan::new())
             }
         }
@@ -280,7 +281,7 @@ pub(super) async fn commit(admin: &Admin, group: &GroupId, plan: &Plan) -> Outco
         (partition.clone(), offset)
     });
     for result in admin.alter_group_offsets(group, &offsets.collect()).await?.into_values() {
-        result.map_err(|error| Failure::failed(words(&error)))?;
+        result.map_err(|error| Failure::failed(kafka_message(&error)))?;
     }
     Ok(())
 }
@@ -290,7 +291,7 @@ pub(super) async fn input_offsets(admin: &Admin, group: &GroupId) -> Result<Plan
     let described = admin.describe_streams_groups(std::slice::from_ref(group)).await?;
     let mut inputs = BTreeSet::new();
     for description in described.into_values() {
-        let description = description.map_err(|error| Failure::failed(words(&error)))?;
+        let description = description.map_err(|error| Failure::failed(kafka_message(&error)))?;
         inputs.extend(description.subtopologies.into_iter().flat_map(|part| part.source_topics));
     }
     let offsets = admin.list_group_offsets(group, None).await?;

@@ -14,9 +14,10 @@ use super::group_options::{
 };
 use super::reset::{Kind, Plan, Resetter, csv, table};
 use crate::options::{OptionSpec, Options};
+use keld_ops::arguments::{admin, client_config, number, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, exception, number, properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::{exception, kafka_message};
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list, describe, delete and manage the offsets \
     of share groups.";
@@ -31,7 +32,7 @@ const SCENARIOS: [&str; 6] =
 /// The reset scopes. Exactly one must be given.
 const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     check(options)?;
     let action = options.exactly_one(
         &ACTIONS,
@@ -44,7 +45,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let timeout = number("timeout", options.get("timeout").unwrap_or("30000"))?;
     config.api_timeout = std::time::Duration::from_millis(timeout);
     let admin = admin(env, config);
-    let mut command = Command { console, env, admin: &admin, options };
+    let mut command = Command { terminal, env, admin: &admin, options };
     let outcome = match action {
         "list" => command.list().await,
         "describe" => command.describe().await,
@@ -56,9 +57,9 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
         // Kafka's tool prints the error on standard output and exits with 0.
         Err(Failure::Failed { message, hint }) => {
             let message = format!("Executing share group command failed due to {message}");
-            print_error(console, &message);
+            print_error(terminal, &message);
             if let Some(hint) = hint {
-                console.error(format!("hint: {hint}"));
+                terminal.error(format!("hint: {hint}"));
             }
             Ok(())
         }
@@ -66,8 +67,8 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     }
 }
 
-fn print_error(console: &mut Terminal, message: &str) {
-    console.line(format!("\nError: {message}"));
+fn print_error(terminal: &mut Terminal, message: &str) {
+    terminal.line(format!("\nError: {message}"));
 }
 
 fn check(options: &Options) -> Outcome {
@@ -149,7 +150,7 @@ fn check_reset(options: &Options) -> Outcome {
 }
 
 struct Command<'a> {
-    console: &'a mut Terminal,
+    terminal: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
     options: &'a Options,
@@ -173,9 +174,9 @@ impl Command<'_> {
         }
         let groups = self.listings(&states).await?;
         if self.options.has("state") {
-            self.console.print(listing(&groups));
+            self.terminal.print(listing(&groups));
         } else {
-            groups.iter().for_each(|group| self.console.line(group.group.as_str()));
+            groups.iter().for_each(|group| self.terminal.line(group.group.as_str()));
         }
         Ok(())
     }
@@ -198,7 +199,7 @@ impl Command<'_> {
         for description in described {
             if self.options.has("members") {
                 if self.warn_about_state(&description) && !description.members.is_empty() {
-                    self.console.print(member_table(&description, verbose));
+                    self.terminal.print(member_table(&description, verbose));
                 }
             } else if self.options.has("state") {
                 self.warn_about_state(&description);
@@ -207,10 +208,10 @@ impl Command<'_> {
                 let group = &description.group;
                 let offsets = self.admin.list_share_group_offsets(group, None).await?;
                 if offsets.is_empty() {
-                    self.console
+                    self.terminal
                         .line(format!("\nShare group '{group}' has no offset information."));
                 } else {
-                    self.console.print(offset_table(group, &offsets, verbose));
+                    self.terminal.print(offset_table(group, &offsets, verbose));
                 }
             }
         }
@@ -221,9 +222,9 @@ impl Command<'_> {
     fn warn_about_state(&mut self, description: &GroupDescription) -> bool {
         let group = &description.group;
         match description.state.as_str() {
-            "Dead" => print_error(self.console, &format!("Share group '{group}' does not exist.")),
+            "Dead" => print_error(self.terminal, &format!("Share group '{group}' does not exist.")),
             "Empty" => {
-                self.console.error(format!("\nShare group '{group}' has no active members."));
+                self.terminal.error(format!("\nShare group '{group}' has no active members."));
             }
             _other => {}
         }
@@ -235,7 +236,7 @@ impl Command<'_> {
         let broker = metadata.brokers.get(&description.coordinator);
         let address = broker.map_or_else(|| "-".to_owned(), |broker| broker.address.to_string());
         let coordinator = format!("{address}  ({})", description.coordinator);
-        self.console.print(state_table(description, &coordinator, verbose));
+        self.terminal.print(state_table(description, &coordinator, verbose));
     }
 
     async fn delete(&mut self) -> Outcome {
@@ -269,16 +270,17 @@ impl Command<'_> {
         }
         let deleted = deleted.join(", ");
         if failed.is_empty() {
-            self.console
+            self.terminal
                 .line(format!("Deletion of requested share groups ({deleted}) was successful."));
             return Ok(());
         }
-        print_error(self.console, "Deletion of some share groups failed:");
+        print_error(self.terminal, "Deletion of some share groups failed:");
         for (group, reason) in failed {
-            self.console.line(format!("* Group '{group}' could not be deleted due to: {reason}"));
+            self.terminal.line(format!("* Group '{group}' could not be deleted due to: {reason}"));
         }
         if !deleted.is_empty() {
-            self.console.line(format!("\nThese share groups were deleted successfully: {deleted}"));
+            self.terminal
+                .line(format!("\nThese share groups were deleted successfully: {deleted}"));
         }
         Ok(())
     }
@@ -288,27 +290,27 @@ impl Command<'_> {
         let described = self.admin.describe_share_groups(std::slice::from_ref(&group)).await?;
         match described.into_values().next() {
             Some(Ok(found)) if !matches!(found.state.as_str(), "Empty" | "Dead") => {
-                self.console.error(format!("Share group '{group}' is not empty."));
+                self.terminal.error(format!("Share group '{group}' is not empty."));
                 return Err(Failure::Silent);
             }
             // A missing group is no error: setting offsets creates it.
             Some(Err(error)) if error.code != ErrorCode::GROUP_ID_NOT_FOUND => {
-                self.console.error(words(&error));
+                self.terminal.error(kafka_message(&error));
                 return Err(Failure::Silent);
             }
             _inactive => {}
         }
         let (env, admin, options) = (self.env, self.admin, self.options);
-        let console = &mut *self.console;
+        let terminal = &mut *self.terminal;
         let kind = Kind::Shares;
-        let mut resetter = Resetter { console, env, admin, options, kind };
+        let mut resetter = Resetter { terminal, env, admin, options, kind };
         let plan: Plan = resetter.plan(&group).await?;
         if self.options.has("execute") {
             let offsets = plan.iter().map(|(partition, it)| (partition.clone(), Offset::new(*it)));
             let offsets = offsets.collect();
             let altered = self.admin.alter_share_group_offsets(&group, &offsets).await?;
             for result in altered.into_values() {
-                result.map_err(|error| Failure::failed(words(&error)))?;
+                result.map_err(|error| Failure::failed(kafka_message(&error)))?;
             }
         }
         let plans: BTreeMap<GroupId, Plan> = Some(plan)
@@ -317,9 +319,9 @@ impl Command<'_> {
             .into_iter()
             .collect();
         if self.options.has("export") {
-            self.console.print(csv(&plans, true));
+            self.terminal.print(csv(&plans, true));
         } else {
-            self.console.print(table(&plans));
+            self.terminal.print(table(&plans));
         }
         Ok(())
     }
@@ -333,13 +335,13 @@ impl Command<'_> {
             Ok(results) => rows.extend(results.into_iter().map(|(topic, result)| {
                 let status = match result {
                     Ok(()) => "Successful".to_owned(),
-                    Err(error) => format!("Error: {}", words(&error)),
+                    Err(error) => format!("Error: {}", kafka_message(&error)),
                 };
                 (topic.to_string(), status)
             })),
             Err(ClientError::Api { error, .. }) => {
-                let message = words(&error);
-                print_error(self.console, &message);
+                let message = kafka_message(&error);
+                print_error(self.terminal, &message);
                 let status = format!("Error: {message}");
                 rows.extend(topics.iter().map(|topic| (topic.to_string(), status.clone())));
             }
@@ -350,7 +352,7 @@ impl Command<'_> {
         for (topic, status) in &rows {
             text.push_str(&format!("\n{topic:width$} {status}"));
         }
-        self.console.line(text);
+        self.terminal.line(text);
         Ok(())
     }
 }

@@ -11,9 +11,10 @@ use regex::Regex;
 
 use super::reset::{Kind, Plan, Resetter, SCENARIOS};
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{DEFAULT_BOOTSTRAP, admin, client_config, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{DEFAULT_BOOTSTRAP, admin, client_config, exception, properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::{exception, kafka_message};
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to quickly reset an application in order to reprocess its data from scratch. \
      Stop all of its instances first, and clean their local state up afterwards.";
@@ -62,7 +63,7 @@ const INTERNAL: &str = "(-changelog|-repartition|-subscription-registration-topi
                         -subscription-response-topic|\
                         .-KTABLE-FK-JOIN-SUBSCRIPTION-(REGISTRATION|RESPONSE)-[0-9]+-topic)$";
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let id = options
         .get("application-id")
         .ok_or_else(|| Failure::usage("Missing required option(s) [application-id]"))?;
@@ -76,28 +77,29 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let file = properties(options.get("command-config").or(options.get("config-file")))?;
     let admin = admin(env, client_config(bootstrap, &file, "admin-1")?);
     let group = GroupId::new(id);
-    remove_members(console, &admin, &group, options).await?;
+    remove_members(terminal, &admin, &group, options).await?;
     let listed = admin.list_topics(false).await?.into_iter().map(|topic| topic.name);
     let topics: BTreeSet<TopicName> = listed.collect();
     if options.has("dry-run") {
-        console.line(
+        terminal.line(
             "----Dry run displays the actions which will be performed when running Streams Reset \
              Tool----",
         );
     }
     if options.has("intermediate-topics") {
-        console.line(
+        terminal.line(
             "WARN: `--intermediate-topics` is deprecated and will be removed in a future release",
         );
     }
-    let mut resetting = ApplicationResetter { console, env, admin: &admin, options, group: &group };
+    let mut resetting =
+        ApplicationResetter { terminal, env, admin: &admin, options, group: &group };
     let are_all_there = resetting.offsets(&topics).await?;
-    delete_internal(console, &admin, (id, options), &topics).await?;
+    delete_internal(terminal, &admin, (id, options), &topics).await?;
     if are_all_there { Ok(()) } else { Err(Failure::Silent) }
 }
 
 async fn remove_members(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     group: &GroupId,
     options: &Options,
@@ -124,10 +126,10 @@ async fn remove_members(
         ));
     }
     if options.has("dry-run") {
-        console.line(format!("Would force delete all active members in the group: {group}"));
+        terminal.line(format!("Would force delete all active members in the group: {group}"));
         return Ok(());
     }
-    console.line(format!("Force deleting all active members in the group: {group}"));
+    terminal.line(format!("Force deleting all active members in the group: {group}"));
     let members: Vec<(String, Option<String>)> =
         members.into_iter().map(|member| (member.member_id, member.instance_id)).collect();
     for (_, removed) in admin.remove_group_members(group, &members, None).await? {
@@ -147,7 +149,7 @@ fn format_names(names: &[TopicName]) -> String {
 }
 
 struct ApplicationResetter<'a> {
-    console: &'a mut Terminal,
+    terminal: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
     options: &'a Options,
@@ -160,7 +162,7 @@ impl ApplicationResetter<'_> {
         let input = list(self.options, "input-topics");
         let intermediate = list(self.options, "intermediate-topics");
         if input.is_empty() && intermediate.is_empty() {
-            self.console.line("No input or intermediate topics specified. Skipping seek.");
+            self.terminal.line("No input or intermediate topics specified. Skipping seek.");
             return Ok(true);
         }
         for (what, names) in [
@@ -168,7 +170,7 @@ impl ApplicationResetter<'_> {
             ("Seek-to-end for intermediate topics", &intermediate),
         ] {
             if !names.is_empty() {
-                self.console.line(format!("{what} {}", format_names(names)));
+                self.terminal.line(format!("{what} {}", format_names(names)));
             }
         }
         let (input, no_input) = self.existing("input", "Topic: ", input, topics);
@@ -181,29 +183,29 @@ impl ApplicationResetter<'_> {
         let mut plan = Plan::new();
         if !input.is_empty() {
             let group = self.group;
-            self.console.line(format!(
+            self.terminal.line(format!(
                 "Following input topics offsets will be reset to (for consumer group {group})"
             ));
             plan = self.plan(&input, None).await?;
             for (TopicPartition { topic, partition }, offset) in &plan {
                 let line = format!("Topic: {topic} Partition: {partition} Offset: {offset}");
-                self.console.line(line);
+                self.terminal.line(line);
             }
         }
         if !intermediate.is_empty() {
             let group = self.group;
-            self.console.line(format!(
+            self.terminal.line(format!(
                 "Following intermediate topics offsets will be reset to end (for consumer group \
                  {group})"
             ));
             let ends = self.plan(&intermediate, Some("to-latest")).await?;
-            ends.keys().for_each(|one| self.console.line(format!("Topic: {}", one.topic)));
+            ends.keys().for_each(|one| self.terminal.line(format!("Topic: {}", one.topic)));
             plan.extend(ends);
         }
         if !self.options.has("dry-run") {
             self.commit(plan).await?;
         }
-        self.console.line("Done.");
+        self.terminal.line("Done.");
         Ok(are_all_there)
     }
 
@@ -218,8 +220,8 @@ impl ApplicationResetter<'_> {
         let (existing, missing): (Vec<TopicName>, Vec<TopicName>) =
             names.into_iter().partition(|name| topics.contains(name));
         if !missing.is_empty() {
-            self.console.line(format!("Following {what} topics are not found, skipping them"));
-            missing.iter().for_each(|name| self.console.line(format!("{before}{name}")));
+            self.terminal.line(format!("Following {what} topics are not found, skipping them"));
+            missing.iter().for_each(|name| self.terminal.line(format!("{before}{name}")));
         }
         (existing, !missing.is_empty())
     }
@@ -239,9 +241,9 @@ impl ApplicationResetter<'_> {
             None => format!("--{name}"),
         });
         let options = Options::parse(super::consumer_groups::SPECS, &words)?;
-        let Self { console, env, admin, group, .. } = self;
+        let Self { terminal, env, admin, group, .. } = self;
         let kind = Kind::Consumers;
-        let mut resetter = Resetter { console, env, admin, options: &options, kind };
+        let mut resetter = Resetter { terminal, env, admin, options: &options, kind };
         resetter.plan(group).await
     }
 
@@ -258,14 +260,16 @@ impl ApplicationResetter<'_> {
             })
             .collect();
         for (partition, result) in self.admin.alter_group_offsets(self.group, &offsets).await? {
-            result.map_err(|error| Failure::failed(format!("{partition}: {}", words(&error))))?;
+            result.map_err(|error| {
+                Failure::failed(format!("{partition}: {}", kafka_message(&error)))
+            })?;
         }
         Ok(())
     }
 }
 
 async fn delete_internal(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     (id, options): (&str, &Options),
     topics: &BTreeSet<TopicName>,
@@ -290,14 +294,14 @@ async fn delete_internal(
             ));
         }
     };
-    console.line(format!("Deleting {what} internal topics {}", format_names(&names)));
+    terminal.line(format!("Deleting {what} internal topics {}", format_names(&names)));
     if !options.has("dry-run") && !names.is_empty() {
         for (name, result) in admin.delete_topics(&names).await? {
             result.map_err(|error| {
-                Failure::failed(format!("ERROR: deleting topic {name}: {}", words(&error)))
+                Failure::failed(format!("ERROR: deleting topic {name}: {}", kafka_message(&error)))
             })?;
         }
     }
-    console.line("Done.");
+    terminal.line("Done.");
     Ok(())
 }

@@ -16,9 +16,10 @@ use super::delete_offsets::delete_offsets;
 use super::group_options::{BY_DURATION, SHIFT_BY, all, check_description, with};
 use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, input_offsets};
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{admin, client_config, number, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, exception, number, properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::{exception, kafka_message};
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list, describe, delete and manage the offsets \
     of streams groups.";
@@ -35,7 +36,7 @@ pub(super) const SPECS: &[OptionSpec] = &with::<6, { all(6) }>([
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
 const STATES: [&str; 6] = ["Empty", "NotReady", "Stable", "Assigning", "Reconciling", "Dead"];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     check(options)?;
     let action = options.exactly_one(
         &ACTIONS,
@@ -48,7 +49,7 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     let timeout = number("timeout", options.get("timeout").unwrap_or("30000"))?;
     config.api_timeout = std::time::Duration::from_millis(timeout);
     let admin = admin(env, config);
-    let mut command = Command { console, env, admin: &admin, options };
+    let mut command = Command { terminal, env, admin: &admin, options };
     let outcome = match action {
         "list" => command.list().await,
         "describe" => command.describe().await,
@@ -59,9 +60,9 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     match outcome {
         Err(Failure::Failed { message, hint }) => {
             let message = format!("Executing streams group command failed due to {message}");
-            print_error(console, &message);
+            print_error(terminal, &message);
             if let Some(hint) = hint {
-                console.error(format!("hint: {hint}"));
+                terminal.error(format!("hint: {hint}"));
             }
             Err(Failure::Silent)
         }
@@ -69,8 +70,8 @@ pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) ->
     }
 }
 
-fn print_error(console: &mut Terminal, message: &str) {
-    console.line(format!("\nError: {message}"));
+fn print_error(terminal: &mut Terminal, message: &str) {
+    terminal.line(format!("\nError: {message}"));
 }
 
 fn check(options: &Options) -> Outcome {
@@ -128,7 +129,7 @@ fn check(options: &Options) -> Outcome {
 }
 
 struct Command<'a> {
-    console: &'a mut Terminal,
+    terminal: &'a mut Terminal,
     env: &'a Env,
     admin: &'a Admin,
     options: &'a Options,
@@ -152,9 +153,9 @@ impl Command<'_> {
         }
         let groups = self.listings(&states).await?;
         if self.options.has("state") {
-            self.console.print(listing(&groups));
+            self.terminal.print(listing(&groups));
         } else {
-            groups.iter().for_each(|group| self.console.line(group.group.as_str()));
+            groups.iter().for_each(|group| self.terminal.line(group.group.as_str()));
         }
         Ok(())
     }
@@ -180,20 +181,20 @@ impl Command<'_> {
             if self.options.has("state") {
                 if description.state == "Empty" {
                     let message = format!("Streams group '{group}' has no active members.");
-                    print_error(self.console, &message);
+                    print_error(self.terminal, &message);
                 }
                 let metadata = self.admin.client().metadata();
                 let broker = metadata.brokers.get(&description.coordinator);
                 let address = broker.map_or_else(|| "-".to_owned(), |it| it.address.to_string());
                 let coordinator = format!("{address} ({})", description.coordinator);
-                self.console.print(state_table(&description, &coordinator, verbose));
+                self.terminal.print(state_table(&description, &coordinator, verbose));
             } else if description.members.is_empty() {
                 // Nothing is assigned.
             } else if self.options.has("members") {
-                self.console.print(member_table(&description, verbose));
+                self.terminal.print(member_table(&description, verbose));
             } else {
                 let partition_lags = self.partition_lags(&description).await?;
-                self.console.print(offset_table(&group, &partition_lags, verbose));
+                self.terminal.print(offset_table(&group, &partition_lags, verbose));
             }
         }
         Ok(())
@@ -260,22 +261,22 @@ impl Command<'_> {
         for (group, result) in self.admin.delete_groups(&wanted).await? {
             match result {
                 Ok(()) => deleted.push(group),
-                Err(error) => failed.push((group, words(&error))),
+                Err(error) => failed.push((group, kafka_message(&error))),
             }
         }
         let names: Vec<&str> = deleted.iter().map(GroupId::as_str).collect();
         let names = names.join("', '");
         if failed.is_empty() {
-            self.console
+            self.terminal
                 .line(format!("Deletion of requested streams groups ('{names}') was successful."));
         } else {
-            print_error(self.console, "Deletion of some streams groups failed:");
+            print_error(self.terminal, "Deletion of some streams groups failed:");
             for (group, reason) in failed {
-                self.console
+                self.terminal
                     .line(format!("* Group '{group}' could not be deleted due to: {reason}"));
             }
             if !deleted.is_empty() {
-                self.console
+                self.terminal
                     .line(format!("\nThese streams groups were deleted successfully: '{names}'."));
             }
         }
@@ -288,7 +289,7 @@ impl Command<'_> {
         }
         if !emptied.is_empty() {
             let emptied = emptied.join("', '");
-            self.console.line(format!(
+            self.terminal.line(format!(
                 "Deletion of associated internal topics of the streams groups ('{emptied}') was \
                  successful."
             ));
@@ -313,7 +314,7 @@ impl Command<'_> {
                     "The internal topic '{topic}' is not inferred as internal and thus will not be \
                      deleted with the group '{group}'."
                 );
-                print_error(self.console, &message);
+                print_error(self.terminal, &message);
             }
         }
         Ok(internal)
@@ -327,11 +328,11 @@ impl Command<'_> {
     ) -> Result<bool, Failure> {
         let results = self.admin.delete_topics(topics).await?;
         let errors = results.into_values().filter_map(Result::err);
-        let errors: Vec<String> = errors.map(|error| words(&error)).collect();
+        let errors: Vec<String> = errors.map(|error| kafka_message(&error)).collect();
         for error in &errors {
             let message =
                 format!("Deleting internal topics for group '{group}' failed due to {error}");
-            print_error(self.console, &message);
+            print_error(self.terminal, &message);
         }
         Ok(errors.is_empty())
     }
@@ -348,7 +349,7 @@ impl Command<'_> {
                          current state is {}.",
                         found.state
                     );
-                    print_error(self.console, &message);
+                    print_error(self.terminal, &message);
                     plans.insert(group, Plan::new());
                     continue;
                 }
@@ -358,8 +359,8 @@ impl Command<'_> {
                 _inactive => {}
             }
             let (env, admin, options) = (self.env, self.admin, self.options);
-            let (console, kind) = (&mut *self.console, Kind::Streams);
-            let mut resetter = Resetter { console, env, admin, options, kind };
+            let (terminal, kind) = (&mut *self.terminal, Kind::Streams);
+            let mut resetter = Resetter { terminal, env, admin, options, kind };
             let plan = resetter.plan(&group).await?;
             if options.has("execute") {
                 commit(admin, &group, &plan).await?;
@@ -376,9 +377,9 @@ impl Command<'_> {
             plans.insert(group, plan);
         }
         if self.options.has("export") {
-            self.console.print(csv(&plans, self.options.all("group").len() == 1));
+            self.terminal.print(csv(&plans, self.options.all("group").len() == 1));
         } else {
-            self.console.print(plan_table(&plans));
+            self.terminal.print(plan_table(&plans));
         }
         Ok(())
     }
@@ -391,7 +392,7 @@ impl Command<'_> {
         } else {
             (BTreeSet::new(), self.options.all("input-topic"))
         };
-        delete_offsets(self.console, self.admin, &group, partitions, named).await
+        delete_offsets(self.terminal, self.admin, &group, partitions, named).await
     }
 }
 

@@ -1,16 +1,16 @@
 //! Tables in the style of Kafka's tools: each cell is padded to its column's width and followed by
 //! a tab.
 
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 /// Prints rows of equal length, including the header row.
-pub(super) fn print(console: &mut Terminal, rows: &[Vec<String>]) {
+pub(super) fn print(terminal: &mut Terminal, rows: &[Vec<String>]) {
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..rows.first().map_or(0, Vec::len)).map(width).collect();
     for row in rows {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}\t"));
-        console.line(cells.collect::<String>());
+        terminal.line(cells.collect::<String>());
     }
 }

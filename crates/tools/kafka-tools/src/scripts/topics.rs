@@ -10,9 +10,10 @@ use keld_env::Env;
 use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName};
 
 use crate::options::{OptionSpec, Options, flag, value};
+use keld_ops::arguments::{admin, client_config, meant, properties, topic_name, topic_pattern};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{admin, client_config, meant, properties, topic_name, topic_pattern, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to create, delete, describe, or change a topic.";
 
@@ -54,28 +55,28 @@ const REPORTS: [&str; 4] = [
     "at-min-isr-partitions",
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
-    let action = check(console, options)?;
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+    let action = check(terminal, options)?;
     let file = properties(options.get("command-config"))?;
     let bootstrap = options.get("bootstrap-server").unwrap_or_default();
     let admin = admin(env, client_config(bootstrap, &file, "kafka-topics")?);
     let outcome = match action {
-        "create" => create(console, &admin, options).await,
+        "create" => create(terminal, &admin, options).await,
         "alter" => alter(&admin, options).await,
-        "list" => list(console, &admin, options).await,
-        "describe" => describe(console, &admin, options).await,
+        "list" => list(terminal, &admin, options).await,
+        "describe" => describe(terminal, &admin, options).await,
         _ => delete(&admin, options).await,
     };
     match outcome {
         // Kafka's tool parses numbers lazily, so this is an execution error.
         Err(Failure::Usage(message)) if message.starts_with("Cannot parse argument") => {
-            console.line(format!("Error while executing topic command : {message}"));
+            terminal.line(format!("Error while executing topic command : {message}"));
             Err(Failure::Silent)
         }
         Err(Failure::Failed { message, hint }) => {
-            console.line(format!("Error while executing topic command : {message}"));
+            terminal.line(format!("Error while executing topic command : {message}"));
             if let Some(hint) = hint {
-                console.error(format!("hint: {hint}"));
+                terminal.error(format!("hint: {hint}"));
             }
             Err(Failure::Silent)
         }
@@ -101,13 +102,13 @@ pub(super) fn java_hash_order(keys: &[&str]) -> Vec<usize> {
     order
 }
 
-fn check(console: &mut Terminal, options: &Options) -> Result<&'static str, Failure> {
+fn check(terminal: &mut Terminal, options: &Options) -> Result<&'static str, Failure> {
     let action = options.exactly_one(
         &ACTIONS,
         "Command must include exactly one action: --list, --describe, --create, --alter or --delete",
     )?;
     if options.has("delete-config") {
-        console.error(
+        terminal.error(
             "delete-config option is no longer supported and deprecated since version 4.0. The \
              config will be fully removed in future releases.",
         );
@@ -122,7 +123,7 @@ fn check(console: &mut Terminal, options: &Options) -> Result<&'static str, Fail
                     "--topic or --topic-id is required to describe a topic",
                 ));
             }
-            (true, true) => console.line(
+            (true, true) => terminal.line(
                 "Only topic id will be used when both --topic and --topic-id are specified and \
                  topicId is not Uuid.ZERO_UUID",
             ),
@@ -164,7 +165,7 @@ fn check(console: &mut Terminal, options: &Options) -> Result<&'static str, Fail
     Ok(action)
 }
 
-async fn create(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+async fn create(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let name = options.required("topic")?;
     let mut topic = NewTopic::new(topic_name(name)?);
     for setting in options.all("config") {
@@ -177,7 +178,7 @@ async fn create(console: &mut Terminal, admin: &Admin, options: &Options) -> Out
         topic = topic.with_config(key.trim(), value.trim());
     }
     if name.contains(['.', '_']) {
-        console.line(
+        terminal.line(
             "WARNING: Due to limitations in metric names, topics with a period ('.') or \
              underscore ('_') could collide. To avoid issues it is best to use either, but not \
              both.",
@@ -204,12 +205,12 @@ async fn create(console: &mut Terminal, admin: &Admin, options: &Options) -> Out
     let created = admin.create_topics(&[topic], false).await?;
     for result in created.into_values() {
         match result {
-            Ok(_) => console.line(format!("Created topic {name}.")),
+            Ok(_) => terminal.line(format!("Created topic {name}.")),
             Err(error)
                 if error.code == ErrorCode::TOPIC_ALREADY_EXISTS
                     && options.has("if-not-exists") => {}
             Err(error) => {
-                let failure = Failure::failed(words(&error));
+                let failure = Failure::failed(kafka_message(&error));
                 let configs = configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
                 return Err(match meant(ConfigResourceType::Topic, configs) {
                     Some(hint) if error.code == ErrorCode::INVALID_CONFIG => {
@@ -275,10 +276,10 @@ async fn existing(admin: &Admin, options: &Options) -> Result<Vec<TopicName>, Fa
     }
 }
 
-async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+async fn list(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let names = names(admin, options).await?;
     let names: Vec<&str> = names.iter().map(TopicName::as_str).collect();
-    console.line(names.join("\n"));
+    terminal.line(names.join("\n"));
     Ok(())
 }
 
@@ -295,7 +296,7 @@ async fn alter(admin: &Admin, options: &Options) -> Outcome {
         let new: Option<Vec<Vec<BrokerId>>> =
             assignment.as_ref().map(|all| all.values().skip(have).cloned().collect());
         let result = admin.create_partitions(topic, total, new.as_deref(), false).await?;
-        result.map_err(|error| Failure::failed(words(&error)))?;
+        result.map_err(|error| Failure::failed(kafka_message(&error)))?;
     }
     Ok(())
 }
@@ -303,12 +304,12 @@ async fn alter(admin: &Admin, options: &Options) -> Outcome {
 async fn delete(admin: &Admin, options: &Options) -> Outcome {
     let topics = existing(admin, options).await?;
     for result in admin.delete_topics(&topics).await?.into_values() {
-        result.map_err(|error| Failure::failed(words(&error)))?;
+        result.map_err(|error| Failure::failed(kafka_message(&error)))?;
     }
     Ok(())
 }
 
-async fn describe(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+async fn describe(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let topics = match options.get("topic-id").filter(|id| *id != "AAAAAAAAAAAAAAAAAAAAAA") {
         Some(id) => {
             let all = admin.list_topics(!options.has("exclude-internal")).await?;
@@ -335,7 +336,8 @@ async fn describe(console: &mut Terminal, admin: &Admin, options: &Options) -> O
     let report = Report { options, live };
     let by_id = options.get("topic-id").is_some_and(|id| id != "AAAAAAAAAAAAAAAAAAAAAA");
     for (name, description) in admin.describe_topics(&topics).await? {
-        let mut description = description.map_err(|error| Failure::failed(words(&error)))?;
+        let mut description =
+            description.map_err(|error| Failure::failed(kafka_message(&error)))?;
         if by_id {
             // Kafka describes topics by ID with a request that does not return eligible leader
             // replicas.
@@ -347,8 +349,8 @@ async fn describe(console: &mut Terminal, admin: &Admin, options: &Options) -> O
         let entries = configs
             .remove(&resource(&name))
             .unwrap_or_else(|| Ok(Vec::new()))
-            .map_err(|error| Failure::failed(words(&error)))?;
-        report.topic(console, &description, &entries);
+            .map_err(|error| Failure::failed(kafka_message(&error)))?;
+        report.topic(terminal, &description, &entries);
     }
     Ok(())
 }
@@ -360,7 +362,7 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn topic(&self, console: &mut Terminal, topic: &TopicDescription, entries: &[ConfigEntry]) {
+    fn topic(&self, terminal: &mut Terminal, topic: &TopicDescription, entries: &[ConfigEntry]) {
         let filtered = REPORTS.iter().any(|report| self.options.has(report));
         let names: Vec<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
         let own: Vec<String> = java_hash_order(&names)
@@ -377,7 +379,7 @@ impl Report<'_> {
             } else {
                 format!("\tTopicId: {}", topic.id)
             };
-            console.line(format!(
+            terminal.line(format!(
                 "Topic: {}{id}\tPartitionCount: {}\tReplicationFactor: {factor}\tConfigs: {}",
                 topic.name,
                 topic.partitions.len(),
@@ -394,7 +396,7 @@ impl Report<'_> {
             .unwrap_or(1);
         for partition in &topic.partitions {
             if !filtered || self.is_reported(partition, min_isr) {
-                console.line(partition_line(&topic.name, partition));
+                terminal.line(partition_line(&topic.name, partition));
             }
         }
     }

@@ -12,10 +12,11 @@ use keld_types::{
 
 use super::table;
 use crate::options::{CommandSpec, OptionSpec, Options, Short, value};
+use keld_ops::arguments::{admin, client_config, joined, properties};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::hanging;
-use keld_ops::shared::{admin, client_config, joined, properties, words};
-use keld_terminal::console::Terminal;
+use keld_ops::hanging_transactions;
+use keld_ops::kafka_messages::kafka_message;
+use keld_terminal::streams::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool is used to analyze the transactional state of \
     producers in the cluster. It can be used to detect and recover from hanging transactions.";
@@ -96,19 +97,19 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
     },
 ];
 
-pub(super) async fn run(console: &mut Terminal, env: &Env, options: &Options) -> Outcome {
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {
     let bootstrap = options.required("bootstrap-server")?;
     let file = properties(options.get("command-config"))?;
     let admin = admin(env, client_config(bootstrap, &file, "adminclient-1")?);
     let now_ms = env.clock.wall_ms();
     match options.command {
-        "list" => list(console, &admin, options).await,
+        "list" => list(terminal, &admin, options).await,
         "describe" => {
-            describe(console, &admin, options.required("transactional-id")?, now_ms).await
+            describe(terminal, &admin, options.required("transactional-id")?, now_ms).await
         }
-        "describe-producers" => describe_producers(console, &admin, options).await,
+        "describe-producers" => describe_producers(terminal, &admin, options).await,
         "abort" => abort(&admin, options).await,
-        "find-hanging" => find_hanging(console, &admin, options, now_ms).await,
+        "find-hanging" => find_hanging(terminal, &admin, options, now_ms).await,
         _ => terminate(&admin, options.required("transactionalId")?).await,
     }
 }
@@ -121,7 +122,7 @@ fn failed(what: impl std::fmt::Display, reason: impl std::fmt::Display) -> Failu
 /// Like `failed`, for a request that failed as a whole.
 fn request_failed(what: &str) -> impl Fn(ClientError) -> Failure {
     move |error| match error {
-        ClientError::Api { error, .. } => failed(what, words(&error)),
+        ClientError::Api { error, .. } => failed(what, kafka_message(&error)),
         error => failed(what, error),
     }
 }
@@ -135,7 +136,7 @@ fn or_none(number: Option<i64>) -> String {
     number.map_or_else(|| "None".to_owned(), |number| number.to_string())
 }
 
-async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+async fn list(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let filter = TransactionFilter {
         open_longer_than_ms: options.number("duration-filter")?,
         pattern: options.get("transactional-id-pattern").map(str::to_owned),
@@ -151,11 +152,11 @@ async fn list(console: &mut Terminal, admin: &Admin, options: &Options) -> Outco
             listing.state,
         ]);
     }
-    table::print(console, &rows);
+    table::print(terminal, &rows);
     Ok(())
 }
 
-async fn describe(console: &mut Terminal, admin: &Admin, id: &str, now_ms: i64) -> Outcome {
+async fn describe(terminal: &mut Terminal, admin: &Admin, id: &str, now_ms: i64) -> Outcome {
     let what = format!("Failed to describe transaction state of transactional-id `{id}`");
     let name = TransactionalId::new(id);
     let described = admin.describe_transactions(std::slice::from_ref(&name)).await;
@@ -163,7 +164,7 @@ async fn describe(console: &mut Terminal, admin: &Admin, id: &str, now_ms: i64) 
     let found = match found {
         Some(Ok(found)) => found,
         Some(Err(error)) if error.code != ErrorCode::TRANSACTIONAL_ID_NOT_FOUND => {
-            return Err(failed(what, words(&error)));
+            return Err(failed(what, kafka_message(&error)));
         }
         Some(Err(_)) | None => {
             let reason = format!(
@@ -195,7 +196,7 @@ async fn describe(console: &mut Terminal, admin: &Admin, id: &str, now_ms: i64) 
         or_none(found.started_ms.map(|started| now_ms.saturating_sub(started))),
         joined(&found.partitions, ","),
     ]);
-    table::print(console, &rows);
+    table::print(terminal, &rows);
     Ok(())
 }
 
@@ -219,10 +220,10 @@ async fn producers(
     let found = admin.active_producers(std::slice::from_ref(partition), broker).await;
     let found = found.map_err(request_failed(what))?.remove(partition);
     let missing = ApiError { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message: None };
-    found.unwrap_or(Err(missing)).map_err(|error| failed(what, words(&error)))
+    found.unwrap_or(Err(missing)).map_err(|error| failed(what, kafka_message(&error)))
 }
 
-async fn describe_producers(console: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
+async fn describe_producers(terminal: &mut Terminal, admin: &Admin, options: &Options) -> Outcome {
     let (partition, broker) = (partition(options)?, broker(options)?);
     let place = broker.map_or_else(|| "leader".to_owned(), |broker| format!("broker {broker}"));
     let what = format!("Failed to describe producers for partition {partition} on {place}");
@@ -244,7 +245,7 @@ async fn describe_producers(console: &mut Terminal, admin: &Admin, options: &Opt
             or_none(producer.transaction_start.map(Offset::get)),
         ]);
     }
-    table::print(console, &rows);
+    table::print(terminal, &rows);
     Ok(())
 }
 
@@ -259,13 +260,15 @@ async fn abort(admin: &Admin, options: &Options) -> Outcome {
             let producers = producers(admin, &partition, None, &what).await?;
             let start = Some(Offset::new(start));
             let found = producers.iter().find(|producer| producer.transaction_start == start);
-            found.and_then(|found| hanging::aborted(&partition, found)).ok_or_else(|| {
-                Failure::failed(format!(
-                    "Could not find any open transactions starting at offset {} on partition \
+            found.and_then(|found| hanging_transactions::aborted(&partition, found)).ok_or_else(
+                || {
+                    Failure::failed(format!(
+                        "Could not find any open transactions starting at offset {} on partition \
                      {partition}",
-                    or_none(start.map(Offset::get))
-                ))
-            })?
+                        or_none(start.map(Offset::get))
+                    ))
+                },
+            )?
         }
         (None, Some(producer_id)) => AbortedTransaction {
             partition,
@@ -310,14 +313,14 @@ async fn abort(admin: &Admin, options: &Options) -> Outcome {
                      active coordinator",
                     transaction.coordinator_epoch
                 ),
-                _ => format!("{request} due to unexpected error: {}", words(&error)),
+                _ => format!("{request} due to unexpected error: {}", kafka_message(&error)),
             },
         )
     })
 }
 
 async fn find_hanging(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     options: &Options,
     now_ms: i64,
@@ -341,7 +344,7 @@ async fn find_hanging(
         }
         (topic, None) => {
             let topic = topic.map(TopicName::new);
-            hanging::partitions(admin, topic.as_slice(), broker).await?
+            hanging_transactions::partitions(admin, topic.as_slice(), broker).await?
         }
     };
     let minutes = options.number("max-transaction-timeout")?.unwrap_or(TIMEOUT_MINUTES);
@@ -356,7 +359,7 @@ async fn find_hanging(
         "LastTimestamp",
         "Duration(min)",
     ]);
-    for open in hanging::find(admin, &partitions, broker, silent_since_ms).await? {
+    for open in hanging_transactions::find(admin, &partitions, broker, silent_since_ms).await? {
         let producer = open.producer;
         rows.push(vec![
             open.partition.topic.to_string(),
@@ -369,12 +372,12 @@ async fn find_hanging(
             (now_ms.saturating_sub(producer.last_timestamp) / 60_000).to_string(),
         ]);
     }
-    table::print(console, &rows);
+    table::print(terminal, &rows);
     Ok(())
 }
 
 async fn terminate(admin: &Admin, id: &str) -> Outcome {
     let what = format!("Failed to force terminate transactionalId `{id}`");
     let fenced = admin.fence_producer(&TransactionalId::new(id)).await;
-    fenced.map_err(request_failed(&what))?.map_err(|error| failed(what, words(&error)))
+    fenced.map_err(request_failed(&what))?.map_err(|error| failed(what, kafka_message(&error)))
 }

@@ -21,19 +21,19 @@ pub(super) use share_consumer::{
     PURPOSE as SHARE_CONSUMER_PURPOSE, SPECS as SHARE_CONSUMER_SPECS, run as run_share_consumer,
 };
 
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 /// Prints an event with the additional fields in `more`.
-fn print_event(console: &mut Terminal, env: &Env, name: &str, more: Value) {
+fn print_event(terminal: &mut Terminal, env: &Env, name: &str, more: Value) {
     let mut event = Map::new();
     event.insert("timestamp".to_owned(), json!(env.clock.wall_ms()));
     event.insert("name".to_owned(), json!(name));
     if let Value::Object(more) = more {
         event.extend(more);
     }
-    console.line(Value::Object(event).to_string());
+    terminal.line(Value::Object(event).to_string());
     // The harness reacts to each event as it arrives.
-    console.flush();
+    terminal.flush();
 }
 
 fn partition_json(partition: &TopicPartition) -> Value {

@@ -14,7 +14,7 @@ use super::pipes::PipeChange;
 use super::schemas::Schema;
 pub(super) use super::setting::Setting;
 use super::users::Password;
-use crate::shared::deletes_records;
+use crate::arguments::deletes_records;
 
 /// Placeholder for a secret.
 const HIDDEN: &str = "(hidden)";

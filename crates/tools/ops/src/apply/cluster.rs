@@ -20,9 +20,9 @@ use super::plan::{ClusterState, Present};
 use super::schemas;
 use super::users::{Quotas, User};
 use crate::failure::{Failure, Outcome};
+use crate::kafka_messages::kafka_message;
 use crate::pipes::Pipes;
 use crate::registry::{SchemaRegistry, ask};
-use crate::shared::words;
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
@@ -232,7 +232,7 @@ impl TargetCluster {
 }
 
 fn named_error(what: &str, error: &ApiError) -> Failure {
-    let failure = Failure::failed(format!("{what}: {}", words(error)));
+    let failure = Failure::failed(format!("{what}: {}", kafka_message(error)));
     match error.advice() {
         Some(advice) => failure.with_hint(advice),
         None => failure,

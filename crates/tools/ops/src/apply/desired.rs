@@ -10,9 +10,9 @@ use super::names::{self, DeclarationFile};
 use super::owned::{Kind, Owned};
 use super::schemas::{self, Subject};
 use super::users::{self, Quotas, User};
+use crate::arguments::topic_name;
 use crate::failure::Failure;
 use crate::files::properties;
-use crate::shared::topic_name;
 
 /// The desired state. A part that is `None` is absent from the directory and left unmanaged.
 #[derive(Default, Debug)]

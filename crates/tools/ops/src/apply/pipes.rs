@@ -95,14 +95,19 @@ fn compared(from: &Settings, to: &Settings) -> Vec<Setting> {
 
 #[cfg(test)]
 mod tests {
-    use keld_pipes::{Form, Kind, PipeDefinition, Setting as Known};
+    use keld_pipes::{Kind, PipeDefinition, Setting as Known, SettingType};
 
     use super::*;
 
     const WEB: Kind = Kind {
         name: "web",
         about: "",
-        settings: &[Known { name: "token", default: Some(""), form: Form::Secret, about: "" }],
+        settings: &[Known {
+            name: "token",
+            default: Some(""),
+            form: SettingType::Secret,
+            about: "",
+        }],
     };
     const KINDS: ConnectorTypes = ConnectorTypes { sources: &[&WEB], sinks: &[] };
 

@@ -20,9 +20,10 @@ use serde::Serialize;
 
 use super::batch_writer::{BatchWriter, PartitionCursor};
 use crate::archive::{Contents, SavedTopic, survey};
+use crate::arguments::topic_name;
 use crate::failure::{Failure, Outcome};
+use crate::kafka_messages::kafka_message;
 use crate::monitor::{Monitor, PhaseProgress};
-use crate::shared::{topic_name, words};
 use crate::text::{grouped_plural, plural};
 
 /// Set only after loading, because `LogAppendTime` would overwrite the saved timestamps.
@@ -88,7 +89,7 @@ pub async fn load(
     let mut stop = monitor.stop_handle()?;
     let sent = tokio::select! {
         sent = writer.send_all(monitor, env, &load.file) => sent,
-        () = stop.wished() => Err(Failure::failed("interrupted")),
+        () = stop.requested() => Err(Failure::failed("interrupted")),
     };
     sent.map_err(|failure| {
         Failure::failed(format!("topic {name} is not complete: {}", failure.message())).with_hint(
@@ -209,7 +210,8 @@ pub(crate) async fn create(
     let mut partitions = saved.partitions;
     for result in admin.create_topics(&[topic], false).await?.into_values() {
         let made = result.map_err(|error| {
-            let failure = Failure::failed(format!("cannot create topic {name}: {}", words(&error)));
+            let failure =
+                Failure::failed(format!("cannot create topic {name}: {}", kafka_message(&error)));
             match error.code {
                 ErrorCode::TOPIC_ALREADY_EXISTS => failure,
                 _ => failure.with_hint("--no-configs skips the saved topic configs"),

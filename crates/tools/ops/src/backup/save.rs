@@ -246,7 +246,7 @@ impl Copying<'_> {
             let tick = self.env.clock.monotonic() + Duration::from_millis(200);
             tokio::select! {
                 biased;
-                () = stop.wished() => {
+                () = stop.requested() => {
                     is_stopped = true;
                     break;
                 }

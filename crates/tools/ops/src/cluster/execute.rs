@@ -14,8 +14,8 @@ use serde::{Serialize, Serializer};
 
 use super::plan::Move;
 use crate::failure::{Failure, Outcome};
+use crate::kafka_messages::kafka_message;
 use crate::monitor::{Monitor, PhaseProgress};
-use crate::shared::words;
 use crate::text::plural;
 use crate::throttle;
 
@@ -98,7 +98,7 @@ impl PlanExecutor<'_> {
         }
         let mut report = tokio::select! {
             report = self.work(monitor, moves) => report?,
-            () = stop.wished() => {
+            () = stop.requested() => {
                 let throttled = if self.throttle.is_some() { ", throttled" } else { "" };
                 return Err(Failure::failed(format!("interrupted: the reassignments that were started continue{throttled}"))
                     .with_hint("run the same command again to finish; `keld cluster moves` shows the reassignments in progress"));
@@ -164,11 +164,9 @@ impl PlanExecutor<'_> {
             let targets =
                 moves.iter().map(|change| (change.partition.clone(), Some(change.to.clone())));
             let answers = self.admin.alter_reassignments(&targets.collect()).await?;
-            rejected.extend(
-                answers
-                    .into_iter()
-                    .filter_map(|(partition, answer)| Some((partition, words(&answer.err()?)))),
-            );
+            rejected.extend(answers.into_iter().filter_map(|(partition, answer)| {
+                Some((partition, kafka_message(&answer.err()?)))
+            }));
         }
         Ok(rejected)
     }
@@ -226,9 +224,10 @@ impl PlanExecutor<'_> {
                 if let Err(error) = answer
                     && error.code != ErrorCode::ELECTION_NOT_NEEDED
                 {
-                    report
-                        .failed
-                        .insert(partition, format!("leader election failed: {}", words(&error)));
+                    report.failed.insert(
+                        partition,
+                        format!("leader election failed: {}", kafka_message(&error)),
+                    );
                 }
             }
         }

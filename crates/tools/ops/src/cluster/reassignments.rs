@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::snapshot::sizes;
 use crate::failure::Failure;
+use crate::kafka_messages::kafka_message;
 use crate::report::Done;
-use crate::shared::words;
 use crate::text::plural;
 use crate::throttle;
 
@@ -74,8 +74,9 @@ pub async fn cancel(admin: &Admin, wanted: &[String]) -> Result<Done, Failure> {
         match answer {
             // The reassignment completed in the meantime.
             Err(error) if error.code == ErrorCode::NO_REASSIGNMENT_IN_PROGRESS => {}
-            answer => answer
-                .map_err(|error| Failure::failed(format!("{partition}: {}", words(&error))))?,
+            answer => answer.map_err(|error| {
+                Failure::failed(format!("{partition}: {}", kafka_message(&error)))
+            })?,
         }
     }
     if admin.list_reassignments(None).await?.is_empty() {

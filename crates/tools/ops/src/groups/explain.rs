@@ -33,7 +33,7 @@ use super::group_types::check_exists;
 use super::lag::LagOptions;
 use super::progress::{GroupSample, Unread, resample};
 use crate::failure::Failure;
-use crate::hanging;
+use crate::hanging_transactions;
 
 /// A group's lag and its causes.
 #[derive(Clone, Debug, Serialize)]
@@ -155,7 +155,7 @@ pub async fn open_transactions(
     let producers = producers.into_iter().collect();
     let filter = TransactionFilter { producers, ..TransactionFilter::default() };
     let names = admin.list_transactions(&filter).await?;
-    let hanging = hanging::find(admin, partitions, None, i64::MAX).await?;
+    let hanging = hanging_transactions::find(admin, partitions, None, i64::MAX).await?;
     for (partition, open) in &mut found {
         let name = names.iter().find(|listing| listing.producer_id == open.producer);
         open.id = name.map(|listing| listing.id.clone());

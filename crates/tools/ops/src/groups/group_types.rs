@@ -11,7 +11,7 @@ use keld_client::{
 use keld_types::{ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
 
 use crate::failure::{Failure, Outcome};
-use crate::shared::words;
+use crate::kafka_messages::kafka_message;
 
 /// The protocol type of share groups.
 const SHARE: &str = "share";
@@ -113,7 +113,7 @@ pub(super) fn group_error(group: &GroupId, error: &ApiError) -> Failure {
     if error.code == ErrorCode::GROUP_ID_NOT_FOUND {
         return Failure::failed(format!("group {group} does not exist")).with_hint(LIST);
     }
-    Failure::failed(format!("group {group}: {}", words(error)))
+    Failure::failed(format!("group {group}: {}", kafka_message(error)))
         .with_hint(error.advice().unwrap_or(LIST))
 }
 

@@ -24,7 +24,7 @@ use keld_types::{
 use serde::Serialize;
 
 use crate::failure::{Failure, Outcome};
-use crate::shared::words;
+use crate::kafka_messages::kafka_message;
 use crate::text::{plural, shell_quote};
 use intent::Intent;
 
@@ -329,8 +329,8 @@ async fn ends(
 ) -> Result<BTreeMap<TopicPartition, Offset>, Failure> {
     let mut wanted = BTreeMap::new();
     for (name, result) in admin.describe_topics(std::slice::from_ref(topic)).await? {
-        let described =
-            result.map_err(|error| Failure::failed(format!("topic {name}: {}", words(&error))))?;
+        let described = result
+            .map_err(|error| Failure::failed(format!("topic {name}: {}", kafka_message(&error))))?;
         for partition in described.partitions {
             let partition = TopicPartition::new(name.clone(), partition.index);
             wanted.insert(partition, OffsetSpec::Latest);

@@ -6,10 +6,10 @@ use serde::Serialize;
 
 use super::group_types::{Offsets, committed, described, list_offsets, set_offsets};
 use crate::failure::{Failure, Outcome};
-use crate::moment::duration_ms;
+use crate::kafka_messages::kafka_message;
 use crate::positions::{Start, within};
-use crate::shared::words;
 use crate::text::shell_quote;
+use crate::time_spec::duration_ms;
 
 /// The note that accompanies a plan that was not applied.
 pub const RESET_PREVIEW_NOTE: &str = "nothing was changed; add --execute to set these offsets";
@@ -62,7 +62,7 @@ impl ResetPlan {
         let results = set_offsets(admin, &self.group, &self.described, &self.new).await?;
         for (partition, result) in results {
             result.map_err(|error| {
-                Failure::failed(format!("{partition}: {}", words(&error)))
+                Failure::failed(format!("{partition}: {}", kafka_message(&error)))
                     .with_hint("offsets can be set only while the group has no members")
             })?;
         }
@@ -82,7 +82,7 @@ pub async fn plan_reset(admin: &Admin, request: &ResetRequest) -> Result<ResetPl
                 Failure::failed(format!("topic {name} does not exist"))
                     .with_hint("`keld topic list` shows all topics")
             }
-            _ => Failure::failed(format!("topic {name}: {}", words(&error))),
+            _ => Failure::failed(format!("topic {name}: {}", kafka_message(&error))),
         })?;
         let found = topic.partitions.iter();
         partitions.extend(found.map(|found| TopicPartition::new(name.clone(), found.index)));

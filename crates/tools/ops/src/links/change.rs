@@ -7,15 +7,17 @@ use keld_config::link_option;
 
 use super::query::{self, all_brokers};
 use crate::failure::{Failure, Outcome};
+use crate::kafka_messages::kafka_message;
 use crate::report::Done;
-use crate::shared::words;
 use crate::text::shell_quote;
 
 pub(super) type Changes = BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>;
 
 pub(super) async fn alter(admin: &Admin, changes: &Changes) -> Outcome {
     for (resource, result) in admin.alter_configs(changes, false).await? {
-        result.map_err(|error| Failure::failed(format!("{}: {}", resource.name, words(&error))))?;
+        result.map_err(|error| {
+            Failure::failed(format!("{}: {}", resource.name, kafka_message(&error)))
+        })?;
     }
     Ok(())
 }

@@ -11,9 +11,9 @@ use keld_types::TopicName;
 use serde::Serialize;
 
 use super::query::{self, all_brokers};
+use crate::arguments::{admin, client_config};
 use crate::failure::Failure;
 use crate::files;
-use crate::shared::{admin, client_config};
 
 /// How long the command waits for the first mirrors.
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);

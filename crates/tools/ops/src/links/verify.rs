@@ -15,8 +15,8 @@ use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartiti
 use serde::Serialize;
 
 use super::query;
+use crate::arguments::{admin, client_config};
 use crate::failure::Failure;
-use crate::shared::{admin, client_config};
 use crate::text::plural;
 
 /// Partitions that are read at the same time.

@@ -15,11 +15,11 @@ use keld_client::{Admin, Client, ConsumerRecord, SharedLog};
 use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
+use crate::arguments::topic_name;
 use crate::failure::Failure;
-use crate::moment::{self, Moment};
 use crate::positions::{Bounds, Start, decode_cursor, described, encode_cursor};
 use crate::search::{ScannedFetch, Search, scan_range};
-use crate::shared::topic_name;
+use crate::time_spec::{self, TimeSpec};
 
 /// The number of partitions scanned concurrently, each on its own connection.
 const CONNECTIONS: usize = 4;
@@ -352,8 +352,8 @@ fn start(client: &Client, text: &str) -> Result<Start, Failure> {
     if let Ok(start) = Start::parse(text) {
         return Ok(start);
     }
-    let now = moment::now(client.env().clock.wall_ms());
-    Ok(Start::Timestamp(Moment::parse(text, &now)?.ms))
+    let now = time_spec::now(client.env().clock.wall_ms());
+    Ok(Start::Timestamp(TimeSpec::parse(text, &now)?.ms))
 }
 
 #[cfg(test)]

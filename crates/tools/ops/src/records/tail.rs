@@ -8,10 +8,10 @@ use keld_client::{Admin, Client, Consumer, ConsumerConfig, OffsetSpec};
 use keld_types::Offset;
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
+use crate::arguments::topic_name;
 use crate::failure::Failure;
 use crate::positions::{decode_cursor, encode_cursor, partitions};
 use crate::search::Search;
-use crate::shared::topic_name;
 
 /// The time for which arriving records are batched.
 const BATCH_INTERVAL: Duration = Duration::from_millis(250);

@@ -5,10 +5,10 @@ use std::time::Duration;
 use keld_client::{Client, Producer, ProducerConfig};
 use serde::Serialize;
 
+use crate::arguments::topic_name;
 use crate::failure::Failure;
 use crate::json_record;
 use crate::schemas::{Schemas, ValueFormat};
-use crate::shared::topic_name;
 
 /// The parts of a record to encode from JSON with their subject's latest schema.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

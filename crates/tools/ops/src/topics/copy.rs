@@ -15,9 +15,9 @@ use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
 use crate::backup::load::{self, TIMESTAMP_TYPE, set_timestamp_type};
 use crate::backup::save;
 use crate::failure::{Failure, Outcome};
+use crate::kafka_messages::kafka_message;
 use crate::monitor::{Monitor, PhaseProgress};
 use crate::report::Done;
-use crate::shared::words;
 use crate::text::{grouped_plural, plural};
 
 type Ends = BTreeMap<TopicPartition, i64>;
@@ -45,7 +45,10 @@ pub async fn rename(
         for (group, offsets) in &copied.offsets {
             for (partition, result) in admin.alter_group_offsets(group, offsets).await? {
                 result.map_err(|error| {
-                    Failure::failed(format!("group {group}, {partition}: {}", words(&error)))
+                    Failure::failed(format!(
+                        "group {group}, {partition}: {}",
+                        kafka_message(&error)
+                    ))
                 })?;
             }
         }
@@ -56,7 +59,7 @@ pub async fn rename(
     };
     let copied = tokio::select! {
         copied = copy => copied,
-        () = stop.wished() => Err(Failure::failed("interrupted")),
+        () = stop.requested() => Err(Failure::failed("interrupted")),
     };
     let copied = match copied {
         Ok(copied) => copied,
@@ -87,7 +90,7 @@ pub async fn copy(
     let no_offsets = Committed::new();
     let copied = tokio::select! {
         copied = copy_records(monitor, admin, to, &ends, &no_offsets) => copied,
-        () = stop.wished() => Err(Failure::failed("interrupted")),
+        () = stop.requested() => Err(Failure::failed("interrupted")),
     };
     let copied = match copied {
         Ok(copied) => copied,

@@ -6,9 +6,10 @@ use keld_client::{Admin, ConfigResource, ConfigResourceType, NewTopic, OffsetSpe
 use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
+use crate::arguments::{meant, topic_name};
 use crate::failure::Failure;
+use crate::kafka_messages::kafka_message;
 use crate::report::{Done, Partial};
-use crate::shared::{meant, topic_name, words};
 use crate::text::plural;
 
 /// The config source of a topic-level override in `DescribeConfigs`.
@@ -82,7 +83,7 @@ pub async fn create(
                 let hint = meant(ConfigResourceType::Topic, pairs)
                     .filter(|_| error.code == ErrorCode::INVALID_CONFIG)
                     .or_else(|| error.advice().map(str::to_owned));
-                outcome = Err(Failure::Failed { message: words(&error), hint });
+                outcome = Err(Failure::Failed { message: kafka_message(&error), hint });
             }
         }
     }

@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use crate::failure::{Failure, Outcome};
 use crate::groups::target;
+use crate::kafka_messages::kafka_message;
 use crate::positions;
-use crate::shared::words;
 use crate::text::plural;
 
 /// A request to delete a topic's oldest records.
@@ -86,7 +86,9 @@ impl TrimPlan {
     /// Deletes the records.
     pub async fn execute(&self, admin: &Admin) -> Outcome {
         for (partition, result) in admin.delete_records(&self.offsets).await? {
-            result.map_err(|error| Failure::failed(format!("{partition}: {}", words(&error))))?;
+            result.map_err(|error| {
+                Failure::failed(format!("{partition}: {}", kafka_message(&error)))
+            })?;
         }
         Ok(())
     }

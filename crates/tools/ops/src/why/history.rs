@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::diagnostics;
-use crate::moment;
+use crate::time_spec;
 
 /// Sparkline characters, lowest first.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -112,8 +112,10 @@ impl MetricHistory {
     pub fn sparkline(&self, now: &Zoned) -> String {
         let peak = self.values.iter().copied().max().unwrap_or_default();
         let at = self.values.iter().position(|value| *value == peak).unwrap_or_default();
-        let when =
-            moment::shown(self.from_ms + i64::try_from(at).unwrap_or_default() * self.step_ms, now);
+        let when = time_spec::shown(
+            self.from_ms + i64::try_from(at).unwrap_or_default() * self.step_ms,
+            now,
+        );
         let bar = |values: &[u64]| {
             let value = values.iter().copied().max().unwrap_or_default();
             let height = value.saturating_mul(BARS.len() as u64 - 1).div_ceil(peak.max(1));
@@ -136,7 +138,7 @@ mod tests {
     fn a_day_is_drawn_in_a_line() {
         let day =
             MetricSeries { figure: "written".to_owned(), first: 0, values: vec![0, 7, 70, 35] };
-        let now = moment::now(0);
+        let now = time_spec::now(0);
         let line = Histories(vec![day.clone()]).report()[0].sparkline(&now);
         assert!(line.starts_with("▁▂█▅ records a minute: now 35, peak 70 at 1970"), "{line}");
         let read = read(&json!({ "figure": "written", "first": 0, "values": [0, 7, 70, 35] }));

@@ -36,7 +36,7 @@ fn the_leader_of_many_idle_partitions_is_killed() {
     let (idle, brokers) = (unique("idle"), stage.cluster.brokers());
     let leader = brokers[0];
     create(&stage.cluster, &idle, &vec![brokers; 80], &[]);
-    stage.cluster.await_whole(&idle);
+    stage.cluster.await_in_sync(&idle);
     let write = |stage: &mut Stage, partition| {
         let mut driver = start(Client::ConfluentPython, &stage.cluster.bootstrap());
         stage.flows();
@@ -44,13 +44,13 @@ fn the_leader_of_many_idle_partitions_is_killed() {
     };
     assert_eq!(write(&mut stage, 70), [0, 1]);
     let states = ok(stage.cluster.partitions(&idle));
-    assert!(states[70].is_whole(), "acknowledged without a follower: {:?}", states[70]);
+    assert!(states[70].is_in_sync(), "acknowledged without a follower: {:?}", states[70]);
     stage.cluster.kill(leader);
     stage.cluster.await_leader(&idle, 70, Some(leader));
     assert_eq!(write(&mut stage, 70), [2, 3]);
     assert_eq!(write(&mut stage, 71), [0, 1]);
     stage.cluster.restart(leader);
-    stage.cluster.await_whole(&idle);
+    stage.cluster.await_in_sync(&idle);
     stage.finish();
 }
 
@@ -104,7 +104,7 @@ fn the_active_controller_is_killed() {
 fn the_active_controller_that_leads_is_killed() {
     let mut stage = Stage::start(ClusterPlan::keld(3));
     let controller = stage.cluster.await_controller(None);
-    let led = stage.cluster.await_whole(&stage.topic);
+    let led = stage.cluster.await_in_sync(&stage.topic);
     let led = led.iter().find(|state| state.leader == controller).expect("each leads one").index;
     stage.cluster.kill(controller);
     stage.await_other_leader(led, controller);
@@ -127,7 +127,7 @@ fn all_nodes_are_killed_at_once() {
 
 #[test]
 fn all_nodes_are_stopped_one_after_the_other() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let brokers = stage.cluster.brokers();
     brokers.iter().for_each(|id| stage.cluster.stop(*id));
     stage.cluster.restart_all(&brokers);
@@ -137,7 +137,7 @@ fn all_nodes_are_stopped_one_after_the_other() {
 
 #[test]
 fn a_wiped_node_comes_back() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let leader = stage.leader(0);
     stage.cluster.kill(leader);
     stage.cluster.wipe(leader);
@@ -154,7 +154,7 @@ fn each_node_is_restarted_in_turn() {
         stage.cluster.stop(id);
         stage.flows();
         stage.cluster.restart(id);
-        stage.cluster.await_whole(&stage.topic);
+        stage.cluster.await_in_sync(&stage.topic);
     }
     let silence = stage.finish();
     assert!(silence.length_ms < STOP_SILENCE_MS, "{silence:?}");
@@ -169,14 +169,14 @@ fn one_leader_after_the_other_is_killed() {
         stage.await_other_leader(0, leader);
         stage.flows();
         stage.cluster.restart(leader);
-        stage.cluster.await_whole(&stage.topic);
+        stage.cluster.await_in_sync(&stage.topic);
     }
     stage.finish();
 }
 
 #[test]
 fn a_follower_is_killed_again_and_again() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let follower = stage.follower(0);
     for _ in 0..4 {
         stage.cluster.kill(follower);
@@ -189,7 +189,7 @@ fn a_follower_is_killed_again_and_again() {
 /// A replica that has just joined the ISR becomes leader, with a possibly stale high watermark.
 #[test]
 fn leaders_die_as_soon_as_others_are_in_sync_again() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     for _ in 0..3 {
         let (leader, follower) = (stage.leader(0), stage.follower(0));
         stage.cluster.kill(follower);
@@ -199,7 +199,7 @@ fn leaders_die_as_soon_as_others_are_in_sync_again() {
         stage.cluster.kill(leader);
         stage.await_other_leader(0, leader);
         stage.cluster.restart(leader);
-        stage.cluster.await_whole(&stage.topic);
+        stage.cluster.await_in_sync(&stage.topic);
     }
     stage.finish();
 }
@@ -211,7 +211,7 @@ fn a_follower_stands_still_for_longer_than_it_may_lag() {
     let brokers = stage.cluster.brokers();
     let follower = brokers.into_iter().find(|id| *id != controller).expect("three brokers");
     // Requests for the partitions that the paused node leads block until it resumes.
-    let states = stage.cluster.await_whole(&stage.topic);
+    let states = stage.cluster.await_in_sync(&stage.topic);
     let others = states.iter().filter(|state| state.leader != follower).map(|state| state.index);
     stage.cluster.pause(follower);
     stage.await_in_sync(follower, false);
@@ -258,7 +258,7 @@ fn two_of_five_nodes_are_killed() {
 /// one.
 #[test]
 fn the_coordinator_of_a_group_is_killed() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let group = unique("staged-group");
     let mut driver = start(Client::Java, &stage.cluster.bootstrap());
     driver.call("join", json!({ "consumer": "c", "group": group, "topics": [stage.topic] }));

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 #[test]
 fn a_disk_fills_up_and_has_space_again() {
     let disk = SmallDisk { megabytes: 48, filler_megabytes: 24 };
-    let plan = ClusterPlan::keld_apart(3).with_small_disk(4, disk);
+    let plan = ClusterPlan::keld_with_dedicated_controller(3).with_small_disk(4, disk);
     let mut stage = Stage::start(plan);
     let heavy = unique("heavy");
     create(&stage.cluster, &heavy, &[vec![4]], &[("min.insync.replicas", "1")]);
@@ -60,7 +60,7 @@ fn kill_follower(stage: &mut Stage) -> (i32, PathBuf) {
 
 #[test]
 fn a_followers_segment_is_cut_short() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (follower, folder) = kill_follower(&mut stage);
     let segment = last_segment(&folder);
     let length = fs::metadata(&segment).expect("a file").len();
@@ -82,7 +82,7 @@ fn a_followers_segment_is_cut_short() {
 /// replica is deleted, the follower copies everything from the leader.
 #[test]
 fn a_followers_segment_is_damaged() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (follower, folder) = kill_follower(&mut stage);
     let segment = last_segment(&folder);
     let mut bytes = fs::read(&segment).expect("reads");
@@ -107,7 +107,7 @@ fn a_followers_segment_is_damaged() {
 /// Indexes and checkpoints are rebuilt from the log.
 #[test]
 fn a_follower_comes_back_without_indexes_and_checkpoints() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let follower = stage.follower(0);
     stage.cluster.kill(follower);
     for partition in 0..3 {

@@ -23,7 +23,7 @@ fn each_of_five_nodes_is_stopped_and_killed_in_turn() {
         });
         stage.flows();
         stage.cluster.restart(id);
-        stage.cluster.await_whole(&stage.topic);
+        stage.cluster.await_in_sync(&stage.topic);
     }
     stage.finish();
 }
@@ -59,7 +59,7 @@ fn two_of_five_nodes_are_cut_off_together() {
 
 #[test]
 fn a_node_is_wiped_while_another_is_killed() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (leader, wiped) = (stage.leader(0), stage.follower(0));
     stage.cluster.kill(wiped);
     stage.cluster.wipe(wiped);
@@ -75,7 +75,7 @@ fn a_node_is_wiped_while_another_is_killed() {
 /// become leader again.
 #[test]
 fn all_replicas_die_one_after_the_other() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(5));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(5));
     let (topic, brokers) = (unique("dying"), stage.cluster.brokers());
     let replicas = brokers[2..].to_vec();
     create(&stage.cluster, &topic, std::slice::from_ref(&replicas), &[]);
@@ -109,7 +109,7 @@ fn all_replicas_die_one_after_the_other() {
         ok(stage.cluster.partitions(&topic))[0].leader != replicas[2]
     });
     stage.cluster.restart_all(&replicas[..2]);
-    stage.cluster.await_whole(&topic);
+    stage.cluster.await_in_sync(&topic);
     let next = written(&stage);
     assert!(next > last, "{next} after {last}, which was acknowledged");
     super::assert_equal_logs(&stage.cluster, &topic);
@@ -120,14 +120,14 @@ fn all_replicas_die_one_after_the_other() {
 /// Clean shutdowns cause little unavailability for any client.
 #[test]
 fn leaders_of_five_nodes_are_stopped_one_after_the_other() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(5)).with(Client::Java);
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(5)).with(Client::Java);
     for partition in [0, 1, 2, 0] {
         let leader = stage.leader(partition);
         stage.cluster.stop(leader);
         stage.await_other_leader(partition, leader);
         stage.flows();
         stage.cluster.restart(leader);
-        stage.cluster.await_whole(&stage.topic);
+        stage.cluster.await_in_sync(&stage.topic);
     }
     let silence = stage.finish();
     assert!(silence.length_ms < STOP_SILENCE_MS, "{silence:?}");

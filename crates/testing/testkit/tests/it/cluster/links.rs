@@ -51,7 +51,7 @@ fn mirrors_go_on_while_their_leaders_die() {
         let left: Vec<i32> = cluster.ids().into_iter().filter(|other| *other != id).collect();
         until_equal(&cluster, &left, &topic, &source.bootstrap());
         cluster.restart(id);
-        cluster.await_whole(&topic);
+        cluster.await_in_sync(&topic);
     }
     until_equal(&cluster, &[1, 2, 3], &topic, &source.bootstrap());
     run(&format!("keld link promote west {topic} -b $AT"));
@@ -74,7 +74,7 @@ fn until_told(link: &str, at: &str, words: &str) {
 #[test]
 fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
     let _share = share();
-    let mut plan = ClusterPlan::keld_apart(1);
+    let mut plan = ClusterPlan::keld_with_dedicated_controller(1);
     for name in
         ["default.replication.factor", "offsets.topic.replication.factor", "min.insync.replicas"]
     {

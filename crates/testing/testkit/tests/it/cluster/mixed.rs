@@ -37,7 +37,7 @@ fn leaders_move(mut stage: Stage) {
         tool(&mut tools, &stage.cluster, ELECT, &all);
         let states =
             stage.cluster.await_partitions("leaders are as asked", &stage.topic, |state| {
-                state.is_whole() && state.leader == state.replicas[0]
+                state.is_in_sync() && state.leader == state.replicas[0]
             });
         let leaders: Vec<i32> = states.iter().map(|state| state.leader).collect();
         assert!((2..=4).all(|id| leaders.contains(&id)), "{leaders:?}");
@@ -47,7 +47,7 @@ fn leaders_move(mut stage: Stage) {
         stage.cluster.stop(id);
         stage.flows();
         stage.cluster.restart(id);
-        stage.cluster.await_whole(&stage.topic);
+        stage.cluster.await_in_sync(&stage.topic);
     }
     let leader = stage.leader(0);
     stage.cluster.kill(leader);
@@ -80,7 +80,7 @@ fn a_cluster_of_older_kafka_becomes_one_of_keld_and_kafka_again() {
             stage.cluster.stop(id);
             stage.cluster.hand_over(id, broker);
             stage.cluster.restart(id);
-            stage.cluster.await_whole(&stage.topic);
+            stage.cluster.await_in_sync(&stage.topic);
             stage.flows();
         }
     }

@@ -83,7 +83,7 @@ fn the_active_controller_is_cut_off() {
 /// back.
 #[test]
 fn a_follower_does_not_reach_its_leader() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (leader, follower) = (stage.leader(0), stage.follower(0));
     stage.cluster.network().cut(follower, leader);
     stage.cluster.network().cut(leader, follower);

@@ -20,14 +20,14 @@ const BROKER: Roles = Roles::Broker;
 #[test]
 fn a_fourth_broker_is_added_and_takes_partitions() {
     let mut tools = ok(Tools::start());
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let fourth = stage.cluster.add_node(&NodePlan::new(Broker::Keld, BROKER));
     stage.cluster.await_brokers(&stage.cluster.brokers());
     let topic = stage.topic.clone();
     // Reassign each partition from its current leader to the new broker.
     let entries: Vec<String> = stage
         .cluster
-        .await_whole(&topic)
+        .await_in_sync(&topic)
         .iter()
         .map(|state| {
             let mut replicas = vec![fourth];
@@ -46,7 +46,7 @@ fn a_fourth_broker_is_added_and_takes_partitions() {
         let complete = said.matches("is completed").count();
         if complete == 3 { Ok(()) } else { Err(said) }
     });
-    let states = stage.cluster.await_whole(&topic);
+    let states = stage.cluster.await_in_sync(&topic);
     assert!(states.iter().all(|state| state.replicas[0] == fourth), "{states:?}");
     stage.flows();
     stage.finish();
@@ -54,9 +54,9 @@ fn a_fourth_broker_is_added_and_takes_partitions() {
 
 #[test]
 fn a_broker_is_emptied_and_removed() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(4));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
     let leaving = stage.leader(0);
-    for state in stage.cluster.await_whole(&stage.topic) {
+    for state in stage.cluster.await_in_sync(&stage.topic) {
         let stays = |id: &i32| !state.replicas.contains(id);
         let spare = stage.cluster.brokers().into_iter().find(stays).expect("four brokers");
         let replace = |id: i32| if id == leaving { spare } else { id };
@@ -64,7 +64,7 @@ fn a_broker_is_emptied_and_removed() {
         reassign(&stage.cluster, &stage.topic, state.index, Some(replicas));
     }
     stage.cluster.await_partitions("nothing is left on it", &stage.topic, |state| {
-        state.is_whole() && !state.replicas.contains(&leaving) && state.replicas.len() == 3
+        state.is_in_sync() && !state.replicas.contains(&leaving) && state.replicas.len() == 3
     });
     stage.cluster.remove_node(leaving);
     let request = UnregisterBrokerRequest { broker_id: leaving, ..Default::default() };
@@ -78,7 +78,7 @@ fn a_broker_is_emptied_and_removed() {
 /// `keld cluster drain` recreates the dead broker's replicas elsewhere, at a throttled rate.
 #[test]
 fn a_dead_broker_is_drained() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(4));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
     let dead = stage.leader(0);
     stage.cluster.kill(dead);
     stage.cluster.await_partitions("others lead", &stage.topic, |state| {
@@ -89,7 +89,7 @@ fn a_dead_broker_is_drained() {
     let drained = command.args(["-b", &stage.cluster.bootstrap()]).output().expect("runs");
     let said = String::from_utf8_lossy(&drained.stdout);
     assert!(drained.status.success() && said.contains("holds no replicas"), "{drained:?}");
-    let states = stage.cluster.await_whole(&stage.topic);
+    let states = stage.cluster.await_in_sync(&stage.topic);
     assert!(states.iter().all(|state| !state.replicas.contains(&dead)), "{states:?}");
     stage.flows();
     stage.cluster.restart(dead);
@@ -108,7 +108,7 @@ fn partitions_are_added() {
 #[test]
 fn preferred_leaders_are_elected() {
     let mut tools = ok(Tools::start());
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let preferred = stage.leader(0);
     stage.cluster.stop(preferred);
     assert_ne!(stage.leader(0), preferred);
@@ -128,7 +128,7 @@ fn preferred_leaders_are_elected() {
 /// return.
 #[test]
 fn too_few_replicas_refuse_acks_of_all() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let probe = unique("probe");
     let brokers = stage.cluster.brokers();
     create(&stage.cluster, &probe, std::slice::from_ref(&brokers), &[]);
@@ -143,7 +143,7 @@ fn too_few_replicas_refuse_acks_of_all() {
         }
     });
     stage.cluster.restart_all(&gone);
-    stage.cluster.await_whole(&probe);
+    stage.cluster.await_in_sync(&probe);
     eventually("records are taken again", || {
         match raw::produce(&address, &probe, raw::batch_at(now_ms(), 10)).0 {
             0 => Ok(()),
@@ -158,14 +158,14 @@ fn too_few_replicas_refuse_acks_of_all() {
 /// the new topic.
 #[test]
 fn a_topic_is_made_anew_while_a_replica_is_away() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (topic, brokers) = (unique("again"), stage.cluster.brokers());
     create(&stage.cluster, &topic, std::slice::from_ref(&brokers), &[]);
     let address = stage.cluster.node(brokers[0]).bootstrap();
     for _ in 0..5 {
         assert_eq!(raw::produce(&address, &topic, raw::batch_at(now_ms(), 100)).0, 0);
     }
-    stage.cluster.await_whole(&topic);
+    stage.cluster.await_in_sync(&topic);
     stage.cluster.kill(brokers[2]);
     let name = Some(topic.as_str().into());
     let state = DeleteTopicState { name, ..Default::default() };
@@ -187,17 +187,17 @@ fn a_topic_is_made_anew_while_a_replica_is_away() {
 
 #[test]
 fn replicas_are_taken_away_and_given_back() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
-    let replicas = stage.cluster.await_whole(&stage.topic)[0].replicas.clone();
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
+    let replicas = stage.cluster.await_in_sync(&stage.topic)[0].replicas.clone();
     // The leader is one of the removed replicas.
     reassign(&stage.cluster, &stage.topic, 0, Some(replicas[1..].to_vec()));
     stage.cluster.await_partitions("two replicas", &stage.topic, |state| {
-        state.index != 0 || state.replicas.len() == 2 && state.is_whole()
+        state.index != 0 || state.replicas.len() == 2 && state.is_in_sync()
     });
     stage.flows();
     reassign(&stage.cluster, &stage.topic, 0, Some(replicas));
     stage.cluster.await_partitions("three replicas", &stage.topic, |state| {
-        state.replicas.len() == 3 && state.is_whole()
+        state.replicas.len() == 3 && state.is_in_sync()
     });
     stage.flows();
     stage.finish();
@@ -206,8 +206,8 @@ fn replicas_are_taken_away_and_given_back() {
 /// A reassignment to an offline broker makes no progress and does no harm until it is cancelled.
 #[test]
 fn a_reassignment_is_cancelled() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(4));
-    let states = stage.cluster.await_whole(&stage.topic);
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
+    let states = stage.cluster.await_in_sync(&stage.topic);
     let brokers = stage.cluster.brokers();
     let away = brokers.into_iter().find(|id| !states[0].replicas.contains(id));
     let away = away.expect("four brokers");

@@ -27,7 +27,7 @@ fn stands_still(stage: &mut Stage, node: i32) {
 
 #[test]
 fn the_leader_stands_still_for_15_seconds() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3)).with(Client::Java);
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3)).with(Client::Java);
     let leader = stage.leader(0);
     stands_still(&mut stage, leader);
     let silence = stage.finish();
@@ -49,7 +49,7 @@ fn the_active_controller_stands_still_for_15_seconds() {
     let mut nodes = vec![NodePlan::new(Broker::Keld, Roles::Controller); 3];
     nodes.extend(vec![NodePlan::new(Broker::Keld, Roles::Broker); 3]);
     let mut stage = Stage::start(ClusterPlan::new(nodes)).with(Client::Java);
-    let before = stage.cluster.await_whole(&stage.topic);
+    let before = stage.cluster.await_in_sync(&stage.topic);
     let controller = stage.cluster.await_controller(None);
     stage.cluster.pause(controller);
     let next = stage.cluster.await_controller(Some(controller));
@@ -58,14 +58,14 @@ fn the_active_controller_stands_still_for_15_seconds() {
     // The resumed controller learns that it is no longer active, and no partition is affected.
     stage.flows();
     assert_eq!(stage.cluster.await_controller(Some(controller)), next);
-    assert_eq!(stage.cluster.await_whole(&stage.topic), before);
+    assert_eq!(stage.cluster.await_in_sync(&stage.topic), before);
     let silence = stage.finish();
     assert!(silence.length_ms < CONTROLLER_SILENCE_MS, "{silence:?}");
 }
 
 #[test]
 fn a_follower_stands_still_for_15_seconds() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let (leader, follower) = (stage.leader(0), stage.follower(0));
     stage.cluster.pause(follower);
     stage.await_in_sync(follower, false);
@@ -81,9 +81,9 @@ fn a_follower_stands_still_for_15_seconds() {
 /// Two of five brokers pause together and resume one at a time.
 #[test]
 fn two_of_five_brokers_stand_still_for_15_seconds() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(5));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(5));
     // Partition 0 keeps two replicas of its three, the others at least one.
-    let states = stage.cluster.await_whole(&stage.topic);
+    let states = stage.cluster.await_in_sync(&stage.topic);
     let first = states[0].leader;
     let is_elsewhere = |id: &i32| !states[0].replicas.contains(id);
     let second = stage.cluster.brokers().into_iter().find(is_elsewhere).expect("five brokers");
@@ -103,8 +103,8 @@ fn two_of_five_brokers_stand_still_for_15_seconds() {
 /// The leader runs only a quarter of the time, as on an overloaded host, and must not be fenced.
 #[test]
 fn a_leader_that_runs_in_fits_stays_the_leader() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
-    let before = stage.cluster.await_whole(&stage.topic);
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
+    let before = stage.cluster.await_in_sync(&stage.topic);
     let leader = stage.leader(0);
     for _ in 0..20 {
         stage.cluster.pause(leader);
@@ -113,6 +113,6 @@ fn a_leader_that_runs_in_fits_stays_the_leader() {
         hold("it runs", Duration::from_millis(80), || true);
     }
     stage.flows();
-    assert_eq!(stage.cluster.await_whole(&stage.topic), before);
+    assert_eq!(stage.cluster.await_in_sync(&stage.topic), before);
     stage.finish();
 }

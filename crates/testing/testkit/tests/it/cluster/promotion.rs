@@ -10,7 +10,9 @@ use serde_json::json;
 fn two_brokers() -> ClusterPlan {
     let single =
         ["default.replication.factor", "offsets.topic.replication.factor", "min.insync.replicas"];
-    single.into_iter().fold(ClusterPlan::keld_apart(2), |plan, name| plan.with(name, "1"))
+    single
+        .into_iter()
+        .fold(ClusterPlan::keld_with_dedicated_controller(2), |plan, name| plan.with(name, "1"))
 }
 
 fn write(at: &str, topic: &str, partition: i32, count: usize) {
@@ -107,7 +109,7 @@ fn promote_does_not_trust_a_source_leader_that_was_replaced() {
 
         assert_promotion_waits(&at, "source broker 3 does not answer");
         source.plug(3);
-        source.lose_nothing();
+        source.stop_dropping_packets();
         link_at(&at, "promote west");
         assert_has(&at, &topic, 0, 160);
     });

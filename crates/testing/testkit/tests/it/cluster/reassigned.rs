@@ -18,7 +18,7 @@ impl Move {
     #[track_caller]
     fn held_up(stage: &Stage) -> Self {
         let brokers = stage.cluster.brokers();
-        let state = stage.cluster.await_whole(&stage.topic).swap_remove(0);
+        let state = stage.cluster.await_in_sync(&stage.topic).swap_remove(0);
         let is_new = |id: &&i32| !state.replicas.contains(id);
         let newcomer = *brokers.iter().find(is_new).expect("more brokers than replicas");
         stage.cluster.network().isolate(newcomer, &brokers, true, true);
@@ -48,7 +48,7 @@ impl Move {
     fn ends(&self, stage: &Stage) {
         stage.cluster.network().heal();
         stage.cluster.await_partitions("it is complete", &stage.topic, |state| {
-            state.index != 0 || state.replicas == self.wanted && state.is_whole()
+            state.index != 0 || state.replicas == self.wanted && state.is_in_sync()
         });
     }
 
@@ -64,7 +64,7 @@ impl Move {
 
 #[test]
 fn the_leader_is_killed_while_its_partition_moves() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(4));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
     let moving = Move::held_up(&stage);
     stage.flows();
     stage.cluster.kill(moving.leader);
@@ -79,7 +79,7 @@ fn the_leader_is_killed_while_its_partition_moves() {
 
 #[test]
 fn the_broker_that_a_partition_moves_to_is_killed() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(4));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
     let moving = Move::held_up(&stage);
     stage.cluster.kill(moving.newcomer);
     stage.flows_to(&[0]);
@@ -94,7 +94,7 @@ fn the_broker_that_a_partition_moves_to_is_killed() {
 /// The new replica can lose its partial copy and start again.
 #[test]
 fn the_broker_that_a_partition_moves_to_is_wiped() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(4));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
     let moving = Move::held_up(&stage);
     stage.cluster.kill(moving.newcomer);
     stage.cluster.wipe(moving.newcomer);
@@ -128,7 +128,7 @@ fn the_controller_is_killed_while_a_partition_moves() {
 /// A node that was down while partitions were assigned to it hosts them after it restarts.
 #[test]
 fn partitions_are_added_while_a_replica_is_away() {
-    let mut stage = Stage::start(ClusterPlan::keld_apart(3));
+    let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3));
     let away = stage.leader(0);
     stage.cluster.kill(away);
     stage.await_other_leader(0, away);

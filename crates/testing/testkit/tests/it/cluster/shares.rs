@@ -62,7 +62,7 @@ fn a_share_group_goes_on_while_each_broker_dies() {
         produce(&mut driver, &topic, round);
         await_handled(&mut driver, round + 1);
         cluster.restart(id);
-        cluster.await_whole(&topic);
+        cluster.await_in_sync(&topic);
     }
     driver.call("rest", json!({}));
 

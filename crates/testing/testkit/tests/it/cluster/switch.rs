@@ -51,7 +51,7 @@ fn is_unplugged(mut stage: Stage, node: i32) {
 #[test]
 fn a_killed_leader_is_named_to_nobody_while_the_controller_stands_still() {
     on_switch(|| {
-        let mut stage = Stage::start(ClusterPlan::keld_apart(3).on_switch());
+        let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(3).on_switch());
         let controller = stage.cluster.await_controller(None);
         let (leader, other) = (stage.leader(0), stage.leader(1));
         stage.cluster.pause(controller);
@@ -104,7 +104,7 @@ fn one_direction_is_lost(leader_sends: bool) {
         state.leader >= 0 && state.leader != leader
     });
     hold("they are apart", APART, || true);
-    stage.cluster.lose_nothing();
+    stage.cluster.stop_dropping_packets();
     stage.await_in_sync(leader, true);
     stage.finish();
 }
@@ -163,7 +163,7 @@ fn five_nodes_are_split() {
         stage.cluster.lose(&many, &few);
         await_seen(&stage.cluster, many[0], &stage.topic, |state| many.contains(&state.leader));
         hold("they are apart", APART, || true);
-        stage.cluster.lose_nothing();
+        stage.cluster.stop_dropping_packets();
         few.iter().for_each(|id| stage.await_in_sync(*id, true));
         stage.finish();
     });

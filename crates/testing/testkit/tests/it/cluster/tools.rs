@@ -309,7 +309,7 @@ fn kafkas_replica_verification_finds_equal_replicas() {
     let topic = unique("verified");
     desk.run(TOPIC, &format!("--create --topic {topic} --replica-assignment 1:2:3,2:3:1"));
     desk.write(&topic, &"a line\n".repeat(1000));
-    desk.cluster.await_whole(&topic);
+    desk.cluster.await_in_sync(&topic);
     let said = desk.folder.path().join("said.txt");
     let mut command = ok(keld_testkit::java_with_kafka(256, &[]));
     command.arg(VERIFICATION);

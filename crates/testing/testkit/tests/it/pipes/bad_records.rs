@@ -2,7 +2,7 @@
 
 use super::{create, node, try_read};
 use crate::registry::call;
-use crate::transactions::verbs::keld;
+use crate::transactions::commands::keld;
 use keld_testkit::{TestNode, eventually};
 use serde_json::{Value, json};
 use std::io::Write as _;

@@ -3,7 +3,7 @@
 use super::{create, node_with, read};
 use crate::registry::{call, registry};
 use crate::support::{self, start};
-use crate::transactions::verbs::keld;
+use crate::transactions::commands::keld;
 use keld_testkit::{Client, Serializer, eventually};
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 
 use super::postgres::{Database, PASSWORD};
 use super::{create, node, try_read};
-use crate::transactions::verbs::keld;
+use crate::transactions::commands::keld;
 use keld_testkit::eventually;
 use std::collections::BTreeSet;
 

@@ -3,7 +3,7 @@
 
 use super::postgres::{Database, PASSWORD};
 use super::{node, try_read};
-use crate::programs::{add_connector, worker_settings};
+use crate::ecosystem::{add_connector, worker_settings};
 use keld_testkit::{Program, TestNode, eventually_within};
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::{Killed, create, node, read};
 use crate::registry::call;
 use crate::support::unique;
-use crate::transactions::verbs::keld;
+use crate::transactions::commands::keld;
 use keld_testkit::{ClusterPlan, TestCluster, eventually, free_port, setup};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,7 @@
 use super::{certify, node, protect, read};
 use crate::registry::call;
 use crate::support::unique;
-use crate::transactions::verbs::keld;
+use crate::transactions::commands::keld;
 use keld_testkit::{Broker, NodeOptions, Program, TestNode, eventually, free_port, setup};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 
 use super::{certify, create, node, protect};
 use crate::support::unique;
-use crate::transactions::verbs::keld;
+use crate::transactions::commands::keld;
 use keld_testkit::{TestNode, eventually, setup};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -99,10 +99,10 @@ fn tables_have_each_record_once_while_they_are_written_and_nodes_are_killed() {
             let told = eventually("the table has all of it", || {
                 let sql = "select count(*), count(distinct n), min(n), max(n) from events";
                 let told = reader.ask(table, sql)?;
-                let is_whole = told["rows"] == json!([[count, count, 0, count - 1]]);
+                let is_in_sync = told["rows"] == json!([[count, count, 0, count - 1]]);
                 let is_more = told["rows"][0][0].as_u64() > Some(count as u64);
                 assert!(!is_more, "a record is there twice: {told}");
-                if is_whole { Ok(told) } else { Err(told.to_string()) }
+                if is_in_sync { Ok(told) } else { Err(told.to_string()) }
             });
             files = told["files"].clone();
         }

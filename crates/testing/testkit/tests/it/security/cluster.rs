@@ -1,7 +1,7 @@
 //! Three nodes, one of them Apache Kafka, that authenticate each other with mTLS and clients with
 //! passwords.
 
-use super::place::{PASSWORD, certify, listen};
+use super::fixture::{PASSWORD, certify, listen};
 use crate::raw::ask;
 use crate::support::{numbered, offsets, read, unique};
 use keld_testkit::{Broker, CLUSTER_ID, Client, NodeOptions, TestNode, eventually, free_port};

@@ -1,12 +1,12 @@
 //! Console users have the same credentials and permissions as their Kafka clients.
 
-use super::place::{PASSWORD, Place};
+use super::fixture::{PASSWORD, SecuredNode};
 use crate::console::{Visitor, console, keld};
 use serde_json::json;
 
 #[test]
 fn whoever_may_not_read_a_topic_by_the_protocol_does_not_read_it_in_the_console() {
-    let place = Place::start_with(&[
+    let place = SecuredNode::start_with(&[
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS;User:root"),
     ]);

@@ -1,7 +1,7 @@
 //! Delegation tokens with Kafka's tool and Keld's, and reauthentication. The node's log must
 //! contain no secrets.
 
-use super::place::{PASSWORD, Place, keld};
+use super::fixture::{PASSWORD, SecuredNode, keld};
 use super::writes_and_reads;
 use keld_testkit::{Client, Tools, eventually};
 use serde_json::json;
@@ -20,7 +20,7 @@ fn token_of(output: &str) -> (String, String) {
 
 #[test]
 fn programs_log_in_by_tokens_of_their_users_and_logins_are_renewed() {
-    let place = Place::start_with(&[
+    let place = SecuredNode::start_with(&[
         ("delegation.token.secret.key", KEY),
         ("listener.name.login.scram-sha-512.connections.max.reauth.ms", "2000"),
         ("keld.log.level", "trace"),

@@ -1,8 +1,8 @@
 //! Links to a source that requires TLS and SASL. Schemas, compacted topics and ACLs are copied; with
 //! prefixes both clusters accept writes and mirror each other.
 
+use super::fixture::{PASSWORD, SecuredNode};
 use super::keld;
-use super::place::{PASSWORD, Place};
 use crate::links::{alone_with, link, shell, stored, until_same};
 use crate::registry::{call, registry};
 use crate::support::{numbered, produce, start};
@@ -64,7 +64,7 @@ fn flip(node: &TestNode, partition: &str, value: &str) {
 
 #[test]
 fn a_protected_source_gives_schemas_and_rights_and_both_clusters_write() {
-    let west = Place::start_with(&OPTIONS);
+    let west = SecuredNode::start_with(&OPTIONS);
     let options =
         OPTIONS.iter().fold(NodeOptions::default(), |all, (name, value)| all.with(name, value));
     let mut east = alone_with("cHJvdGVjdGVkLWVhc3QtMQ", options);

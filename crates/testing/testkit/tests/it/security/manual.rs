@@ -1,6 +1,6 @@
 //! Runs the settings and commands of the pages in `docs/security` as written.
 
-use super::place::{self, PASSWORD, Place, keld};
+use super::fixture::{self, PASSWORD, SecuredNode, keld};
 use keld_testkit::{eventually, setup};
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -39,15 +39,15 @@ fn the_settings_of_the_manual_work() {
     assert!(blocks.len() >= 10 && blocks.len().is_multiple_of(2), "{}", blocks.len());
     let folder = tempfile::tempdir().expect("a folder");
     let certs = folder.path().join("certs").display().to_string();
-    place::certify(&certs, &["--host", "localhost", "--client", "anna"]);
-    let (keys, token) = place::provider();
+    fixture::certify(&certs, &["--host", "localhost", "--client", "anna"]);
+    let (keys, token) = fixture::provider();
     for (name, text) in [("keys.json", keys), ("token", token)] {
         fs::write(format!("{certs}/{name}"), text).expect("written");
     }
     thread::scope(|scope| {
         for pair in blocks.chunks(2) {
             let certs = &certs;
-            scope.spawn(move || place::try_settings(pair[0], pair[1], certs));
+            scope.spawn(move || fixture::try_settings(pair[0], pair[1], certs));
         }
     });
 }
@@ -63,7 +63,7 @@ fn the_commands_of_the_manual_work() {
     let settings = settings.replace("super.users=", "super.users=User:ANONYMOUS;");
     let mut options: Vec<_> = settings.lines().filter_map(|line| line.split_once('=')).collect();
     options.push(("delegation.token.secret.key", "a-key"));
-    let place = Place::start_with(&options);
+    let place = SecuredNode::start_with(&options);
     let (open, login) = (place.node.bootstrap(), place.address("LOGIN"));
     let client = |name: &str, hash: &str, password: &str| {
         let text = format!(

@@ -1,6 +1,6 @@
 //! HTTP APIs and commands never reveal secrets, and require authentication where it is configured.
 
-use super::place::{PASSWORD, Place};
+use super::fixture::{PASSWORD, SecuredNode};
 use crate::console::{ask, http};
 use crate::registry::{call, node_with_registry, registry};
 use keld_testkit::{Broker, NodeOptions, TestNode, eventually, free_port, setup};
@@ -103,7 +103,7 @@ fn pages_of_other_sites_register_no_schemas() {
 
 #[test]
 fn the_rest_proxy_serves_nobody_without_a_login_and_keeps_no_huge_pattern() {
-    let place = Place::start();
+    let place = SecuredNode::start();
     let at = http(&place.node);
     let asked = |login: &str, start: &str, body: &str| {
         let kind = "Content-Type: application/vnd.kafka.v2+json";

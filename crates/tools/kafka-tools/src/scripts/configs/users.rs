@@ -9,8 +9,8 @@ use keld_security::sasl::scram::{ITERATIONS_MIN, ScramHash};
 use super::added;
 use crate::options::Options;
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::exception;
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::exception;
+use keld_terminal::streams::Terminal;
 
 const USERS: &str = "users";
 const CLIENTS: &str = "clients";
@@ -87,7 +87,7 @@ impl QuotaTarget {
 }
 
 pub(super) async fn describe(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     quota_target: &QuotaTarget,
 ) -> Outcome {
@@ -103,7 +103,7 @@ pub(super) async fn describe(
         let quotas =
             quotas.iter().map(|(key, value)| format!("{key}={}", format_java_double(*value)));
         let quotas: Vec<String> = quotas.collect();
-        console.line(format!("Quota configs for {} are {}", parts.join(", "), quotas.join(", ")));
+        terminal.line(format!("Quota configs for {} are {}", parts.join(", "), quotas.join(", ")));
     }
     if quota_target.is(USERS)
         && !quota_target.is(CLIENTS)
@@ -115,7 +115,7 @@ pub(super) async fn describe(
                 Some(format!("{}=iterations={iterations}", hash.mechanism()))
             });
             let known: Vec<String> = known.collect();
-            console.line(format!(
+            terminal.line(format!(
                 "SCRAM credential configs for user-principal '{user}' are {}",
                 known.join(", ")
             ));
@@ -137,7 +137,7 @@ pub(in crate::scripts) fn format_java_double(value: f64) -> String {
 }
 
 pub(super) async fn alter(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     quota_target: &QuotaTarget,
     options: &Options,
@@ -207,7 +207,7 @@ pub(super) async fn alter(
         ))
     })?;
     let name = quota_target.names.first().map_or("", String::as_str);
-    console.line(if name.is_empty() {
+    terminal.line(if name.is_empty() {
         format!("Completed updating default config for {kind} in the cluster.")
     } else {
         format!("Completed updating config for {} {name}.", kind.trim_end_matches('s'))

@@ -7,7 +7,7 @@ use keld_record::{RecordBatch, decrement_sequence};
 use super::log::BatchReader;
 use super::{DumpOptions, Findings, absolute, base_offset};
 use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 /// Entries of an offset index: relative offset (4 bytes), position (4 bytes).
 fn read_offsets(path: &Path) -> Result<Vec<(i64, u64)>, Failure> {
@@ -23,7 +23,7 @@ fn read_offsets(path: &Path) -> Result<Vec<(i64, u64)>, Failure> {
 }
 
 pub(super) fn offsets(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     path: &Path,
     choice: DumpOptions,
     findings: &mut Findings,
@@ -32,7 +32,7 @@ pub(super) fn offsets(
     let entries = read_offsets(path)?;
     let shown = path.display();
     if entries.is_empty() {
-        console.line(format!("{shown} is empty."));
+        terminal.line(format!("{shown} is empty."));
         return Ok(());
     }
     if choice.sanity_only {
@@ -42,7 +42,7 @@ pub(super) fn offsets(
             return Err(Failure::failed("did not pass the sanity check")
                 .with_hint("a broker rebuilds it from the log at its next start"));
         }
-        console.line(format!("{shown} passed sanity check."));
+        terminal.line(format!("{shown} passed sanity check."));
         return Ok(());
     }
     let mut batches = BatchReader::open(&path.with_extension("log"), u64::MAX)?;
@@ -57,14 +57,14 @@ pub(super) fn offsets(
             findings.mismatches.entry(absolute(path)).or_default().push((offset, found));
         }
         if !choice.verify_only {
-            console.line(format!("offset: {offset} position: {position}"));
+            terminal.line(format!("offset: {offset} position: {position}"));
         }
     }
     Ok(())
 }
 
 pub(super) fn times(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     path: &Path,
     choice: DumpOptions,
     findings: &mut Findings,
@@ -76,7 +76,7 @@ pub(super) fn times(
             return Err(Failure::failed("did not pass the sanity check")
                 .with_hint("a broker rebuilds it from the log at its next start"));
         }
-        console.line(format!("{} passed sanity check.", path.display()));
+        terminal.line(format!("{} passed sanity check.", path.display()));
         return Ok(());
     }
     let index = read_offsets(&path.with_extension("index")).unwrap_or_default();
@@ -116,7 +116,7 @@ pub(super) fn times(
             }
         }
         if !choice.verify_only {
-            console.line(format!("timestamp: {timestamp} offset: {offset}"));
+            terminal.line(format!("timestamp: {timestamp} offset: {offset}"));
         }
         before = timestamp;
     }
@@ -124,16 +124,16 @@ pub(super) fn times(
 }
 
 /// Dumps a producer snapshot: version (2 bytes), CRC (4), count (4), then 46 bytes per producer.
-pub(super) fn producers(console: &mut Terminal, path: &Path) -> Outcome {
+pub(super) fn producers(terminal: &mut Terminal, path: &Path) -> Outcome {
     let bytes = std::fs::read(path)?;
     if bytes.len() < 10 {
-        console.error("Snapshot is too short to hold its header");
+        terminal.error("Snapshot is too short to hold its header");
         return Ok(());
     }
     let mut header = Fields(&bytes);
     let version = header.i16();
     if version != 1 && version != 2 {
-        console.error(format!("Snapshot contained an unknown file version {version}"));
+        terminal.error(format!("Snapshot contained an unknown file version {version}"));
         return Ok(());
     }
     for entry in bytes[10..].chunks_exact(46) {
@@ -157,16 +157,16 @@ pub(super) fn producers(console: &mut Terminal, path: &Path) -> Outcome {
                 decrement_sequence(last_sequence, delta)
             ));
         }
-        console.line(line);
+        terminal.line(line);
     }
     Ok(())
 }
 
 /// Dumps a transaction index: a version (2 bytes) and four 8-byte numbers per aborted transaction.
-pub(super) fn transactions(console: &mut Terminal, path: &Path) -> Outcome {
+pub(super) fn transactions(terminal: &mut Terminal, path: &Path) -> Outcome {
     for entry in std::fs::read(path)?.chunks_exact(34) {
         let mut field = Fields(entry);
-        console.line(format!(
+        terminal.line(format!(
             "version: {} producerId: {} firstOffset: {} lastOffset: {} lastStableOffset: {}",
             field.i16(),
             field.i64(),

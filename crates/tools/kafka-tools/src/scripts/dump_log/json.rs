@@ -10,13 +10,18 @@ use serde_json::{Map, Value, json};
 use super::log::{BatchReader, batch_line};
 use super::{DumpOptions, dump};
 use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
-pub(super) fn dump_files(console: &mut Terminal, files: &[String], choice: DumpOptions) -> Outcome {
+pub(super) fn dump_files(
+    terminal: &mut Terminal,
+    files: &[String],
+    choice: DumpOptions,
+) -> Outcome {
     for file in files {
         let path = Path::new(file);
         let is_log = path.extension().is_some_and(|end| end == "log" || end == "checkpoint");
-        let done = if is_log { log(console, path, choice) } else { others(console, file, choice) };
+        let done =
+            if is_log { log(terminal, path, choice) } else { others(terminal, file, choice) };
         done.map_err(|failure| match failure {
             Failure::Failed { message, hint } if !message.starts_with(file.as_str()) => {
                 Failure::Failed { message: format!("{file}: {message}"), hint }
@@ -27,7 +32,7 @@ pub(super) fn dump_files(console: &mut Terminal, files: &[String], choice: DumpO
     Ok(())
 }
 
-fn log(console: &mut Terminal, path: &Path, choice: DumpOptions) -> Outcome {
+fn log(terminal: &mut Terminal, path: &Path, choice: DumpOptions) -> Outcome {
     let unreadable = |error: keld_record::RecordError| Failure::failed(error.to_string());
     let mut batches = BatchReader::open(path, choice.bytes_max)?;
     while let Some((position, batch)) = batches.next_batch()? {
@@ -39,20 +44,20 @@ fn log(console: &mut Terminal, path: &Path, choice: DumpOptions) -> Outcome {
         }
         fields.insert("file".to_owned(), json!(path.display().to_string()));
         fields.insert("records".to_owned(), records.into());
-        console.line(Value::Object(fields).to_string());
+        terminal.line(Value::Object(fields).to_string());
     }
     Ok(())
 }
 
 /// Dumps an index or snapshot by converting its text lines, which hold only name-value pairs.
-fn others(console: &mut Terminal, file: &str, choice: DumpOptions) -> Outcome {
+fn others(terminal: &mut Terminal, file: &str, choice: DumpOptions) -> Outcome {
     let (mut lines, out, told) = Terminal::buffers("");
     let done = dump(&mut lines, std::iter::once(file), choice);
-    told.text().lines().for_each(|line| console.error(line));
+    told.text().lines().for_each(|line| terminal.error(line));
     for line in out.text().lines().filter(|line| !line.starts_with("Dumping ")) {
         let mut fields = fields(line);
         fields.insert("file".to_owned(), json!(file));
-        console.line(Value::Object(fields).to_string());
+        terminal.line(Value::Object(fields).to_string());
     }
     done
 }

@@ -12,20 +12,20 @@ use keld_record::{
 
 use super::{DumpOptions, Findings, absolute, base_offset, control};
 use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(super) fn dump(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     path: &Path,
     choice: DumpOptions,
     findings: &mut Findings,
 ) -> Outcome {
-    console.line(title(path)?);
+    terminal.line(title(path)?);
     let mut batches = BatchReader::open(path, choice.bytes_max)?;
     let mut last_offset = -1_i64;
     while let Some((position, batch)) = batches.next_batch()? {
         let old = batches.old;
-        console.line(match old {
+        terminal.line(match old {
             Some(old) => old_line(&old, position),
             None => batch_line(batch.header(), position, batch.verify_crc().is_ok()),
         });
@@ -40,13 +40,13 @@ pub(super) fn dump(
                 findings.gaps.entry(absolute(path)).or_default().push((last_offset, offset));
             }
             last_offset = offset;
-            console.write(&record_line(batch.header(), &record, old, choice)?);
+            terminal.write(&record_line(batch.header(), &record, old, choice)?);
         }
     }
     let trailing = batches.length - batches.position;
     if trailing > 0 && choice.bytes_max == u64::MAX {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        console.line(format!("Found {trailing} invalid bytes at the end of {name}"));
+        terminal.line(format!("Found {trailing} invalid bytes at the end of {name}"));
     }
     Ok(())
 }

@@ -34,8 +34,8 @@ fn dump(files: &[(&str, Vec<u8>)], arguments: &[&str]) -> (Outcome, String, Stri
     let mut words = vec!["--files".to_owned(), names[0].clone()];
     words.extend(arguments.iter().map(|word| (*word).to_owned()));
     let options = Options::parse(SPECS, &words).expect("valid");
-    let (mut console, out, err) = Terminal::buffers("");
-    let outcome = run(&mut console, &options);
+    let (mut terminal, out, err) = Terminal::buffers("");
+    let outcome = run(&mut terminal, &options);
     let root = format!("{}/", folder.path().display());
     (outcome, out.text().replace(&root, ""), err.text().replace(&root, ""))
 }

@@ -17,7 +17,7 @@ use keld_wire::metadata_records::{
 
 use crate::scripts::KAFKA_VERSION;
 use crate::scripts::configs::format_java_double;
-use keld_ops::shared::joined;
+use keld_ops::arguments::joined;
 
 /// A directory or a text file.
 #[derive(Clone, PartialEq, Eq, Debug)]

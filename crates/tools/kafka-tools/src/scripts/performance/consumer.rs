@@ -8,10 +8,10 @@ use keld_types::GroupId;
 
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use crate::scripts::apply_settings;
+use keld_ops::arguments::{add_pairs, client_config, properties, topic_name, topic_pattern};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::moment;
-use keld_ops::shared::{add_pairs, client_config, properties, topic_name, topic_pattern};
-use keld_terminal::console::Terminal;
+use keld_ops::time_spec;
+use keld_terminal::streams::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
     "This tool is used to verify the consumer performance.";
@@ -83,7 +83,7 @@ impl Totals {
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -115,7 +115,7 @@ pub(in crate::scripts) async fn run(
     let is_detailed = options.has("show-detailed-stats");
     if !options.has("hide-header") {
         let first = if is_detailed { "time, threadId" } else { "start.time, end.time" };
-        console.line(format!(
+        terminal.line(format!(
             "{first}, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
              rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"
         ));
@@ -136,7 +136,7 @@ pub(in crate::scripts) async fn run(
         return Err(Failure::failed("Reporting interval must be greater than 0."));
     }
     let time = |ms: i64| {
-        let now = moment::now(ms);
+        let now = time_spec::now(ms);
         format!("{}:{:03}", now.strftime("%Y-%m-%d %H:%M:%S"), ms.rem_euclid(1000))
     };
     let start = Totals { at_ms: env.clock.wall_ms(), ..Totals::default() };
@@ -165,20 +165,20 @@ pub(in crate::scripts) async fn run(
         read.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
         if read.at_ms - told.at_ms >= interval {
             if is_detailed {
-                console.line(format!("{}, 0, {}", time(read.at_ms), read.since(&told)));
-                console.flush();
+                terminal.line(format!("{}, 0, {}", time(read.at_ms), read.since(&told)));
+                terminal.flush();
             }
             told = read;
         }
     }
     if read.records < records {
-        console.line(format!(
+        terminal.line(format!(
             "WARNING: Exiting before consuming the expected number of records: timeout ({timeout_ms} ms) \
              exceeded. You can use the --timeout option to increase the timeout."
         ));
     }
     if !is_detailed {
-        console.line(format!(
+        terminal.line(format!(
             "{}, {}, {}",
             time(start.at_ms),
             time(read.at_ms),

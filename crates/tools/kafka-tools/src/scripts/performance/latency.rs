@@ -13,10 +13,11 @@ use keld_types::TopicPartition;
 
 use crate::options::{OptionSpec, Options, value};
 use crate::scripts::producer_config;
+use keld_ops::arguments::{client_config, properties, topic_name};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::measure::{Figures, Letters};
-use keld_ops::shared::{client_config, properties, topic_name, words};
-use keld_terminal::console::Terminal;
+use keld_ops::kafka_messages::kafka_message;
+use keld_ops::load_generator::{LoadResult, RandomPayload};
+use keld_terminal::streams::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str = "This tool measures end-to-end latency in Kafka by sending messages and timing their reception.";
 
@@ -48,13 +49,13 @@ const RECEIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Converts positional arguments to named options.
 pub(in crate::scripts) fn name_positionals(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     arguments: &[String],
 ) -> Vec<String> {
     if arguments.len() < 5 || arguments.iter().any(|word| word.starts_with("--")) {
         return arguments.to_vec();
     }
-    console.line(format!(
+    terminal.line(format!(
         "WARNING: Positional argument usage is deprecated and will be removed in Apache Kafka 5.0. \
          Please use named arguments instead: {}",
         POSITIONAL_ARGUMENTS.join(", ")
@@ -64,7 +65,7 @@ pub(in crate::scripts) fn name_positionals(
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -87,14 +88,17 @@ pub(in crate::scripts) async fn run(
     let client =
         Client::connect(env.clone(), client_config(bootstrap, &settings, "e2e-latency")?).await?;
     if let Err(ClientError::Topic { .. }) = client.topic(&topic, false).await {
-        console.line(format!(
+        terminal.line(format!(
             "Topic \"{topic}\" does not exist. Will create topic with 1 partition(s) and replication factor = 1"
         ));
         let mut new = NewTopic::new(topic.clone()).with_partitions(1);
         new.replication_factor = Some(1);
         for made in Admin::new(client.clone()).create_topics(&[new], false).await?.into_values() {
             made.map_err(|error| {
-                Failure::failed(format!("Creation of topic {topic} failed: {}", words(&error)))
+                Failure::failed(format!(
+                    "Creation of topic {topic} failed: {}",
+                    kafka_message(&error)
+                ))
             })?;
         }
     }
@@ -111,19 +115,19 @@ pub(in crate::scripts) async fn run(
         consumer.seek_to(partition, OffsetSpec::Latest)?;
         consumer.position(partition).await?;
     }
-    let text = |option| -> Result<Option<Letters>, Failure> {
+    let text = |option| -> Result<Option<RandomPayload>, Failure> {
         let size: Option<i64> = options.number(option)?;
         let size = size.and_then(|size| usize::try_from(size).ok());
-        Ok(size.map(|size| Letters::new(&*env.random, size)))
+        Ok(size.map(|size| RandomPayload::new(&*env.random, size)))
     };
     let (values, keys) = (text("record-size")?, text("record-key-size")?);
     let header = (text("record-header-key-size")?, text("record-header-size")?);
     let headers: u64 = options.number("num-headers")?.unwrap_or(0);
     let is_null_header = options.get("record-header-size") == Some("-1");
-    let of = |letters: &Option<Letters>, number| {
+    let of = |letters: &Option<RandomPayload>, number| {
         letters.as_ref().map_or_else(Bytes::new, |letters| letters.value(number))
     };
-    let mut figures = Figures::default();
+    let mut figures = LoadResult::default();
     for number in 0..records {
         let mut record = ProducerRecord::new(topic.clone(), of(&values, number));
         record.key = keys.as_ref().map(|keys| keys.value(number)).filter(|key| !key.is_empty());
@@ -158,14 +162,14 @@ pub(in crate::scripts) async fn run(
             }
         }
         if number % 1000 == 0 {
-            console.line(format!("{number}\t{}", took.as_secs_f64() * 1000.0));
-            console.flush();
+            terminal.line(format!("{number}\t{}", took.as_secs_f64() * 1000.0));
+            terminal.flush();
         }
         figures.time(took);
     }
     let time = |part| figures.quantile_ms(part).unwrap_or(0.0).floor();
-    console.line(format!("Avg latency: {:.4} ms", figures.mean_ms()));
-    console.line(format!(
+    terminal.line(format!("Avg latency: {:.4} ms", figures.mean_ms()));
+    terminal.line(format!(
         "Percentiles: 50th = {}, 99th = {}, 99.9th = {}",
         time(0.5),
         time(0.99),

@@ -10,11 +10,11 @@ use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::producer_config;
+use keld_ops::arguments::{add_pairs, client_config, properties, topic_name};
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::format::unescape;
-use keld_ops::measure::{Figures, Letters, Load, Tally, produce};
-use keld_ops::shared::{add_pairs, client_config, properties, topic_name};
-use keld_terminal::console::Terminal;
+use keld_ops::load_generator::{Load, LoadRecorder, LoadResult, RandomPayload, produce};
+use keld_terminal::streams::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
     "This tool is used to verify the producer performance.";
@@ -64,7 +64,7 @@ pub(in crate::scripts) fn expand_multi_value_options(arguments: &[String]) -> Ve
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -91,18 +91,18 @@ pub(in crate::scripts) async fn run(
         Client::lazy(env.clone(), client_config(bootstrap, &settings, "perf-producer-client")?);
     let producer = Producer::new(&client, producer_config(&settings)?)?;
     if warmup > 0 {
-        console.line(format!(
+        terminal.line(format!(
             "Warmup first {warmup} records. Steady state results will print after the complete test \
              summary."
         ));
     }
     let rate = (throughput > 0.0).then_some(throughput);
     let began = env.clock.monotonic();
-    let mut shown = ProgressPrinter { console, interval: Duration::from_millis(interval.max(1)) };
-    let mut all = Figures::default();
+    let mut shown = ProgressPrinter { terminal, interval: Duration::from_millis(interval.max(1)) };
+    let mut all = LoadResult::default();
     let mut steady = None;
     for (number, count) in [(0, warmup), (warmup, records - warmup)] {
-        let (tally, from) = (Tally::default(), env.clock.monotonic());
+        let (tally, from) = (LoadRecorder::default(), env.clock.monotonic());
         let load = Load { topic: topic.clone(), rate, records: count, until: None };
         let work = produce(env, &producer, &load, &tally, |at, _| payload.value(number + at));
         shown.until_done(env, &tally, work).await?;
@@ -111,9 +111,9 @@ pub(in crate::scripts) async fn run(
             steady = Some((tally.all(), env.clock.monotonic() - from));
         }
     }
-    console.line(total(&all, env.clock.monotonic() - began, ""));
+    terminal.line(total(&all, env.clock.monotonic() - began, ""));
     if let Some((figures, elapsed)) = steady {
-        console.line(total(&figures, elapsed, " steady state"));
+        terminal.line(total(&figures, elapsed, " steady state"));
     }
     Ok(())
 }
@@ -136,7 +136,7 @@ fn settings(options: &Options) -> Result<Properties, Failure> {
 
 /// The source of record values.
 enum Payload {
-    Letters(Letters),
+    RandomPayload(RandomPayload),
     Numbers,
     File(Vec<Bytes>, u64),
 }
@@ -156,7 +156,7 @@ impl Payload {
             if size == 0 {
                 return Err(Failure::usage("--record-size should be greater than zero"));
             }
-            return Ok(Self::Letters(Letters::new(&*env.random, size)));
+            return Ok(Self::RandomPayload(RandomPayload::new(&*env.random, size)));
         }
         let path = options.required("payload-file")?;
         let text = keld_ops::files::text(path)?;
@@ -172,7 +172,7 @@ impl Payload {
 
     fn value(&self, number: u64) -> Bytes {
         match self {
-            Self::Letters(letters) => letters.value(number),
+            Self::RandomPayload(letters) => letters.value(number),
             Self::Numbers => Bytes::from(number.to_string()),
             Self::File(lines, seed) => {
                 // Hash the number so that consecutive records pick unrelated lines.
@@ -186,7 +186,7 @@ impl Payload {
 
 /// Prints periodic progress lines.
 struct ProgressPrinter<'a> {
-    console: &'a mut Terminal,
+    terminal: &'a mut Terminal,
     interval: Duration,
 }
 
@@ -194,7 +194,7 @@ impl ProgressPrinter<'_> {
     async fn until_done(
         &mut self,
         env: &Env,
-        tally: &Tally,
+        tally: &LoadRecorder,
         work: impl Future<Output = Outcome>,
     ) -> Outcome {
         let mut work = pin!(work);
@@ -208,25 +208,25 @@ impl ProgressPrinter<'_> {
             let now = env.clock.monotonic();
             let figures = tally.take_recent();
             let (records, mb) = rates(&figures, now - looked);
-            self.console.line(format!(
+            self.terminal.line(format!(
                 "{} records sent, {records:.1} records/sec ({mb:.2} MB/sec), {:.1} ms avg latency, {:.1} ms max latency.",
                 figures.records,
                 figures.mean_ms(),
                 figures.max_ms()
             ));
-            self.console.flush();
+            self.terminal.flush();
             looked = now;
         }
     }
 }
 
 /// Records and MiB per second.
-fn rates(figures: &Figures, elapsed: Duration) -> (f64, f64) {
+fn rates(figures: &LoadResult, elapsed: Duration) -> (f64, f64) {
     let seconds = elapsed.as_secs_f64().max(0.001);
     (figures.records as f64 / seconds, figures.bytes as f64 / seconds / f64::from(1 << 20))
 }
 
-fn total(figures: &Figures, elapsed: Duration, what: &str) -> String {
+fn total(figures: &LoadResult, elapsed: Duration, what: &str) -> String {
     let (records, mb) = rates(figures, elapsed);
     let time = |part| figures.quantile_ms(part).unwrap_or(0.0).round();
     format!(

@@ -10,10 +10,10 @@ use keld_types::GroupId;
 
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use crate::scripts::apply_share_settings;
+use keld_ops::arguments::{add_pairs, client_config, properties, topic_name};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::moment;
-use keld_ops::shared::{add_pairs, client_config, properties, topic_name};
-use keld_terminal::console::Terminal;
+use keld_ops::time_spec;
+use keld_terminal::streams::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
     "This tool is used to verify the share consumer performance.";
@@ -75,12 +75,12 @@ fn format_stats(read: Totals, all: Totals, from_ms: i64, to_ms: i64) -> String {
 }
 
 fn time(ms: i64) -> String {
-    let now = moment::now(ms);
+    let now = time_spec::now(ms);
     format!("{}:{:03}", now.strftime("%Y-%m-%d %H:%M:%S"), ms.rem_euclid(1000))
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -103,7 +103,7 @@ pub(in crate::scripts) async fn run(
         return Err(Failure::failed("Reporting interval must be greater than 0."));
     }
     if !options.has("hide-header") {
-        console.line(
+        terminal.line(
             "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, data.consumed.in.nMsg, \
              fetch.time.ms",
         );
@@ -126,10 +126,10 @@ pub(in crate::scripts) async fn run(
     let mut all = Totals::default();
     for (index, (read, progress)) in (1..).zip(readings) {
         if options.has("show-detailed-stats") {
-            progress.iter().for_each(|line| console.line(line));
+            progress.iter().for_each(|line| terminal.line(line));
         }
         if options.has("show-consumer-stats") {
-            console.line(format!(
+            terminal.line(format!(
                 "Share consumer {index} having client id perf-share-consumer-client consumption \
                  metrics- {}",
                 format_stats(read, read, start_ms, end_ms)
@@ -139,12 +139,12 @@ pub(in crate::scripts) async fn run(
         all.records += read.records;
     }
     if all.records < wanted {
-        console.line(format!(
+        terminal.line(format!(
             "WARNING: Exiting before consuming the expected number of records: timeout ({timeout_ms} ms) \
              exceeded. You can use the --timeout option to increase the timeout."
         ));
     }
-    console.line(format_stats(all, all, start_ms, end_ms));
+    terminal.line(format_stats(all, all, start_ms, end_ms));
     Ok(())
 }
 

@@ -10,10 +10,11 @@ use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use super::file::{Plan, Replica};
 use super::verify::{DirectoryMove, directory_moves};
 use super::{Replicas, as_json, clear_throttles, describe_replica_dirs, failure_lines, replicas};
+use keld_ops::arguments::joined;
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{joined, words};
+use keld_ops::kafka_messages::kafka_message;
 use keld_ops::throttle;
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 /// The default timeout for starting log directory moves.
 pub(super) const TIMEOUT_MS: u64 = 10_000;
@@ -36,7 +37,7 @@ pub(super) struct Limits {
 }
 
 pub(super) async fn execute(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     admin: &Admin,
     plan: Plan,
@@ -52,22 +53,22 @@ pub(super) async fn execute(
     let proposed: Replicas = plan.partitions.iter().cloned().collect();
     let living = check_brokers(admin, &proposed).await?;
     let present = present(admin, &proposed).await?;
-    console.line(format!(
+    terminal.line(format!(
         "Current partition replica assignment\n\n{}\n\nSave this to use as the --reassignment-json-file option during rollback",
         as_json(&present, &describe_replica_dirs(admin, &present).await?)
     ));
     if limits.between_brokers.is_some() || limits.between_directories.is_some() {
-        console.line("Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.");
+        terminal.line("Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.");
     }
     if let Some(rate) = limits.between_brokers {
         let movements = throttle::movements(&under_way, &proposed, &present);
         throttle::limit(admin, &movements, &living, rate).await?;
-        console.line(format!("The inter-broker throttle limit was set to {rate} B/s"));
+        terminal.line(format!("The inter-broker throttle limit was set to {rate} B/s"));
     }
     if let Some(rate) = limits.between_directories {
         let brokers = plan.directories.keys().map(|replica| replica.broker).collect();
         throttle::limit_directories(admin, &brokers, rate).await?;
-        console.line(format!("The replica-alter-dir throttle limit was set to {rate} B/s"));
+        terminal.line(format!("The replica-alter-dir throttle limit was set to {rate} B/s"));
     }
     let targets = proposed.iter().map(|(name, ids)| (name.clone(), Some(ids.clone()))).collect();
     let answers = if limits.keep_factor {
@@ -82,12 +83,12 @@ pub(super) async fn execute(
             refused.join("\n")
         )));
     }
-    console.line(format!(
+    terminal.line(format!(
         "Successfully started partition reassignment{} for {}",
         if proposed.len() == 1 { "" } else { "s" },
         joined(proposed.keys(), ",")
     ));
-    move_directories(console, env, admin, plan.directories, limits.timeout_ms).await
+    move_directories(terminal, env, admin, plan.directories, limits.timeout_ms).await
 }
 
 /// Returns the live brokers. Fails if the plan names any other.
@@ -120,7 +121,7 @@ async fn present(admin: &Admin, proposed: &Replicas) -> Result<Replicas, Failure
 
 /// Requests log directory moves, retrying for replicas that are not on their broker yet.
 async fn move_directories(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     admin: &Admin,
     mut waiting: BTreeMap<Replica, String>,
@@ -139,7 +140,7 @@ async fn move_directories(
                 match answer {
                     Ok(()) => {
                         let directory = waiting.remove(&replica).unwrap_or_default();
-                        console.line(format!(
+                        terminal.line(format!(
                             "Successfully started moving log directory to {directory} for replica {} with broker {broker} ",
                             replica.partition
                         ));
@@ -148,7 +149,7 @@ async fn move_directories(
                     Err(error) => {
                         return Err(Failure::failed(format!(
                             "Error: Failed to alter dir for {replica}: {}",
-                            words(&error)
+                            kafka_message(&error)
                         )));
                     }
                 }
@@ -170,7 +171,7 @@ async fn move_directories(
 }
 
 pub(super) async fn cancel(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     admin: &Admin,
     plan: &Plan,
@@ -180,7 +181,7 @@ pub(super) async fn cancel(
     let names: Vec<TopicPartition> = plan.partitions.iter().map(|(name, _)| name.clone()).collect();
     let under_way = admin.list_reassignments(Some(&names)).await?;
     if under_way.is_empty() {
-        console.line("None of the specified partition reassignments are active.");
+        terminal.line("None of the specified partition reassignments are active.");
     } else {
         let plural = if under_way.len() == 1 { "" } else { "s" };
         let targets = under_way.keys().map(|name| (name.clone(), None)).collect();
@@ -191,7 +192,7 @@ pub(super) async fn cancel(
                 refused.join("\n")
             )));
         }
-        console.line(format!(
+        terminal.line(format!(
             "Successfully cancelled partition reassignment{plural} for: {}",
             joined(under_way.keys(), ",")
         ));
@@ -208,9 +209,9 @@ pub(super) async fn cancel(
         .collect();
     if back.is_empty() {
         // Kafka's tool prints no newline here.
-        console.print("None of the specified partition moves are active.");
+        terminal.print("None of the specified partition moves are active.");
     } else {
-        move_directories(console, env, admin, back, timeout_ms).await?;
+        move_directories(terminal, env, admin, back, timeout_ms).await?;
     }
-    if keep_throttles { Ok(()) } else { clear_throttles(console, admin, plan).await }
+    if keep_throttles { Ok(()) } else { clear_throttles(terminal, admin, plan).await }
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_types::{BrokerId, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
+use keld_ops::arguments::{joined, topic_name};
 use keld_ops::failure::Failure;
-use keld_ops::shared::{joined, topic_name};
 
 /// The `log_dirs` entry that allows any directory.
 pub(super) const ANY: &str = "any";

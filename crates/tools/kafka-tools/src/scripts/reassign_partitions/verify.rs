@@ -7,9 +7,9 @@ use keld_types::{BrokerId, TopicName, TopicPartition};
 
 use super::file::{Plan, Replica};
 use super::{clear_throttles, replicas};
+use keld_ops::arguments::joined;
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::joined;
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 /// The state of a replica's move to a log directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -75,7 +75,7 @@ pub(super) async fn directory_moves(
 }
 
 pub(super) async fn verify(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     admin: &Admin,
     plan: &Plan,
     keep_throttles: bool,
@@ -94,12 +94,12 @@ pub(super) async fn verify(
             present.extend(found);
         }
     }
-    console.line("Status of partition reassignment:");
+    terminal.line("Status of partition reassignment:");
     let mut wanted: Vec<_> = plan.partitions.iter().collect();
     wanted.sort();
     for (name, target) in wanted {
         let current = present.get(name).map(Vec::as_slice).unwrap_or_default();
-        console.line(if under_way.contains_key(name) {
+        terminal.line(if under_way.contains_key(name) {
             format!("Reassignment of partition {name} is still in progress.")
         } else if current == target.as_slice() {
             format!("Reassignment of partition {name} is completed.")
@@ -116,10 +116,10 @@ pub(super) async fn verify(
         .iter()
         .map(|(replica, state)| line(replica, state, plan.directories.get(replica)))
         .collect();
-    console.line(lines.join("\n"));
+    terminal.line(lines.join("\n"));
     let is_moving = moves.values().any(|state| matches!(state, DirectoryMove::Active { .. }));
     if under_way.is_empty() && !is_moving && !keep_throttles {
-        clear_throttles(console, admin, plan).await?;
+        clear_throttles(terminal, admin, plan).await?;
     }
     Ok(())
 }

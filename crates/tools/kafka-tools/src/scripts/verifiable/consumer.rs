@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use super::{partition_json, print_event, record_data};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::apply_settings;
+use keld_ops::arguments::{client_config, properties, topic_name};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{client_config, properties, topic_name};
 use keld_ops::stop::Stop;
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
     "This tool consumes a topic in a consumer group and prints consumer events as JSON.";
@@ -39,7 +39,7 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
 ];
 
 pub(in crate::scripts) async fn run(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -79,14 +79,14 @@ pub(in crate::scripts) async fn run(
     let client =
         Client::lazy(env.clone(), client_config(bootstrap, &settings, "verifiable-consumer")?);
     let mut consumer = Consumer::new(&client, config)?;
-    print_event(console, env, "startup_complete", json!({}));
+    print_event(terminal, env, "startup_complete", json!({}));
     consumer.subscribe([topic])?;
     let mut stop = Stop::on_signals(env)?;
     let mut left = usize::try_from(most).unwrap_or(usize::MAX);
     while left > 0 {
         let records = tokio::select! {
             biased;
-            () = stop.wished() => break,
+            () = stop.requested() => break,
             records = consumer.poll(Duration::from_millis(500)) => records?,
         };
         for event in consumer.take_events() {
@@ -97,14 +97,14 @@ pub(in crate::scripts) async fn run(
                 }
             };
             let partitions: Vec<Value> = partitions.iter().map(partition_json).collect();
-            print_event(console, env, name, json!({ "partitions": partitions }));
+            print_event(terminal, env, name, json!({ "partitions": partitions }));
         }
         if records.is_empty() {
             continue;
         }
         let records = records.get(..left.min(records.len())).unwrap_or_default();
         left -= records.len();
-        let offsets = received(console, env, records, options.has("verbose"));
+        let offsets = received(terminal, env, records, options.has("verbose"));
         if commits {
             let committed = consumer.commit_offsets(&offsets).await;
             let offsets: Vec<Value> = offsets
@@ -119,23 +119,23 @@ pub(in crate::scripts) async fn run(
             if let Err(error) = committed {
                 event["error"] = json!(error.to_string());
             }
-            print_event(console, env, "offsets_committed", event);
+            print_event(terminal, env, "offsets_committed", event);
         }
     }
     let given_up: Vec<Value> = consumer.assignment().iter().map(partition_json).collect();
     if !given_up.is_empty() {
-        print_event(console, env, "partitions_revoked", json!({ "partitions": given_up }));
+        print_event(terminal, env, "partitions_revoked", json!({ "partitions": given_up }));
     }
     let closed = consumer.close(Duration::from_millis(close)).await;
     for name in ["shutdown_complete", "shutdown_requested"] {
-        print_event(console, env, name, json!({}));
+        print_event(terminal, env, name, json!({}));
     }
     Ok(closed?)
 }
 
 /// Reports consumed records and returns the offsets to commit.
 fn received(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     records: &[ConsumerRecord],
     verbose: bool,
@@ -145,7 +145,7 @@ fn received(
     for run in records.chunk_by(|one, next| one.partition == next.partition) {
         let (Some(first), Some(last)) = (run.first(), run.last()) else { continue };
         if verbose {
-            run.iter().for_each(|it| print_event(console, env, "record_data", record_data(it)));
+            run.iter().for_each(|it| print_event(terminal, env, "record_data", record_data(it)));
         }
         let mut summary = partition_json(&first.partition);
         summary["count"] = json!(run.len());
@@ -156,6 +156,6 @@ fn received(
         offsets.insert(first.partition.clone(), next);
     }
     let event = json!({ "count": records.len(), "partitions": summaries });
-    print_event(console, env, "records_consumed", event);
+    print_event(terminal, env, "records_consumed", event);
     offsets
 }

@@ -11,10 +11,10 @@ use serde_json::json;
 use super::print_event;
 use crate::options::{OptionSpec, Options, value};
 use crate::scripts::producer_config;
+use keld_ops::arguments::{client_config, properties, topic_name};
 use keld_ops::failure::Outcome;
-use keld_ops::shared::{client_config, properties, topic_name};
 use keld_ops::stop::Stop;
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str = "This tool produces increasing integers to a topic and prints the result of each send \
          as JSON.";
@@ -51,7 +51,7 @@ struct SendCounts {
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -70,7 +70,7 @@ pub(in crate::scripts) async fn run(
     let config = client_config(bootstrap, &settings, "verifiable-producer")?;
     let client = Client::lazy(env.clone(), config);
     let producer = Producer::new(&client, producer_config(&settings)?)?;
-    print_event(console, env, "startup_complete", json!({}));
+    print_event(terminal, env, "startup_complete", json!({}));
     let mut stop = Stop::on_signals(env)?;
     let began = env.clock.monotonic();
     let (mut under_way, mut done) = (VecDeque::new(), SendCounts::default());
@@ -86,7 +86,7 @@ pub(in crate::scripts) async fn run(
         };
         tokio::select! {
             biased;
-            () = stop.wished() => break,
+            () = stop.requested() => break,
             () = pause => {}
         }
         let key = keys.map(|keys| (number % keys.max(1)).to_string());
@@ -102,15 +102,15 @@ pub(in crate::scripts) async fn run(
         done.sent += 1;
         while let Some(first) = under_way.front_mut() {
             let Some(answer) = (&mut first.delivery).now_or_never() else { break };
-            report(console, env, &topic, (&first.key, &first.value), answer, &mut done);
+            report(terminal, env, &topic, (&first.key, &first.value), answer, &mut done);
             under_way.pop_front();
         }
     }
     producer.flush().await;
     for InFlight { key, value, delivery } in under_way {
-        report(console, env, &topic, (&key, &value), delivery.await, &mut done);
+        report(terminal, env, &topic, (&key, &value), delivery.await, &mut done);
     }
-    print_event(console, env, "shutdown_complete", json!({}));
+    print_event(terminal, env, "shutdown_complete", json!({}));
     let seconds = (env.clock.monotonic() - began).as_secs_f64().max(0.001);
     let figures = json!({
         "sent": done.sent,
@@ -118,12 +118,12 @@ pub(in crate::scripts) async fn run(
         "target_throughput": rate,
         "avg_throughput": done.acknowledged as f64 / seconds,
     });
-    print_event(console, env, "tool_data", figures);
+    print_event(terminal, env, "tool_data", figures);
     Ok(())
 }
 
 fn report(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     topic: &keld_types::TopicName,
     (key, value): (&Option<String>, &str),
@@ -140,7 +140,7 @@ fn report(
                 "topic": topic.as_str(),
                 "partition": written.partition.partition.get(),
             });
-            print_event(console, env, "producer_send_success", record);
+            print_event(terminal, env, "producer_send_success", record);
         }
         Err(error) => {
             let record = json!({
@@ -149,7 +149,7 @@ fn report(
                 "topic": topic.as_str(),
                 "message": error.to_string(),
             });
-            print_event(console, env, "producer_send_error", record);
+            print_event(terminal, env, "producer_send_error", record);
         }
     }
 }

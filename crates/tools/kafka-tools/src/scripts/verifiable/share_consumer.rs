@@ -15,10 +15,11 @@ use serde_json::{Value, json};
 use super::{partition_json, print_event, record_data};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::apply_share_settings;
+use keld_ops::arguments::{client_config, properties, topic_name};
 use keld_ops::failure::{Failure, Outcome};
-use keld_ops::shared::{client_config, properties, topic_name, words};
+use keld_ops::kafka_messages::kafka_message;
 use keld_ops::stop::Stop;
-use keld_terminal::console::Terminal;
+use keld_terminal::streams::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
     "This tool consumes a topic in a share group and prints consumer events as JSON.";
@@ -106,7 +107,7 @@ fn name(kind: AcknowledgeType) -> &'static str {
 }
 
 pub(in crate::scripts) async fn run(
-    console: &mut Terminal,
+    terminal: &mut Terminal,
     env: &Env,
     options: &Options,
 ) -> Outcome {
@@ -128,11 +129,11 @@ pub(in crate::scripts) async fn run(
         env.clone(),
         client_config(bootstrap, &settings, "verifiable-share-consumer")?,
     );
-    print_event(console, env, "startup_complete", json!({}));
+    print_event(terminal, env, "startup_complete", json!({}));
     if let Some(strategy) = options.get("offset-reset-strategy") {
         set_offset_reset(&client, group, strategy).await?;
         let strategy = json!({ "offsetResetStrategy": strategy });
-        print_event(console, env, "offset_reset_strategy_set", strategy);
+        print_event(terminal, env, "offset_reset_strategy_set", strategy);
     }
     let mut consumer = ShareConsumer::new(&client, config)?;
     consumer.subscribe([topic]);
@@ -141,7 +142,7 @@ pub(in crate::scripts) async fn run(
     while done < most {
         let records = tokio::select! {
             biased;
-            () = stop.wished() => break,
+            () = stop.requested() => break,
             records = consumer.poll(Duration::from_secs(5)) => records?,
         };
         if records.is_empty() {
@@ -157,13 +158,13 @@ pub(in crate::scripts) async fn run(
                 kinds.entry(partition.clone()).or_default().push(kind);
             }
             if options.has("verbose") {
-                print_event(console, env, "record_data", record_data(&record.record));
+                print_event(terminal, env, "record_data", record_data(&record.record));
             }
         }
         let summaries: Vec<Value> =
             offsets.iter().map(|(partition, offsets)| summary(partition, offsets)).collect();
         let event = json!({ "count": records.len(), "partitions": summaries });
-        print_event(console, env, "records_consumed", event);
+        print_event(terminal, env, "records_consumed", event);
         let told = consumer.commit().await?;
         for (partition, offsets) in &offsets {
             let refused = told.get(partition).and_then(|result| result.as_ref().err());
@@ -173,7 +174,7 @@ pub(in crate::scripts) async fn run(
                 "success": refused.is_none(),
             });
             match refused {
-                Some(error) => event["error"] = json!(words(error)),
+                Some(error) => event["error"] = json!(kafka_message(error)),
                 None => done += offsets.len(),
             }
             if let Some(kinds) = kinds.get(partition).filter(|_| refused.is_none()) {
@@ -181,12 +182,12 @@ pub(in crate::scripts) async fn run(
                 kinds.iter().for_each(|kind| *counts.entry(name(*kind)).or_default() += 1);
                 event["ackTypeCounts"] = json!(counts);
             }
-            print_event(console, env, "offsets_acknowledged", event);
+            print_event(terminal, env, "offsets_acknowledged", event);
         }
     }
     let closed = consumer.close(Duration::from_secs(30)).await;
     for name in ["shutdown_complete", "shutdown_requested"] {
-        print_event(console, env, name, json!({}));
+        print_event(terminal, env, name, json!({}));
     }
     Ok(closed?)
 }
@@ -204,7 +205,7 @@ async fn set_offset_reset(client: &Client, group: &str, strategy: &str) -> Outco
     let operation = ConfigOperation::Set(strategy.to_lowercase());
     let changes = BTreeMap::from([(of, vec![("share.auto.offset.reset".to_owned(), operation)])]);
     for result in Admin::new(client.clone()).alter_configs(&changes, false).await?.into_values() {
-        result.map_err(|error| Failure::failed(words(&error)))?;
+        result.map_err(|error| Failure::failed(kafka_message(&error)))?;
     }
     Ok(())
 }

@@ -1,0 +1,77 @@
+//! The network route to a cluster node.
+
+use crate::proxy::{Network, Proxy};
+use crate::switch::{Namespace, Switch};
+use anyhow::Result;
+use std::net::Ipv4Addr;
+
+/// How clients and other nodes reach a node.
+#[derive(Debug)]
+pub(super) enum Route {
+    /// Through a proxy for each listener.
+    Proxies {
+        /// The broker listener's proxy.
+        brokers: Proxy,
+        /// The controller listener's proxy.
+        controllers: Proxy,
+    },
+    /// Directly, at the address of its network namespace.
+    Wire(Namespace),
+}
+
+impl Route {
+    /// Creates the route for a node that has not started yet.
+    pub(super) fn new(network: &Network, switch: Option<&mut Switch>, id: i32) -> Result<Self> {
+        match switch {
+            Some(switch) => Ok(Self::Wire(switch.attach(id)?)),
+            None => Ok(Self::Proxies {
+                brokers: Proxy::listen(network, id)?,
+                controllers: Proxy::listen(network, id)?,
+            }),
+        }
+    }
+
+    /// The address that the node listens on and advertises.
+    pub(super) fn address(&self) -> Ipv4Addr {
+        self.space().map_or(Ipv4Addr::LOCALHOST, |space| space.address)
+    }
+
+    /// The advertised broker and controller ports.
+    pub(super) fn ports(&self) -> [u16; 2] {
+        match self {
+            Self::Proxies { brokers, controllers } => [brokers.port(), controllers.port()],
+            Self::Wire(_) => Namespace::PORTS,
+        }
+    }
+
+    /// `host:port` of the broker listener.
+    pub(super) fn brokers(&self) -> String {
+        format!("{}:{}", self.address(), self.ports()[0])
+    }
+
+    /// `host:port` of the controller listener.
+    pub(super) fn controllers(&self) -> String {
+        format!("{}:{}", self.address(), self.ports()[1])
+    }
+
+    /// The node's network namespace, if it has one.
+    pub(super) fn space(&self) -> Option<&Namespace> {
+        match self {
+            Self::Wire(space) => Some(space),
+            Self::Proxies { .. } => None,
+        }
+    }
+
+    /// Points the proxies at the ports that the node really listens on.
+    pub(super) fn set_targets(&self, port: u16, controller_port: u16) {
+        if let Self::Proxies { brokers, controllers } = self {
+            brokers.set_target(port);
+            controllers.set_target(controller_port);
+        }
+    }
+
+    /// Clears the targets after the node exits, because another process may get its ports.
+    pub(super) fn forget_ports(&self) {
+        self.set_targets(0, 0);
+    }
+}

@@ -1,0 +1,475 @@
+//! The `keld` subcommands. Each has table or JSON output, examples in its help, and hints on
+//! errors.
+
+mod acl;
+mod apply;
+mod bench;
+mod cert;
+mod cluster;
+mod config;
+mod confirm;
+mod consume;
+mod group;
+mod link;
+mod log;
+mod pipe;
+mod produce;
+mod profile;
+mod role;
+mod rpk;
+mod schema;
+mod secure;
+mod topic;
+mod transaction;
+mod value_enums;
+mod watch;
+mod why;
+
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use keld_client::{Admin, ClientConfig};
+use keld_config::Properties;
+use keld_config::Scope;
+use keld_env::Env;
+use keld_types::TopicName;
+
+use crate::profiles;
+use keld_ops::arguments::{
+    DEFAULT_BOOTSTRAP, add_pairs, admin, client_config, properties, topic_name,
+};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::librdkafka;
+use keld_terminal::output::OutputFormat;
+use keld_terminal::streams::Terminal;
+
+/// The name and summary of each subcommand.
+pub(crate) const NAMES: [(&str, &str); 19] = [
+    ("topic", "Create, list, describe, alter and delete topics"),
+    ("produce", "Produce records from standard input or a file"),
+    ("consume", "Consume or search records"),
+    ("group", "Inspect consumer groups and lag, reset offsets"),
+    ("transaction", "Inspect transactions and abort hanging ones"),
+    ("config", "Show and change topic, broker and group configs"),
+    ("apply", "Apply topics, users, ACLs and schemas from a directory"),
+    ("acl", "List, grant and revoke ACLs"),
+    ("schema", "List, register, check and delete schemas"),
+    ("role", "Manage roles: named sets of permissions"),
+    ("secure", "Audit the cluster's security and suggest fixes"),
+    ("cluster", "Inspect cluster health, drain and rebalance brokers"),
+    ("why", "Diagnose a slow or blocked topic, group or client"),
+    ("link", "Mirror another cluster, promote, fail over and fail back"),
+    ("pipe", "Manage pipes: built-in source and sink connectors"),
+    ("cert", "Generate certificates for testing TLS"),
+    ("log", "Inspect a partition's log files"),
+    ("bench", "Benchmark a cluster, or compare two"),
+    ("profile", "Manage named connection profiles, for -P"),
+];
+
+#[derive(Debug, Parser)]
+#[command(name = "keld", disable_help_subcommand = true, subcommand_required = true)]
+struct Line {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+enum Verb {
+    /// Create, list, describe, alter and delete topics.
+    #[command(subcommand, after_help = topic::EXAMPLES)]
+    Topic(topic::Topic),
+    /// Produce records from standard input or a file.
+    #[command(after_help = produce::EXAMPLES)]
+    Produce(produce::Produce),
+    /// Consume records.
+    #[command(after_help = consume::EXAMPLES)]
+    Consume(consume::Consume),
+    /// Inspect consumer groups and reset their offsets.
+    #[command(subcommand, after_help = group::EXAMPLES)]
+    Group(group::Group),
+    /// Inspect transactions and abort hanging ones.
+    #[command(subcommand, after_help = transaction::EXAMPLES)]
+    Transaction(transaction::Transaction),
+    /// Show and change topic, broker and group configs.
+    #[command(subcommand, after_help = config::EXAMPLES)]
+    Config(config::Config),
+    /// Apply topics, users, ACLs and schemas from a directory.
+    #[command(after_help = apply::EXAMPLES)]
+    Apply(apply::Apply),
+    /// List, grant and revoke ACLs.
+    #[command(subcommand, after_help = acl::EXAMPLES)]
+    Acl(acl::AclVerb),
+    /// List, register, check and delete schemas.
+    #[command(after_help = schema::EXAMPLES)]
+    Schema(schema::Schema),
+    /// Manage roles: named sets of permissions for users and groups.
+    #[command(subcommand, after_help = role::EXAMPLES)]
+    Role(role::RoleVerb),
+    /// Audit the cluster's security and suggest fixes.
+    #[command(after_help = secure::EXAMPLES)]
+    Secure(secure::Secure),
+    /// Inspect cluster health, drain and rebalance brokers.
+    #[command(subcommand, after_help = cluster::EXAMPLES)]
+    Cluster(cluster::Cluster),
+    /// Diagnose what is slowing down or blocking a topic, group or client.
+    #[command(after_help = why::EXAMPLES)]
+    Why(why::Why),
+    /// Mirror topics from another cluster, fail over and fail back.
+    #[command(subcommand, after_help = link::EXAMPLES)]
+    Link(link::Link),
+    /// Manage pipes: built-in source and sink connectors.
+    #[command(subcommand, after_help = pipe::EXAMPLES)]
+    Pipe(pipe::PipeVerb),
+    /// Generate CA, node and client certificates for testing TLS.
+    #[command(after_help = cert::EXAMPLES)]
+    Cert(cert::Cert),
+    /// Inspect a partition's log files.
+    #[command(subcommand, after_help = log::EXAMPLES)]
+    Log(log::Log),
+    /// Benchmark a cluster, or compare two.
+    #[command(subcommand, after_help = bench::EXAMPLES)]
+    Bench(bench::Bench),
+    /// Manage named connection profiles.
+    #[command(subcommand, after_help = profile::EXAMPLES)]
+    Profile(profile::Profile),
+}
+
+/// Topics, given as positional arguments or with `-t`.
+#[derive(Debug, Args)]
+struct Topics {
+    /// Topic names.
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Topic (repeatable).
+    #[arg(short, long = "topic", value_name = "TOPIC")]
+    topic: Vec<String>,
+}
+
+impl Topics {
+    /// All given topics, possibly none.
+    fn any(&self) -> Result<Vec<TopicName>, Failure> {
+        self.topics.iter().chain(&self.topic).map(|name| topic_name(name)).collect()
+    }
+
+    /// All given topics. Fails if there are none.
+    fn names(&self) -> Result<Vec<TopicName>, Failure> {
+        let names = self.any()?;
+        if names.is_empty() {
+            return Err(Failure::usage("a topic is required; `keld topic list` lists them"));
+        }
+        Ok(names)
+    }
+
+    /// The only given topic. Fails unless there is exactly one.
+    fn one(&self) -> Result<TopicName, Failure> {
+        let mut names = self.names()?;
+        match names.pop() {
+            Some(name) if names.is_empty() => Ok(name),
+            _ => Err(Failure::usage("this command takes only one topic")),
+        }
+    }
+}
+
+/// Connection options.
+#[derive(Debug, Args)]
+struct Connect {
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+    /// Kafka client property, by its Java or librdkafka name (repeatable).
+    #[arg(short = 'X', value_name = "KEY=VALUE")]
+    setting: Vec<String>,
+    /// Properties file with Java or librdkafka client settings.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<String>,
+    /// Connection profile (see `keld profile`).
+    #[arg(short = 'P', long, env = "KELD_PROFILE", value_name = "NAME")]
+    profile: Option<String>,
+    /// Confirm the name of a production cluster without prompting.
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
+    yes: Option<String>,
+}
+
+impl Connect {
+    /// Merges the profile, the properties file and `-X`. Later sources take precedence.
+    fn settings(&self) -> Result<Properties, Failure> {
+        let profile = match self.profile.as_deref() {
+            None | Some("") => Properties::new(),
+            Some(name) => profiles::read(&profiles::folder()?, name)?,
+        };
+        let mut given = Properties::new();
+        add_pairs(&mut given, &self.setting);
+        librdkafka::merge(&[profile, properties(self.command_config.as_deref())?, given])
+    }
+
+    /// The value of a property that was given with `-X`.
+    fn given(&self, name: &str) -> Option<&str> {
+        let pairs = self.setting.iter().filter_map(|pair| pair.split_once('='));
+        pairs.rev().find(|(key, _)| key.trim() == name).map(|(_, value)| value.trim())
+    }
+
+    /// Builds the client config for the selected cluster.
+    fn config(&self, settings: &Properties) -> Result<ClientConfig, Failure> {
+        client_config(self.servers(settings)?, settings, "keld")
+    }
+
+    /// The bootstrap addresses of the selected cluster.
+    fn servers<'a>(&'a self, settings: &'a Properties) -> Result<&'a str, Failure> {
+        let by_setting = settings.get(BOOTSTRAP_SERVERS).map(str::trim);
+        let is_typed =
+            self.given(BOOTSTRAP_SERVERS).or(self.given("metadata.broker.list")).is_some();
+        Ok(match by_setting {
+            Some(servers) if !self.bootstrap.is_typed => servers,
+            Some(servers) if servers != self.bootstrap.servers && is_typed => {
+                return Err(Failure::usage(format!(
+                    "-b {} conflicts with -X {BOOTSTRAP_SERVERS}={servers}: use only one",
+                    self.bootstrap.servers
+                )));
+            }
+            _ => &self.bootstrap.servers,
+        })
+    }
+
+    fn admin(&self, env: &Env) -> Result<Admin, Failure> {
+        self.admin_with(env, &[])
+    }
+
+    /// Like `admin`, with command-specific defaults for some properties.
+    fn admin_with(&self, env: &Env, defaults: &[(&str, &str)]) -> Result<Admin, Failure> {
+        let mut settings = self.settings()?;
+        for (name, value) in defaults {
+            if !settings.contains(name) {
+                settings.set(*name, *value);
+            }
+        }
+        Ok(admin(env, self.config(&settings)?))
+    }
+}
+
+/// The Kafka client properties that commands read.
+const SETTINGS: [&str; 34] = [
+    "bootstrap.servers",
+    "client.id",
+    "security.protocol",
+    "request.timeout.ms",
+    "default.api.timeout.ms",
+    "socket.connection.setup.timeout.ms",
+    "retry.backoff.ms",
+    "retry.backoff.max.ms",
+    "metadata.max.age.ms",
+    "acks",
+    "enable.idempotence",
+    "compression.type",
+    "linger.ms",
+    "max.block.ms",
+    "delivery.timeout.ms",
+    "batch.size",
+    "buffer.memory",
+    "max.request.size",
+    "max.in.flight.requests.per.connection",
+    "transactional.id",
+    "transaction.timeout.ms",
+    "session.timeout.ms",
+    "heartbeat.interval.ms",
+    "max.poll.interval.ms",
+    "auto.commit.interval.ms",
+    "fetch.max.wait.ms",
+    "fetch.min.bytes",
+    "fetch.max.bytes",
+    "max.partition.fetch.bytes",
+    "max.poll.records",
+    "group.instance.id",
+    "auto.offset.reset",
+    "isolation.level",
+    "enable.auto.commit",
+];
+
+/// Properties that only one command reads, with that command's name.
+const COMMAND_SETTINGS: [(&str, &str); 4] = [
+    ("consume", "group.id"),
+    ("consume", "partition.assignment.strategy"),
+    ("consume", "share.acquire.mode"),
+    ("produce", "allow.auto.create.topics"),
+];
+
+const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+
+#[derive(Debug, Args)]
+struct BootstrapServer {
+    /// Bootstrap brokers as comma-separated host:port. bootstrap.servers from a file or -X
+    /// overrides the environment variable.
+    #[arg(short, long, env = "KELD_BOOTSTRAP_SERVERS", default_value = DEFAULT_BOOTSTRAP)]
+    bootstrap_server: String,
+}
+
+/// The bootstrap servers and whether they were given on the command line. A value from the
+/// environment has lower precedence than client properties.
+#[derive(Debug)]
+struct Bootstrap {
+    servers: String,
+    is_typed: bool,
+}
+
+impl Args for Bootstrap {
+    fn augment_args(command: Command) -> Command {
+        BootstrapServer::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        BootstrapServer::augment_args_for_update(command)
+    }
+}
+
+impl FromArgMatches for Bootstrap {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let source = matches.value_source("bootstrap_server");
+        let servers = BootstrapServer::from_arg_matches(matches)?.bootstrap_server;
+        Ok(Self { servers, is_typed: source == Some(ValueSource::CommandLine) })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+/// Output options.
+#[derive(Debug, Args)]
+struct OutputArgs {
+    /// Output format.
+    #[arg(short, long, value_enum, default_value_t)]
+    output: OutputFormat,
+    /// Same as `-o json`.
+    #[arg(long)]
+    json: bool,
+}
+
+impl OutputArgs {
+    fn form(&self) -> OutputFormat {
+        if self.json { OutputFormat::Json } else { self.output }
+    }
+
+    /// Reports the result of a command that changed something.
+    fn done(&self, terminal: &mut Terminal, text: &str) {
+        match self.form() {
+            OutputFormat::Table => terminal.line(text),
+            OutputFormat::Json => terminal.json(serde_json::json!({ "done": text })),
+        }
+    }
+}
+
+/// The clap definition of all subcommands, for shell completions.
+pub(crate) fn command() -> Command {
+    Line::command()
+}
+
+/// Runs a subcommand and returns the exit code. `words` starts with the program name.
+pub(crate) async fn run(terminal: &mut Terminal, env: &Env, words: &[String]) -> i32 {
+    let matches = Line::command().try_get_matches_from(words);
+    let line = match matches.and_then(|matches| {
+        let unread = unread_settings(&matches);
+        Ok((Line::from_arg_matches(&matches)?, unread))
+    }) {
+        Ok((line, unread)) => {
+            unread.iter().for_each(|warning| terminal.error(warning));
+            line
+        }
+        Err(error) => {
+            if error.kind() == ErrorKind::InvalidSubcommand
+                && let Some(command) = rpk::equivalent(words)
+            {
+                terminal.error(format!("error: `keld {}` is not a command", words[1..3].join(" ")));
+                terminal.error(format!("hint: use `{command}`"));
+                return error.exit_code();
+            }
+            let text = error.render().to_string();
+            if error.use_stderr() {
+                terminal.error(text.trim_end());
+            } else {
+                terminal.print(text);
+            }
+            return error.exit_code();
+        }
+    };
+    let outcome = dispatch(terminal, env, line.verb).await;
+    finish(terminal, outcome)
+}
+
+async fn dispatch(terminal: &mut Terminal, env: &Env, verb: Verb) -> Outcome {
+    match verb {
+        Verb::Topic(verb) => topic::run(terminal, env, verb).await,
+        Verb::Produce(verb) => produce::run(terminal, env, verb).await,
+        Verb::Consume(verb) => consume::run(terminal, env, verb).await,
+        Verb::Group(verb) => group::run(terminal, env, verb).await,
+        Verb::Transaction(verb) => transaction::run(terminal, env, verb).await,
+        Verb::Config(verb) => config::run(terminal, env, verb).await,
+        Verb::Apply(verb) => apply::run(terminal, env, verb).await,
+        Verb::Acl(verb) => acl::run(terminal, env, verb).await,
+        Verb::Schema(verb) => schema::run(terminal, env, verb).await,
+        Verb::Role(verb) => role::run(terminal, env, verb).await,
+        Verb::Secure(verb) => secure::run(terminal, env, verb).await,
+        Verb::Cluster(verb) => cluster::run(terminal, env, verb).await,
+        Verb::Why(verb) => why::run(terminal, env, verb).await,
+        Verb::Link(verb) => link::run(terminal, env, verb).await,
+        Verb::Pipe(verb) => pipe::run(terminal, env, verb).await,
+        Verb::Cert(verb) => cert::run(terminal, env, verb),
+        Verb::Log(verb) => log::run(terminal, verb),
+        Verb::Bench(verb) => bench::run(terminal, env, verb).await,
+        Verb::Profile(verb) => profile::run(terminal, verb),
+    }
+}
+
+/// Whether `name` is a TLS or SASL property. Checked against the broker's definitions, which use
+/// the same names.
+fn is_protection(name: &str) -> bool {
+    let is_known = || keld_config::definition(Scope::Broker, name).is_some();
+    name == "sasl.mechanism"
+        || (name.starts_with("ssl.") || name.starts_with("sasl.")) && is_known()
+}
+
+/// Warnings for `-X` properties that no command reads. Files are not checked because other programs
+/// share them.
+fn unread_settings(matches: &ArgMatches) -> Vec<String> {
+    let mut verb = matches;
+    while let Some((_, inner)) = verb.subcommand() {
+        verb = inner;
+    }
+    let pairs = verb.try_get_many::<String>("setting").ok().flatten().into_iter().flatten();
+    let names = pairs.map(|pair| pair.split_once('=').map_or(&**pair, |(name, _)| name));
+    let is_read = |name: &str| {
+        SETTINGS.contains(&name)
+            || COMMAND_SETTINGS
+                .iter()
+                .any(|it| Some(it.0) == matches.subcommand_name() && it.1 == name)
+            || is_protection(name)
+            || librdkafka::is_translated(name)
+    };
+    names
+        .filter(|name| !is_read(name))
+        .map(|name| match keld_config::nearest(name, SETTINGS) {
+            Some(near) => format!("warning: -X {name} has no effect; did you mean {near}?"),
+            None => format!("warning: -X {name} has no effect"),
+        })
+        .collect()
+}
+
+fn finish(terminal: &mut Terminal, outcome: Outcome) -> i32 {
+    terminal.flush();
+    match outcome {
+        Ok(()) => 0,
+        Err(Failure::Silent) => 1,
+        Err(Failure::Usage(message)) => {
+            terminal.error(format!("error: {message}"));
+            2
+        }
+        Err(Failure::Failed { message, hint }) => {
+            terminal.error(format!("error: {message}"));
+            if let Some(hint) = hint {
+                terminal.error(format!("hint: {hint}"));
+            }
+            1
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

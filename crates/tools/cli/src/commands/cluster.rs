@@ -1,0 +1,209 @@
+//! `keld cluster`: brokers, quorum, features and log directories; health checks; draining and
+//! rebalancing.
+
+mod health;
+mod reassign;
+mod slow;
+
+use clap::Subcommand;
+use keld_client::Admin;
+use keld_env::Env;
+use keld_wire::ApiKey;
+use serde_json::json;
+
+use super::watch::Watch;
+use super::{Connect, OutputArgs};
+use keld_kafka_tools::scripts::{of_all_brokers, usable};
+use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE, REQUEST_TIMEOUT};
+use keld_ops::cluster::{info, reassignments};
+use keld_ops::failure::Outcome;
+use keld_terminal::output::{OutputFormat, ReportTable, print_list};
+use keld_terminal::streams::Terminal;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  keld cluster health --watch
+  keld cluster drain 3 --dry-run
+  keld cluster rebalance --execute --throttle 50000000
+  keld cluster moves --watch
+  keld cluster moves --cancel
+  keld cluster slow                  # the slowest requests of the last hour
+  keld cluster info
+  keld cluster quorum
+  keld cluster features -o json
+  keld cluster apis
+  keld cluster dirs";
+
+const HEALTH_EXAMPLES: &str = "\
+Examples:
+  keld cluster health
+  keld cluster health --json | jq .findings
+  until keld cluster health -b broker-1:9092 >/dev/null; do sleep 5; done";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Cluster {
+    /// Check cluster health and suggest fixes. Exit status 0 means healthy.
+    #[command(after_help = HEALTH_EXAMPLES)]
+    Health {
+        /// Warn when a volume has less than this percentage free.
+        #[arg(long, value_name = "PERCENT", env = FREE_PERCENT_VARIABLE, default_value_t = FREE_PERCENT_MIN)]
+        #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
+        free_min: u8,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Move all leaders, then all replicas, off a broker.
+    Drain(reassign::Drain),
+    /// Balance replicas and leaders across brokers.
+    Rebalance(reassign::Rebalance),
+    /// Show the progress of partition reassignments, or cancel them.
+    Moves {
+        /// Cancel the reassignments of these partitions (TOPIC-PARTITION), or of all if none is
+        /// given.
+        #[arg(long, value_name = "PARTITION", num_args = 0.., conflicts_with = "watch")]
+        cancel: Option<Vec<String>>,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Show the slowest requests of the last hour with their latency breakdown.
+    Slow {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show the cluster ID and brokers.
+    Info {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show the voters and observers of the metadata quorum.
+    Quorum {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show feature levels.
+    Features {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show the API versions that each broker supports.
+    Apis {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show the log directories of all brokers.
+    Dirs {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+}
+
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Outcome {
+    match verb {
+        Cluster::Health { free_min, connect, shown, watch } => {
+            // Each call has time for one retry.
+            let [request, api] =
+                [1, 2].map(|times| (REQUEST_TIMEOUT * times).as_millis().to_string());
+            let timeouts = [("request.timeout.ms", &*request), ("default.api.timeout.ms", &*api)];
+            let admin = connect.admin_with(env, &timeouts)?;
+            let form = shown.form();
+            let mut watching = watch.start(terminal, env)?;
+            loop {
+                let answer = health::run(terminal, &admin, free_min, form).await;
+                if let Some(outcome) = watching.end(terminal, answer).await {
+                    return outcome;
+                }
+            }
+        }
+        Cluster::Moves { cancel, connect, shown, watch } => {
+            let admin = connect.admin(env)?;
+            if let Some(wanted) = cancel {
+                connect.confirm(terminal, "cancel partition reassignments")?;
+                shown.done(terminal, &reassignments::cancel(&admin, &wanted).await?.done);
+                return Ok(());
+            }
+            let mut watching = watch.start(terminal, env)?;
+            loop {
+                let answer = print_moves(terminal, &admin, shown.form()).await;
+                if let Some(outcome) = watching.end(terminal, answer).await {
+                    return outcome;
+                }
+            }
+        }
+        Cluster::Slow { connect, shown } => {
+            return slow::run(terminal, &connect.admin(env)?, shown.form()).await;
+        }
+        Cluster::Drain(verb) => return reassign::drain(terminal, env, verb).await,
+        Cluster::Rebalance(verb) => return reassign::rebalance(terminal, env, verb).await,
+        Cluster::Info { connect, shown } => {
+            let cluster = info::brokers(&connect.admin(env)?).await?;
+            if shown.form() == OutputFormat::Table {
+                terminal.line(format!("cluster {}", cluster.cluster_id));
+            }
+            let columns = ["broker", "host", "port", "rack", "fenced", "controller"];
+            print_list(terminal, shown.form(), &columns, &cluster.brokers);
+        }
+        Cluster::Quorum { connect, shown } => {
+            let members = info::quorum(&connect.admin(env)?).await?;
+            let columns = ["node", "role", "leader", "epoch", "end_offset", "high_watermark"];
+            print_list(terminal, shown.form(), &columns, &members);
+        }
+        Cluster::Features { connect, shown } => {
+            let features = info::features(&connect.admin(env)?).await?;
+            let columns = ["feature", "supported_min", "supported_max", "finalized"];
+            print_list(terminal, shown.form(), &columns, &features);
+        }
+        Cluster::Apis { connect, shown } => {
+            let mut rows = ReportTable::new(&["broker", "api", "key", "min", "max", "usable"]);
+            for (broker, apis) in of_all_brokers(&connect.admin(env)?).await? {
+                for api in apis? {
+                    rows.push(vec![
+                        json!(broker.broker_id),
+                        json!(ApiKey::from_code(api.api_key).map(ApiKey::name)),
+                        json!(api.api_key),
+                        json!(api.min_version),
+                        json!(api.max_version),
+                        json!(usable(&api)),
+                    ]);
+                }
+            }
+            rows.print(terminal, shown.form());
+        }
+        Cluster::Dirs { connect, shown } => {
+            let dirs = info::log_dirs(&connect.admin(env)?).await?;
+            let columns = ["broker", "directory", "error", "replicas", "bytes", "usable", "total"];
+            print_list(terminal, shown.form(), &columns, &dirs);
+        }
+    }
+    Ok(())
+}
+
+async fn print_moves(terminal: &mut Terminal, admin: &Admin, form: OutputFormat) -> Outcome {
+    let moves = reassignments::list(admin).await?;
+    if moves.is_empty() && form == OutputFormat::Table {
+        terminal.line(reassignments::NONE_IN_PROGRESS);
+    } else {
+        let columns = ["partition", "adding", "removing", "bytes", "copied_percent"];
+        print_list(terminal, form, &columns, &moves);
+    }
+    Ok(())
+}

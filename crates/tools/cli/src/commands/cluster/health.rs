@@ -1,0 +1,105 @@
+//! `keld cluster health`: prints a cluster's problems and how to fix them.
+
+use keld_client::Admin;
+use keld_ops::cluster::health::{self, HealthReport, Level};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::text::plural;
+use keld_terminal::output::{OutputFormat, beside};
+use keld_terminal::streams::Terminal;
+
+/// Maximum partitions listed per finding in text output. JSON output lists all.
+const NAMED_MAX: usize = 5;
+
+pub(super) async fn run(
+    terminal: &mut Terminal,
+    admin: &Admin,
+    free_min: u8,
+    form: OutputFormat,
+) -> Outcome {
+    let report = health::check(admin, free_min).await?;
+    match form {
+        OutputFormat::Json => terminal.report(&report),
+        OutputFormat::Table => print(terminal, &report),
+    }
+    if report.healthy { Ok(()) } else { Err(Failure::Silent) }
+}
+
+fn print(terminal: &mut Terminal, report: &HealthReport) {
+    let HealthReport { cluster_id, brokers, fenced, topics, partitions, findings, .. } = report;
+    let number = |level| findings.iter().filter(|finding| finding.level == level).count();
+    let (critical, warnings) = (number(Level::Critical), number(Level::Warning));
+    let verdict = match (critical, warnings) {
+        (0, 0) => "healthy".to_owned(),
+        (0, warnings) => format!("not healthy: {}", plural(warnings, "warning")),
+        (critical, 0) => format!("not healthy: {critical} critical"),
+        (critical, warnings) => {
+            format!("not healthy: {critical} critical, {}", plural(warnings, "warning"))
+        }
+    };
+    terminal.line(format!("cluster {cluster_id} is {verdict}"));
+    let quorum = report.quorum.as_ref().map_or_else(
+        || "no quorum".to_owned(),
+        |quorum| {
+            format!("{} led by {}", plural(quorum.voters.len(), "quorum voter"), quorum.leader)
+        },
+    );
+    let fenced = if *fenced == 0 { String::new() } else { format!(" ({fenced} fenced)") };
+    let columns = terminal.columns;
+    let rest =
+        format!("{}, {}, {quorum}", plural(topics, "topic"), plural(partitions, "partition"),);
+    terminal.line(beside(&format!("{}{fenced},", plural(brokers, "broker")), &rest, columns));
+    for finding in findings {
+        terminal.line("");
+        terminal.line(beside(&format!("{:<9}", finding.level.name()), &finding.what, columns));
+        if let Some(named) = finding.partitions.get(..NAMED_MAX.min(finding.partitions.len()))
+            && !named.is_empty()
+        {
+            let more = finding.partitions.len() - named.len();
+            let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+            terminal.line(beside(&" ".repeat(9), &format!("{}{more}", named.join(", ")), columns));
+        }
+        terminal.line(beside(&format!("{:9} do:", ""), &finding.remedy, columns));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use keld_ops::cluster::health::Finding;
+
+    use super::*;
+
+    #[test]
+    fn findings_are_wrapped_and_long_partition_lists_are_cut() {
+        let finding = Finding {
+            level: Level::Warning,
+            what: "broker 3 is fenced; its replicas of 8 partitions are out of sync".to_owned(),
+            remedy: "start it".to_owned(),
+            partitions: (0..8).map(|index| format!("t-{index}")).collect(),
+        };
+        let report = HealthReport {
+            healthy: false,
+            cluster_id: "c".to_owned(),
+            brokers: 3,
+            fenced: 1,
+            topics: 1,
+            partitions: 8,
+            quorum: None,
+            findings: vec![finding],
+        };
+        let (mut terminal, out, _) = Terminal::buffers("");
+        terminal.columns = Some(60);
+        print(&mut terminal, &report);
+        assert_eq!(
+            out.text().lines().collect::<Vec<_>>(),
+            [
+                "cluster c is not healthy: 1 warning",
+                "3 brokers (1 fenced), 1 topic, 8 partitions, no quorum",
+                "",
+                "warning   broker 3 is fenced; its replicas of 8 partitions",
+                "          are out of sync",
+                "          t-0, t-1, t-2, t-3, t-4 and 3 more",
+                "          do: start it",
+            ]
+        );
+    }
+}

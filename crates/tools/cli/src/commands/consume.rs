@@ -1,0 +1,538 @@
+//! `keld consume`: prints records as lines, in a custom format or as JSON, selected by offset, time
+//! or filter.
+
+mod latest;
+mod scan;
+mod share;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use indicatif::{HumanBytes, HumanCount};
+use keld_client::{
+    Admin, Assignor, Client, Consumer, ConsumerConfig, ConsumerRecord, OffsetReset, OffsetSpec,
+};
+use keld_config::Properties;
+use keld_env::Env;
+use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
+
+use super::{Connect, Topics, value_enums};
+use keld_kafka_tools::scripts::{apply_settings, isolation_level};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::format::Format;
+use keld_ops::json_record::{self, Binary};
+use keld_ops::positions::{Start, at_time, offsets, partitions, position};
+use keld_ops::records::{Encoding, sample_encoding};
+use keld_ops::schemas::{Schemas, ValueFormat};
+use keld_ops::search::Search;
+use keld_ops::stop::Stop;
+use keld_ops::text::{grouped_plural, shell_quote};
+use keld_ops::time_spec::{self, TimeSpec};
+use keld_terminal::consumer_output::{self, ConsumerOutput};
+use keld_terminal::progress::{Progress, part, rate};
+use keld_terminal::streams::Terminal;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  keld consume orders                                 # new records
+  keld consume orders -o beginning -e                 # all records, then exit
+  keld consume orders --last 10                       # the last ten records
+  keld consume orders --since 1h --until 10m          # by time: yesterday, 14:30, 2026-05-01
+  keld consume orders --grep 'card (declined|expired)'
+  keld consume orders --where '.customer.id = 42 and header.source != web' --last 5 -J
+  keld consume orders -o -10 -e -f '%p@%o %k: %s\\n'   # the last ten of each partition
+  keld consume orders payments -g audit               # in a group, committing offsets
+  keld consume jobs --share workers                   # as a queue worker, in a share group
+  keld consume orders --value-format avro             # decode values with their schemas
+
+--grep and --where search from the beginning, or from --since or -o, and exit at the current end
+unless --follow is given. --where operands: key, value, topic, partition, offset, timestamp, size,
+header.NAME, and .FIELD.FIELD[0] of a JSON value. Operators: = != < <= > >=, ~ for a regular
+expression, and, or, not, parentheses.
+
+Formats: %t topic, %p partition, %o offset, %k key, %K its length, %s value, %S its length,
+%R its length in 4 bytes, %T timestamp, %h headers, %% percent, \\n \\t \\r \\0 \\xNN.";
+
+/// Records per poll. The fixed cost of a poll equals that of a few thousand records.
+const POLL_RECORDS: &str = "10000";
+
+/// Per-partition fetch size in bytes when reading up to a fixed end.
+const READ_ALL_BYTES: &str = "8388608";
+
+/// The `-o` value that selects JSON output, as in other commands. Any other value is an offset.
+const JSON_FORM: &str = "json";
+
+#[derive(Debug, Args)]
+pub(super) struct Consume {
+    #[command(flatten)]
+    topics: Topics,
+    /// Partition to consume (default: all).
+    #[arg(short, long, conflicts_with = "group")]
+    partition: Option<i32>,
+    /// Start offset: beginning, end, stored, a number, -N from the end of each partition, or s@TIME
+    /// (epoch milliseconds or ISO 8601, UTC) [default: end]
+    #[arg(short, long, allow_hyphen_values = true)]
+    offset: Vec<String>,
+    /// Start time: 10m, 2h30m or 3d (ago), 14:30, yesterday, 2026-05-01. Local time unless a zone
+    /// is given.
+    #[arg(long, value_name = "TIME", conflicts_with = "group")]
+    since: Option<String>,
+    /// Stop at this time.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["group", "follow"])]
+    until: Option<String>,
+    /// Print the last N records across all partitions, by timestamp.
+    #[arg(long, value_name = "N", conflicts_with_all = ["group", "follow", "count"])]
+    last: Option<usize>,
+    /// Print only records whose key, value or a header matches this regular expression.
+    #[arg(long, value_name = "PATTERN")]
+    grep: Vec<String>,
+    /// Print only records that satisfy this condition (see below).
+    #[arg(long = "where", value_name = "CONDITION")]
+    conditions: Vec<String>,
+    /// Match patterns case-insensitively.
+    #[arg(short, long)]
+    ignore_case: bool,
+    /// Keep consuming new records, even with --grep or --where.
+    #[arg(short = 'F', long, conflicts_with = "exit")]
+    follow: bool,
+    /// Join this consumer group and commit offsets.
+    #[arg(short, long)]
+    group: Option<String>,
+    /// Join this share group and accept each printed record.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = [
+        "group", "partition", "exit", "since", "until", "last", "grep", "conditions", "follow",
+    ])]
+    share: Option<String>,
+    /// Exit at the current end of the partitions.
+    #[arg(short, long)]
+    exit: bool,
+    /// Exit after this many records.
+    #[arg(short, long)]
+    count: Option<u64>,
+    /// Output format string (see below). Default: one value per line.
+    #[arg(short, long, conflicts_with = "json")]
+    format: Option<String>,
+    /// Print one JSON object per record, which `keld produce -J` can read.
+    #[arg(short = 'J', long)]
+    json: bool,
+    /// Encoding that -J adds for non-UTF-8 bytes (value_base64 or value_hex).
+    #[arg(long, value_parser = value_enums::binary(), default_value = "base64")]
+    binary: Binary,
+    /// Value decoding: raw bytes, avro as JSON, or auto for JSON if the value has a schema [default:
+    /// auto if --where names a field of the value, otherwise raw]
+    #[arg(long, value_parser = value_enums::value_format())]
+    value_format: Option<ValueFormat>,
+    /// Skip records of aborted and open transactions.
+    #[arg(long)]
+    read_committed: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// The range of the partitions to read.
+struct ReadRange {
+    start: Start,
+    /// The exclusive end time. The command also stops at the current end offsets.
+    until_ms: Option<i64>,
+    /// Whether the command exits at the end of the range.
+    is_ending: bool,
+}
+
+impl Consume {
+    fn value_format(&self) -> ValueFormat {
+        self.value_format.unwrap_or_default()
+    }
+
+    /// Treats `-X group.id` like `-g`. A `group.id` in a file is not used: the file may belong to an
+    /// application, whose group this command would disturb.
+    fn apply_group_id(&mut self, terminal: &mut Terminal) {
+        let Some(group) = self.connect.given("group.id") else { return };
+        let conflicts = [
+            ("-g", self.group.as_deref().is_some_and(|given| given != group)),
+            ("--share", self.share.is_some()),
+            ("--partition", self.partition.is_some()),
+            ("--since", self.since.is_some()),
+            ("--until", self.until.is_some()),
+            ("--last", self.last.is_some()),
+        ];
+        match conflicts.into_iter().find(|(_, is_given)| *is_given) {
+            Some((option, _)) => {
+                terminal.error(format!("warning: -X group.id has no effect with {option}"))
+            }
+            None => self.group = Some(group.to_owned()),
+        }
+    }
+
+    /// Also accepts `-o json`, for consistency with other commands.
+    fn is_json(&self) -> bool {
+        self.json || self.offset.iter().any(|word| word == JSON_FORM)
+    }
+
+    /// The start offset given with `-o`, if any.
+    fn offset(&self) -> Result<Option<&str>, Failure> {
+        let mut places = self.offset.iter().filter(|word| *word != JSON_FORM);
+        match (places.next(), places.next()) {
+            (Some(one), Some(two)) => Err(Failure::usage(format!(
+                "-o is given two start offsets, {one} and {two}: use only one"
+            ))),
+            (place, _) => Ok(place.map(String::as_str)),
+        }
+    }
+
+    fn range(
+        &self,
+        terminal: &mut Terminal,
+        env: &Env,
+        settings: &Properties,
+    ) -> Result<ReadRange, Failure> {
+        let now = time_spec::now(env.clock.wall_ms());
+        let mut time = |text: &Option<String>, what: &str| -> Result<Option<i64>, Failure> {
+            let Some(text) = text else { return Ok(None) };
+            let moment = TimeSpec::parse(text, &now)?;
+            if moment.is_local {
+                terminal.error(format!("{what} {}", time_spec::shown(moment.ms, &now)));
+            }
+            Ok(Some(moment.ms))
+        };
+        let since_ms = time(&self.since, "from")?;
+        let until_ms = time(&self.until, "up to")?;
+        if let (Some(since), Some(until)) = (since_ms, until_ms)
+            && since >= until
+        {
+            return Err(Failure::usage("--since must be earlier than --until"));
+        }
+        let offset = self.offset()?;
+        if offset.is_some() && since_ms.is_some() {
+            return Err(Failure::usage("--since and -o both set the start position: use only one"));
+        }
+        let is_search = !self.grep.is_empty() || !self.conditions.is_empty();
+        let looks_back = self.group.is_none()
+            && !self.follow
+            && (is_search || self.last.is_some() || until_ms.is_some());
+        let setting = settings.get("auto.offset.reset").map(str::trim);
+        let start = match (offset, since_ms) {
+            (Some(place), _) => Start::parse(place)?,
+            (None, Some(ms)) => Start::Timestamp(ms),
+            (None, None) if looks_back => Start::Beginning,
+            (None, None) => setting.map_or(Ok(Start::End), Start::parse)?,
+        };
+        let is_ending = self.exit || self.last.is_some() || looks_back && start != Start::End;
+        Ok(ReadRange { start, until_ms, is_ending })
+    }
+
+    fn config(&self, settings: &Properties, range: &ReadRange) -> Result<ConsumerConfig, Failure> {
+        let may_commit =
+            settings.get("enable.auto.commit").is_none_or(|text| text.trim() != "false");
+        let mut config = ConsumerConfig {
+            group: self.group.clone().map(GroupId::new),
+            auto_commit: self.group.is_some() && may_commit,
+            offset_reset: match range.start {
+                Start::Beginning => OffsetReset::Earliest,
+                _ => OffsetReset::Latest,
+            },
+            create_topics: false,
+            ..ConsumerConfig::default()
+        };
+        if let Some(level) = settings.get("isolation.level") {
+            config.isolation = isolation_level(level)?;
+        }
+        if let Some(names) = self.connect.given("partition.assignment.strategy") {
+            let assignor = |name: &str| {
+                Assignor::from_name(name.trim()).ok_or_else(|| {
+                    Failure::usage(format!(
+                        "unknown partition.assignment.strategy `{name}`: expected range, roundrobin or cooperative-sticky"
+                    ))
+                })
+            };
+            config.assignors = names.split(',').map(assignor).collect::<Result<_, _>>()?;
+        }
+        if self.read_committed {
+            config.isolation = IsolationLevel::ReadCommitted;
+        }
+        let mut settings = settings.clone();
+        let all_at_once = [("max.partition.fetch.bytes", READ_ALL_BYTES)];
+        let defaults = all_at_once.into_iter().filter(|_| range.is_ending);
+        for (name, value) in defaults.chain([("max.poll.records", POLL_RECORDS)]) {
+            if !settings.contains(name) {
+                settings.set(name, value);
+            }
+        }
+        apply_settings(&mut config, &settings)?;
+        Ok(config)
+    }
+
+    fn print(&self, format: &Format, record: &ConsumerRecord) -> Vec<u8> {
+        if self.is_json() {
+            format!("{}\n", json_record::write(record, self.binary)).into_bytes()
+        } else {
+            format.print(record)
+        }
+    }
+}
+
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, mut verb: Consume) -> Outcome {
+    verb.apply_group_id(terminal);
+    let format = Format::parse(verb.format.as_deref().unwrap_or("%s\\n"))?;
+    let search = Search::new(&verb.grep, verb.ignore_case, &verb.conditions)?;
+    let settings = verb.connect.settings()?;
+    let topics = verb.topics.names()?;
+    if let Some(group) = &verb.share {
+        return share::run(terminal, env, (&verb, group), (&settings, &format), topics).await;
+    }
+    let range = verb.range(terminal, env, &settings)?;
+    if let Some(warning) = unused(verb.group.as_deref(), verb.offset()?, range.start) {
+        terminal.error(warning);
+    }
+    let config = verb.config(&settings, &range)?;
+    let isolation = config.isolation;
+    let client = Client::lazy(env.clone(), verb.connect.config(&settings)?);
+    let admin = Admin::new(client.clone());
+    let partitions = partitions(&admin, &topics, verb.partition).await?;
+    let ends = if range.is_ending {
+        ends(&admin, &partitions, range.until_ms, isolation).await?
+    } else {
+        BTreeMap::new()
+    };
+    if verb.value_format.is_none() && search.as_ref().is_some_and(Search::reads_value_fields) {
+        // Decoding rules out the faster scan of raw batches, which only a bounded search uses.
+        let is_decoded = !range.is_ending || has_schemas(terminal, &client, &topics).await?;
+        verb.value_format = is_decoded.then_some(ValueFormat::Auto);
+    }
+    let mut consumer = Consumer::new(&client, config)?;
+    if verb.group.is_some() {
+        consumer.subscribe(topics)?;
+    } else {
+        consumer.assign(partitions.iter().cloned())?;
+        position(&mut consumer, &admin, &partitions, (range.start, isolation)).await?;
+    }
+    let schemas = Schemas::new(&client, verb.value_format());
+    let mut stop = Stop::on_signals(env)?;
+    let scan = ScanTotals {
+        is_reported: search.is_some(),
+        records: 0,
+        bytes: 0,
+        left: BTreeMap::new(),
+        all: 0,
+    };
+    let progress = Progress::new(&env.clock);
+    let receiving = ConsumerOutput::new(env, terminal, &mut consumer);
+    let mut reading = Reading {
+        receiving,
+        format: &format,
+        verb: &verb,
+        is_ending: range.is_ending,
+        ends,
+        schemas,
+        search: search.map(Arc::new),
+        scan,
+        progress,
+    };
+    // With a schema, filters apply to the decoded value, so raw batches cannot be scanned.
+    let is_scan = reading.search.is_some() && range.is_ending && reading.schemas.is_none();
+    let work = async {
+        match verb.last {
+            Some(count) => reading.read_latest(count).await,
+            None if is_scan && verb.group.is_none() => reading.scan(&client, isolation).await,
+            None => reading.read().await,
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        () = stop.requested() => Ok(()),
+    };
+    let settled = reading.receiving.settle().await;
+    reading.report_totals();
+    let closed = consumer.close(Duration::from_secs(10)).await;
+    outcome.and(settled)?;
+    if let Some(group) = &verb.group {
+        consumer_output::check_written(terminal, group)?;
+    }
+    Ok(closed?)
+}
+
+/// Whether the newest records of any topic are encoded with a schema.
+async fn has_schemas(
+    terminal: &mut Terminal,
+    client: &Client,
+    topics: &[TopicName],
+) -> Result<bool, Failure> {
+    for topic in topics {
+        match sample_encoding(client, topic.as_str()).await? {
+            Encoding::Schema => return Ok(true),
+            Encoding::Plain => {}
+            Encoding::Undecodable(reason) => terminal.error(format!(
+                "warning: --where cannot read the fields of some records in {topic}: {reason}"
+            )),
+        }
+    }
+    Ok(false)
+}
+
+/// The end offsets: the first record at or after `until_ms`, or else the current end.
+async fn ends(
+    admin: &Admin,
+    partitions: &[TopicPartition],
+    until_ms: Option<i64>,
+    isolation: IsolationLevel,
+) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
+    let ends = offsets(admin, partitions, OffsetSpec::Latest, isolation).await?;
+    match until_ms {
+        Some(ms) => at_time(admin, ends, ms, isolation).await,
+        None => Ok(ends),
+    }
+}
+
+/// ScanTotals statistics.
+struct ScanTotals {
+    /// Whether to report the statistics. True when a filter is set.
+    is_reported: bool,
+    records: u64,
+    bytes: u64,
+    /// Remaining offsets by partition. `all` is the initial total.
+    left: BTreeMap<TopicPartition, u64>,
+    all: u64,
+}
+
+struct Reading<'a> {
+    receiving: ConsumerOutput<'a>,
+    format: &'a Format,
+    verb: &'a Consume,
+    is_ending: bool,
+    /// End offsets by partition.
+    ends: BTreeMap<TopicPartition, i64>,
+    schemas: Option<Schemas>,
+    search: Option<Arc<Search>>,
+    scan: ScanTotals,
+    progress: Progress,
+}
+
+impl Reading<'_> {
+    async fn read(&mut self) -> Outcome {
+        let limit = self.verb.count;
+        loop {
+            let is_over = self.receiving.is_full(limit) || self.receiving.terminal.is_closed;
+            if is_over || self.is_at_end().await? {
+                return Ok(());
+            }
+            let records = self.poll().await?;
+            let Self { receiving, format, verb, ends, search, .. } = self;
+            let print = |record: &ConsumerRecord| {
+                // In a group, print records past the end too: only printed records may be
+                // committed.
+                let end = ends.get(&record.partition).filter(|_| verb.group.is_none());
+                let is_shown = end.is_none_or(|end| record.offset.get() < *end)
+                    && search.as_ref().is_none_or(|search| search.finds(record));
+                is_shown.then(|| verb.print(format, record))
+            };
+            receiving.write(&records, limit, print).await?;
+            self.report_progress();
+        }
+    }
+
+    /// Polls records and decodes their values.
+    async fn poll(&mut self) -> Result<Vec<ConsumerRecord>, Failure> {
+        let mut records = self.receiving.consumer.poll(Duration::from_millis(500)).await?;
+        self.scan.records += records.len() as u64;
+        let parts = records.iter().flat_map(|record| record.key.iter().chain(&record.value));
+        self.scan.bytes += parts.map(|part| part.len() as u64).sum::<u64>();
+        if let Some(schemas) = &mut self.schemas {
+            for record in &mut records {
+                if let Some(value) = &record.value {
+                    let shown = schemas.shown(self.verb.value_format(), value.clone()).await?;
+                    record.value = Some(shown);
+                }
+            }
+        }
+        Ok(records)
+    }
+
+    async fn is_at_end(&mut self) -> Result<bool, Failure> {
+        if !self.is_ending {
+            return Ok(false);
+        }
+        let consumer = &mut *self.receiving.consumer;
+        let assigned = consumer.assignment();
+        if assigned.is_empty() {
+            // The group has not assigned partitions yet, or there is nothing to read.
+            return Ok(self.ends.is_empty());
+        }
+        let (mut done, count) = (Vec::new(), assigned.len());
+        for partition in assigned {
+            let end = self.ends.get(&partition).copied().unwrap_or(0);
+            let position = if end > 0 { consumer.position(&partition).await?.get() } else { 0 };
+            let left = u64::try_from(end.saturating_sub(position)).unwrap_or(0);
+            self.scan.left.insert(partition.clone(), left);
+            if left == 0 {
+                done.push(partition);
+            }
+        }
+        self.scan.all = self.scan.all.max(self.scan.left.values().sum());
+        if self.verb.group.is_none() {
+            consumer.pause(&done)?;
+        }
+        Ok(done.len() == count)
+    }
+
+    fn report_progress(&mut self) {
+        if !self.scan.is_reported {
+            return;
+        }
+        let (scan, found) = (&self.scan, self.receiving.count);
+        self.progress.tell(self.receiving.terminal, |elapsed| {
+            let looked = format!(
+                "{} scanned, {} found, {}",
+                grouped_plural(scan.records, "record"),
+                HumanCount(found),
+                rate(scan.bytes, elapsed)
+            );
+            let left: u64 = scan.left.values().sum();
+            if scan.all == 0 {
+                return looked;
+            }
+            format!("{}; {looked}", part(scan.all.saturating_sub(left), scan.all, elapsed))
+        });
+    }
+
+    /// Prints the final scan statistics if a filter is set.
+    fn report_totals(&mut self) {
+        self.receiving.terminal.clear_status();
+        if !self.scan.is_reported || self.receiving.terminal.is_closed {
+            return;
+        }
+        let elapsed = self.progress.elapsed();
+        self.receiving.terminal.error(format!(
+            "{} of {} found, {} scanned in {:.1} s",
+            HumanCount(self.receiving.count),
+            grouped_plural(self.scan.records, "record"),
+            HumanBytes(self.scan.bytes),
+            elapsed.as_secs_f64()
+        ));
+    }
+}
+
+/// Warns that `-o` is ignored, because a group resumes from its committed offsets.
+fn unused(group: Option<&str>, offset: Option<&str>, start: Start) -> Option<String> {
+    let is_used = matches!(start, Start::Beginning | Start::End);
+    let (group, offset) = (group.filter(|_| !is_used)?, offset?);
+    Some(format!(
+        "warning: -o {offset} has no effect with -g, because a group resumes at its committed \
+         offsets; `keld group reset {} --to {}` changes them",
+        shell_quote(group),
+        shell_quote(offset)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_that_a_group_ignores_causes_a_warning() {
+        let warning = unused(Some("g"), Some("-10"), Start::FromEnd(-10)).expect("a warning");
+        assert!(warning.contains("`keld group reset g --to -10`"), "{warning}");
+        assert_eq!(unused(Some("g"), Some("beginning"), Start::Beginning), None);
+        assert_eq!(unused(None, Some("-10"), Start::FromEnd(-10)), None);
+    }
+}

@@ -1,0 +1,52 @@
+//! Scans partitions concurrently, up to their end offsets, for records that match a filter.
+
+use futures_util::stream::{self, StreamExt};
+use keld_client::{Client, SharedLog};
+use keld_types::IsolationLevel;
+
+use super::Reading;
+use keld_ops::failure::Outcome;
+use keld_ops::search::{ScannedFetch, scan_range};
+
+/// Maximum number of partitions scanned concurrently.
+const PARTITIONS_MAX: usize = 4;
+
+impl Reading<'_> {
+    /// Prints the matches between each partition's position and its end.
+    pub(super) async fn scan(&mut self, client: &Client, isolation: IsolationLevel) -> Outcome {
+        let Some(search) = self.search.clone() else { return Ok(()) };
+        let mut ranges = Vec::new();
+        for partition in self.receiving.consumer.assignment() {
+            let end = self.ends.get(&partition).copied().unwrap_or_default();
+            let start = match end {
+                0 => 0,
+                _ => self.receiving.consumer.position(&partition).await?.get(),
+            };
+            if start < end {
+                self.scan.left.insert(partition.clone(), u64::try_from(end - start).unwrap_or(0));
+                ranges.push((partition, start..end));
+            }
+        }
+        self.scan.all = self.scan.left.values().sum();
+        let streams = stream::iter(ranges).map(|(partition, range)| {
+            let log = SharedLog::new(client, partition.clone());
+            scan_range(client.env(), log, isolation, &search, (partition, range))
+        });
+        let mut fetches = std::pin::pin!(streams.flatten_unordered(PARTITIONS_MAX));
+        let limit = self.verb.count;
+        while !self.receiving.is_full(limit) && !self.receiving.terminal.is_closed {
+            let Some(fetch) = fetches.next().await else { break };
+            let ScannedFetch { partition, next, result } = fetch?;
+            self.scan.records += result.records;
+            self.scan.bytes += result.bytes;
+            let end = self.ends.get(&partition).copied().unwrap_or_default();
+            self.scan.left.insert(partition, u64::try_from(end - next).unwrap_or(0));
+            let (verb, format) = (self.verb, self.format);
+            self.receiving
+                .write(&result.found, limit, |record| Some(verb.print(format, record)))
+                .await?;
+            self.report_progress();
+        }
+        Ok(())
+    }
+}

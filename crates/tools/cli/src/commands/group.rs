@@ -1,0 +1,315 @@
+//! `keld group`: members, offsets, lag and diagnosis for all group types.
+
+use clap::{Args, Subcommand};
+use keld_env::Env;
+use keld_types::{GroupId, IsolationLevel};
+
+use super::watch::Watch;
+use super::{Connect, OutputArgs, Topics};
+use keld_ops::failure::Outcome;
+use keld_ops::groups::{
+    self, Diagnosis, GroupLag, LagOptions, OffsetLags, RESET_PREVIEW_NOTE, RedriveReport,
+    ResetRequest,
+};
+use keld_ops::text::plural;
+use keld_terminal::output::{OutputFormat, print_list};
+use keld_terminal::streams::Terminal;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  keld group list --lag
+  keld group describe billing                                # lag in records and seconds, and its trend
+  keld group explain billing                                 # why it lags, and the next step
+  keld group lag billing
+  keld group members billing -o json
+  keld group reset billing orders --to earliest              # preview the new offsets
+  keld group reset billing orders --to 2026-05-01T00:00:00Z --execute
+  keld group reset billing orders --to 2h                    # replay the last two hours
+  keld group reset billing orders -p 3 --to -10              # replay the last ten records of one partition
+  keld group letters                                         # list dead-letter queues
+  keld group redrive workers --to-source                     # republish dead-letter records
+  keld group delete billing";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Group {
+    /// List groups with their state and, optionally, their lag.
+    List {
+        /// Groups to list (default: all).
+        groups: Vec<String>,
+        /// Include lag in records and seconds, and its trend.
+        #[arg(long)]
+        lag: bool,
+        #[command(flatten)]
+        lag_args: LagArgs,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show a group's lag per partition in records and seconds, and its trend.
+    Describe {
+        /// Group ID.
+        group: String,
+        #[command(flatten)]
+        lag_args: LagArgs,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Diagnose why a group is not making progress and suggest the next command.
+    Explain {
+        /// Group ID.
+        group: String,
+        #[command(flatten)]
+        lag_args: LagArgs,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show offsets and lag per partition. Without a committed offset, all records count as lag.
+    Lag {
+        /// Group ID.
+        group: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+        #[command(flatten)]
+        watch: Watch,
+    },
+    /// Show members and their assignments.
+    Members {
+        /// Group ID.
+        group: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Reset the offsets of an inactive group. Only a preview without `--execute`.
+    Reset(Reset),
+    /// List share groups that have a dead-letter queue, with their pending record counts.
+    Letters {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Republish records from a share group's dead-letter queue.
+    Redrive {
+        /// Share group ID.
+        group: String,
+        /// Republish each record to the partition that it came from.
+        #[arg(long, required = true)]
+        to_source: bool,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Delete inactive groups.
+    Delete {
+        /// Group IDs.
+        #[arg(required = true)]
+        groups: Vec<String>,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Reset {
+    /// Group ID.
+    group: String,
+    #[command(flatten)]
+    topics: Topics,
+    /// Reset only this partition (repeatable).
+    #[arg(short, long)]
+    partition: Vec<i32>,
+    /// Target: earliest, latest, an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), or
+    /// a duration ago (2h, 3d).
+    #[arg(long, allow_hyphen_values = true)]
+    to: String,
+    /// Apply the new offsets.
+    #[arg(long)]
+    execute: bool,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: OutputArgs,
+}
+
+/// How lag is measured.
+#[derive(Debug, Args)]
+pub(super) struct LagArgs {
+    /// Measure lag up to the last stable offset, for groups that use read_committed.
+    #[arg(long)]
+    read_committed: bool,
+    /// Maximum seconds to wait for commits when measuring the lag trend [default: 6].
+    #[arg(long, value_name = "SECONDS", default_value_t = LagOptions::DEFAULT_WATCH_SECONDS, hide_default_value = true)]
+    watch: u32,
+}
+
+impl LagArgs {
+    fn options(&self) -> LagOptions {
+        let mut options = LagOptions::over(self.watch);
+        if self.read_committed {
+            options.isolation = IsolationLevel::ReadCommitted;
+        }
+        options
+    }
+}
+
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Group) -> Outcome {
+    match verb {
+        Group::List { groups, lag, lag_args, connect, shown } => {
+            let options = lag.then(|| lag_args.options());
+            let listings = groups::list(&connect.admin(env)?, &groups, options.as_ref()).await?;
+            let mut columns = vec!["group", "state", "type", "protocol"];
+            if lag {
+                columns.extend(["lag", "behind_s", "trend"]);
+            }
+            print_list(terminal, shown.form(), &columns, &listings);
+        }
+        Group::Describe { group, lag_args, connect, shown } => {
+            let (admin, group) = (connect.admin(env)?, GroupId::new(group));
+            let report = groups::describe(&admin, &group, &lag_args.options()).await?;
+            print_group(terminal, shown.form(), &report);
+        }
+        Group::Explain { group, lag_args, connect, shown } => {
+            let (admin, group) = (connect.admin(env)?, GroupId::new(group));
+            let diagnosis = groups::explain(&admin, &group, &lag_args.options()).await?;
+            print_diagnosis(terminal, shown.form(), &diagnosis);
+        }
+        Group::Lag { group, connect, shown, watch } => {
+            let (admin, group) = (connect.admin(env)?, GroupId::new(group));
+            let mut watching = watch.start(terminal, env)?;
+            loop {
+                let lags = groups::lag(&admin, &group).await;
+                let outcome = lags.map(|lags| print_lags(terminal, shown.form(), &lags));
+                if let Some(outcome) = watching.end(terminal, outcome).await {
+                    return outcome;
+                }
+            }
+        }
+        Group::Members { group, connect, shown } => {
+            let members = groups::members(&connect.admin(env)?, &GroupId::new(group)).await?;
+            let columns = ["member", "instance", "client", "host", "partitions", "assignment"];
+            print_list(terminal, shown.form(), &columns, &members);
+        }
+        Group::Reset(args) => reset(terminal, env, args).await?,
+        Group::Letters { connect, shown } => {
+            let queues = groups::dead_letter_queues(&connect.admin(env)?).await?;
+            if queues.is_empty() && shown.form() == OutputFormat::Table {
+                terminal.line("no share group has a dead-letter queue; see docs/queues.md");
+            } else {
+                let columns = ["group", "topic", "letters", "waiting"];
+                print_list(terminal, shown.form(), &columns, &queues);
+            }
+        }
+        Group::Redrive { group, to_source: _, connect, shown } => {
+            let report = groups::redrive(&connect.admin(env)?, &group).await?;
+            print_redrive(terminal, shown.form(), &report);
+        }
+        Group::Delete { groups, connect, shown } => {
+            connect.confirm(terminal, &format!("delete group {}", groups.join(", ")))?;
+            let ids: Vec<GroupId> = groups.into_iter().map(GroupId::new).collect();
+            let deletion = groups::delete(&connect.admin(env)?, &ids).await?;
+            match shown.form() {
+                OutputFormat::Json => terminal.report(&deletion.deleted),
+                OutputFormat::Table => {
+                    for deleted in &deletion.deleted {
+                        terminal.line(format!("deleted group {}", deleted.group));
+                    }
+                }
+            }
+            return deletion.failure.map_or(Ok(()), Err);
+        }
+    }
+    Ok(())
+}
+
+async fn reset(terminal: &mut Terminal, env: &Env, args: Reset) -> Outcome {
+    let Reset { group, topics, partition, to, execute, connect, shown } = args;
+    let admin = connect.admin(env)?;
+    let action = format!("reset the offsets of group {group} to {to}");
+    let (group, topics) = (GroupId::new(group), topics.any()?);
+    let request = ResetRequest { group, topics, partitions: partition, to };
+    let plan = groups::plan_reset(&admin, &request).await?;
+    if execute {
+        connect.confirm(terminal, &action)?;
+        plan.apply(&admin).await?;
+    }
+    print_list(terminal, shown.form(), &["topic", "partition", "from", "to"], &plan.changes());
+    if !execute {
+        terminal.error(RESET_PREVIEW_NOTE);
+    }
+    Ok(())
+}
+
+fn print_group(terminal: &mut Terminal, form: OutputFormat, report: &GroupLag) {
+    if form == OutputFormat::Json {
+        return terminal.report(report);
+    }
+    let GroupLag { group, state, members, lag, behind_s, trend, partitions, .. } = report;
+    let behind = behind_s.filter(|_| *lag > 0).map(|behind| format!(", {behind} s"));
+    let trend = trend.as_ref().map(|trend| format!("; trend: {trend}"));
+    let (behind, trend) = (behind.unwrap_or_default(), trend.unwrap_or_default());
+    terminal.line(format!("{group}: {state}, members: {members}, lag: {lag}{behind}{trend}"));
+    if !partitions.is_empty() {
+        let columns =
+            ["topic", "partition", "member", "committed", "end", "lag", "behind_s", "trend"];
+        print_list(terminal, form, &columns, partitions);
+    }
+}
+
+fn print_diagnosis(terminal: &mut Terminal, form: OutputFormat, diagnosis: &Diagnosis) {
+    if form == OutputFormat::Json {
+        return terminal.report(diagnosis);
+    }
+    let Diagnosis { group, lag, findings } = diagnosis;
+    if findings.is_empty() {
+        terminal.line(match lag {
+            0 => format!("{group} has no lag"),
+            _ => format!("{group} is making progress; lag: {}", plural(lag, "record")),
+        });
+    }
+    for finding in findings {
+        terminal.line(&finding.what);
+        terminal.line(format!("  next: {}", finding.next));
+    }
+}
+
+fn print_lags(terminal: &mut Terminal, form: OutputFormat, lags: &OffsetLags) {
+    if let Some(note) = &lags.note {
+        terminal.error(note);
+    }
+    print_list(
+        terminal,
+        form,
+        &["topic", "partition", "committed", "end", "lag"],
+        &lags.partitions,
+    );
+}
+
+fn print_redrive(terminal: &mut Terminal, form: OutputFormat, report: &RedriveReport) {
+    match form {
+        OutputFormat::Json => terminal.report(&report.topics),
+        OutputFormat::Table if report.topics.is_empty() => {
+            terminal.line(format!("no new dead-letter records in {}", report.dead_letter_topic));
+        }
+        OutputFormat::Table => {
+            for sent in &report.topics {
+                let records = plural(sent.records, "record");
+                terminal.line(format!("republished {records} to {}", sent.topic));
+            }
+        }
+    }
+    if let Some(warning) = &report.warning {
+        terminal.error(warning);
+    }
+}

@@ -1,0 +1,312 @@
+//! `keld pipe`: manages pipes, the built-in source and sink connectors.
+
+mod preview;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use clap::{Args, Subcommand};
+use keld_env::Env;
+use keld_pipes::{Classes, Pipe};
+use serde_json::json;
+
+use super::{Connect, OutputArgs};
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::files;
+use keld_ops::pipes::{self, ClassCounts, Explanation, NewPipe, PipeDetails, Pipes};
+use keld_ops::stop::Stop;
+use keld_ops::time_spec;
+use keld_terminal::output::{OutputFormat, ReportTable, print_list};
+use keld_terminal::streams::Terminal;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  keld pipe create web -c source=http                # POST events to 127.0.0.1:8088
+  keld pipe create shop.properties                   # settings from a file
+  keld pipe list
+  keld pipe explain web                              # status and errors on each node
+  keld pipe explain syslog                           # settings of a source or sink type
+  keld pipe test shop.properties < sample.json       # output of each transform for a sample
+  keld pipe run logs.properties                      # run locally instead of on the brokers
+
+docs/events.md has recipes for applications, hosts and databases.";
+
+const CREATE_EXAMPLES: &str = "\
+The file has one setting per line:
+  source=http                       the source: http, file, syslog, otlp, postgres, generate
+  source.listen=127.0.0.1:8088      a source setting
+  to=shop-{class}                   the topic; {class} is critical, normal or debug
+  step.1=filter .level != trace     a transform: also rename, project, remove, mask, key, enrich, route, class
+
+  from=orders                       or read from topics
+  sink=http                         the sink: table, postgres, opensearch, file, http
+  sink.url=https://example.com/in";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum PipeVerb {
+    /// Create a pipe that runs on the cluster's nodes.
+    #[command(after_help = CREATE_EXAMPLES)]
+    Create(Create),
+    /// List pipes and their status.
+    List {
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show a pipe's status and errors on each node, or the settings of a source or sink type.
+    Explain {
+        /// Pipe name, source type or sink type.
+        name: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Pause a pipe until `resume`.
+    Pause(One),
+    /// Resume a paused pipe.
+    Resume(One),
+    /// Delete a pipe. Its topics are kept.
+    Delete(One),
+    /// Run a pipe on sample input and show each transform's output. Only `enrich` needs a cluster.
+    Test(Box<preview::TestArgs>),
+    /// Run pipes in this process instead of on the brokers, for example to tail local files.
+    Run(Run),
+    /// Show the criticality classes, or set them from a file.
+    Classes {
+        /// Properties file with lines such as critical.levels=fatal,error and debug.overload=shed.
+        file: Option<String>,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Create {
+    /// Properties file, which also names the pipe, or a pipe name with -c.
+    #[arg(value_name = "FILE|NAME")]
+    pipe: String,
+    /// Pipe setting that overrides the file (repeatable).
+    #[arg(short = 'c', long = "config", value_name = "KEY=VALUE")]
+    settings: Vec<String>,
+    /// Treat the argument as a name even if such a file exists.
+    #[arg(long, hide_short_help = true)]
+    named: bool,
+    /// Replace an existing pipe of the same name.
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: OutputArgs,
+}
+
+/// Arguments that select one pipe.
+#[derive(Debug, Args)]
+pub(super) struct One {
+    /// Pipe name.
+    pipe: String,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: OutputArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Run {
+    /// Pipe properties files.
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<String>,
+    /// Name under which source positions are stored (default: the host name).
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: OutputArgs,
+}
+
+/// Resolves the arguments to a pipe name and its settings.
+fn definition(
+    file: &str,
+    settings: &[String],
+    may_be_file: bool,
+) -> Result<(String, BTreeMap<String, String>), Failure> {
+    let path = Path::new(file);
+    let is_file =
+        may_be_file && (path.exists() || file.contains('/') || file.ends_with(".properties"));
+    let (name, mut all) = match is_file {
+        true => {
+            let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+            (name, files::properties(Some(file))?.as_map().clone())
+        }
+        false if settings.is_empty() => {
+            return Err(Failure::failed(format!("file {file} does not exist"))
+                .with_hint("create it, or pass a pipe name with settings: -c source=http"));
+        }
+        false => (file.to_owned(), BTreeMap::new()),
+    };
+    all.extend(pipes::parse_settings(settings)?);
+    Ok((name, all))
+}
+
+/// Parses a pipe's file. Errors include the file name.
+fn read(
+    pipes: &Pipes,
+    file: &str,
+    settings: &[String],
+    classes: &Classes,
+) -> Result<Pipe, Failure> {
+    let (name, settings) = definition(file, settings, true)?;
+    let pipe = Pipe::parse(&name, &settings, pipes.kinds());
+    let pipe = pipe.and_then(|pipe| pipe.check_classes(classes).map(|()| pipe));
+    pipe.map_err(|reason| Failure::failed(format!("{file}: {reason}")))
+}
+
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: PipeVerb) -> Outcome {
+    match verb {
+        PipeVerb::Create(Create { pipe, settings, named, replace, connect, shown }) => {
+            let admin = connect.admin(env)?;
+            let (name, settings) = definition(&pipe, &settings, !named)?;
+            let created = pipes::create(&admin, NewPipe { name, settings, replace }).await?;
+            shown.done(terminal, &created.done);
+            if let Some(hint) = created.hint {
+                terminal.error(hint);
+            }
+        }
+        PipeVerb::List { connect, shown } => {
+            let summaries = pipes::list(&connect.admin(env)?).await?;
+            if summaries.is_empty() && shown.form() == OutputFormat::Table {
+                terminal.line("there are no pipes; see `keld pipe create --help`");
+            } else {
+                let columns =
+                    ["pipe", "from", "to", "state", "written", "shed", "errors", "what_is_wrong"];
+                print_list(terminal, shown.form(), &columns, &summaries);
+            }
+        }
+        PipeVerb::Explain { name, connect, shown } => {
+            let explanation = pipes::explain(&connect.admin(env)?, &name).await?;
+            print_explanation(terminal, env, shown.form(), &explanation);
+        }
+        PipeVerb::Pause(One { pipe, connect, shown }) => {
+            shown.done(terminal, &pipes::pause(&connect.admin(env)?, &pipe).await?.done);
+        }
+        PipeVerb::Resume(One { pipe, connect, shown }) => {
+            shown.done(terminal, &pipes::resume(&connect.admin(env)?, &pipe).await?.done);
+        }
+        PipeVerb::Delete(One { pipe, connect, shown }) => {
+            connect.confirm(terminal, &format!("delete pipe {pipe}"))?;
+            shown.done(terminal, &pipes::delete(&connect.admin(env)?, &pipe).await?.done);
+        }
+        PipeVerb::Test(args) => preview::run(terminal, env, *args).await?,
+        PipeVerb::Run(args) => run_locally(terminal, env, args).await?,
+        PipeVerb::Classes { file: Some(file), connect, shown } => {
+            let settings = files::properties(Some(&file))?.as_map().clone();
+            shown.done(terminal, &pipes::set_classes(&connect.admin(env)?, settings).await?.done);
+        }
+        PipeVerb::Classes { file: None, connect, shown } => {
+            let classes = pipes::classes(&connect.admin(env)?).await?;
+            let columns = [
+                "class",
+                "levels",
+                "acks",
+                "durability",
+                "replicas",
+                "retention_ms",
+                "priority",
+                "overload",
+            ];
+            print_list(terminal, shown.form(), &columns, &classes);
+        }
+    }
+    Ok(())
+}
+
+async fn run_locally(terminal: &mut Terminal, env: &Env, run: Run) -> Outcome {
+    let admin = run.connect.admin(env)?;
+    // Fail fast if no broker is reachable.
+    admin.describe_cluster(false).await?;
+    let pipes = Pipes::of(&admin);
+    let mut stop = Stop::on_signals(env)?;
+    let classes = pipes.state().await?.classes;
+    let files = run.files.iter();
+    let local =
+        files.map(|file| read(&pipes, file, &[], &classes)).collect::<Result<Vec<_>, _>>()?;
+    let names: Vec<&str> = local.iter().map(|pipe| &*pipe.name).collect();
+    let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let name = run.name.unwrap_or_else(|| host_name().trim().to_owned());
+    let is_valid = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    if name.is_empty() || !name.chars().all(is_valid) {
+        return Err(Failure::usage(
+            "--name must be a host name of letters, digits, `.`, `_` and `-`",
+        ));
+    }
+    terminal.error(format!("running {} locally as {name}; press Ctrl-C to stop", names.join(", ")));
+    let end = async move { stop.requested().await };
+    let state = pipes.run(local, classes, name, end).await;
+    print_counts(terminal, run.shown.form(), &pipes::counts(&state));
+    Ok(())
+}
+
+fn print_counts(terminal: &mut Terminal, form: OutputFormat, counts: &[ClassCounts]) {
+    let columns = ["pipe", "node", "class", "written", "filtered", "sampled", "shed", "errors"];
+    print_list(terminal, form, &columns, counts);
+}
+
+fn print_explanation(
+    terminal: &mut Terminal,
+    env: &Env,
+    form: OutputFormat,
+    explanation: &Explanation,
+) {
+    match explanation {
+        Explanation::Pipe(details) if form == OutputFormat::Json => terminal.report(details),
+        Explanation::Pipe(details) => print_details(terminal, env, details),
+        Explanation::Connectors(docs) => {
+            for doc in docs {
+                if form == OutputFormat::Table {
+                    terminal.line(format!("{}\n", doc.title));
+                }
+                print_list(terminal, form, &["setting", "default", "what_it_is"], &doc.settings);
+            }
+        }
+    }
+}
+
+fn print_details(terminal: &mut Terminal, env: &Env, details: &PipeDetails) {
+    let PipeDetails { pipe, state, problem, endpoints: (from, to), .. } = details;
+    terminal.line(format!("{pipe} is {state}: from {from} to {to}"));
+    if !problem.is_empty() {
+        terminal.line(format!("problem: {problem}"));
+    }
+    let mut nodes = ReportTable::new(&["node", "state", "since", "restarts", "listens_at"]);
+    let now = time_spec::now(env.clock.wall_ms());
+    for status in &details.nodes {
+        nodes.push(vec![
+            json!(status.node),
+            json!(status.state),
+            json!(time_spec::shown(status.since_ms, &now)),
+            json!(status.restarts),
+            json!(status.addresses),
+        ]);
+    }
+    if !nodes.is_empty() {
+        terminal.line("");
+        nodes.print(terminal, OutputFormat::Table);
+    }
+    if !details.counts.is_empty() {
+        terminal.line("");
+        print_counts(terminal, OutputFormat::Table, &details.counts);
+    }
+    if let Some(hint) = details.hint {
+        terminal.error(hint);
+    }
+    terminal.line("");
+    for (key, value) in &details.settings {
+        terminal.line(format!("{key}={value}"));
+    }
+    terminal.line(format!("\nFailed events go to the topic {}.", details.errors_topic));
+}

@@ -1,0 +1,186 @@
+//! `keld produce`: records from standard input or a file.
+
+mod records;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::Args;
+use keld_client::{Client, ProducerRecord, TransactionConfig};
+use keld_env::Env;
+use keld_record::Header;
+use keld_types::{PartitionIndex, TransactionalId};
+use serde_json::json;
+
+use self::records::Records;
+use super::{Connect, Topics, value_enums};
+use keld_kafka_tools::scripts::{compression, producer_config};
+use keld_ops::arguments::number;
+use keld_ops::failure::{Failure, Outcome};
+use keld_ops::format::unescape;
+use keld_ops::schemas::{Schemas, ValueFormat};
+use keld_ops::text::plural;
+use keld_terminal::delivery_tracker::DeliveryTracker;
+use keld_terminal::input::InputRecords;
+use keld_terminal::output::{OutputFormat, ReportTable};
+use keld_terminal::streams::Terminal;
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  keld produce greetings <<< hello
+  seq 1000 | keld produce numbers -z zstd
+  keld produce orders -K : -f orders.txt             # lines of key:value
+  keld produce orders -K '\\t' < orders.tsv           # \\n \\r \\t \\0 \\xNN as in a format
+  keld produce orders -k 42 -H source=cli -Z <<< ''  # a tombstone for key 42
+  keld consume orders -o beginning -e -J > orders.json
+  keld produce copy -J -f orders.json                # the same records, byte for byte
+  keld produce orders -f orders.txt --transactional-id load   # the whole file or nothing
+
+Records are written as raw bytes. The exception is a byte-order mark at the start of the input: a
+UTF-8 mark is removed, and input with a UTF-16 mark is converted to UTF-8.";
+
+#[derive(Debug, Args)]
+pub(super) struct Produce {
+    #[command(flatten)]
+    topics: Topics,
+    /// Partition to write to (default: chosen by key).
+    #[arg(short, long)]
+    partition: Option<i32>,
+    /// Key for all records.
+    #[arg(short, long, conflicts_with = "key_delimiter")]
+    key: Option<String>,
+    /// Separator between key and value in a line, such as : or \t.
+    #[arg(short = 'K', long)]
+    key_delimiter: Option<String>,
+    /// Single-byte record delimiter (a newline by default).
+    #[arg(short = 'D', long, default_value = "\n")]
+    delimiter: String,
+    /// Record header (repeatable).
+    #[arg(short = 'H', long, value_name = "KEY=VALUE")]
+    header: Vec<String>,
+    /// Compression codec: gzip, snappy, lz4, zstd or none.
+    #[arg(short = 'z', long, default_value = "none")]
+    compression: String,
+    /// Send empty keys and values as null.
+    #[arg(short = 'Z', long)]
+    null_empty: bool,
+    /// Read this file instead of standard input.
+    #[arg(short, long)]
+    file: Option<String>,
+    /// Read JSON lines as written by `keld consume -J`: key, value, headers, timestamp.
+    #[arg(short = 'J', long, conflicts_with_all = ["key", "key_delimiter", "delimiter", "null_empty"])]
+    json: bool,
+    /// With -J, keep each record's original partition number.
+    #[arg(long, requires = "json", conflicts_with = "partition")]
+    same_partitions: bool,
+    /// Value encoding: raw bytes, or avro or auto to encode JSON with the latest schema of
+    /// TOPIC-value.
+    #[arg(long, value_parser = value_enums::value_format(), default_value = "raw")]
+    value_format: ValueFormat,
+    /// Wait for each record's ack before sending the next.
+    #[arg(long)]
+    sync: bool,
+    /// Write all records in one transaction with this ID. It must finish within -X
+    /// transaction.timeout.ms (default: one minute).
+    #[arg(long, value_name = "ID")]
+    transactional_id: Option<String>,
+    /// Print the number of records written to standard error.
+    #[arg(short, long)]
+    verbose: bool,
+    /// Print the number of records written to standard output, in this format.
+    #[arg(short, long, value_enum)]
+    output: Option<OutputFormat>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Produce) -> Outcome {
+    let topic = verb.topics.one()?;
+    let mut template = ProducerRecord::new(topic.clone(), Bytes::new());
+    template.partition = verb.partition.map(PartitionIndex::new);
+    template.key = verb.key.clone().map(Bytes::from);
+    for header in &verb.header {
+        let (key, value) = header
+            .split_once('=')
+            .ok_or_else(|| Failure::usage(format!("`{header}` is not KEY=VALUE")))?;
+        template.headers.push(Header {
+            key: Bytes::from(key.to_owned()),
+            value: Some(Bytes::from(value.to_owned())),
+        });
+    }
+    let [delimiter] = unescape(&verb.delimiter)?[..] else {
+        return Err(Failure::usage("the delimiter must be one byte"));
+    };
+    let mut records = Records::new(&verb, template)?;
+    let settings = verb.connect.settings()?;
+    let mut config = producer_config(&settings)?;
+    if let Some(text) = verb.connect.given("allow.auto.create.topics") {
+        config.create_topics = text.to_lowercase().parse().map_err(|_| {
+            Failure::usage(format!("allow.auto.create.topics={text} must be true or false"))
+        })?;
+    }
+    if settings.get("compression.type").is_none() {
+        config.compression = compression(&verb.compression)?;
+    }
+    let client = Client::lazy(env.clone(), verb.connect.config(&settings)?);
+    let input: Box<dyn std::io::BufRead + Send> = match &verb.file {
+        Some(path) => Box::new(std::io::BufReader::new(
+            std::fs::File::open(path)
+                .map_err(|error| Failure::failed(format!("cannot read {path}: {error}")))?,
+        )),
+        None => match terminal.take_input() {
+            Some(input) => input,
+            None => return Ok(()),
+        },
+    };
+    let schemas = Schemas::new(&client, verb.value_format);
+    let by = schemas.map(|schemas| (schemas, verb.value_format, format!("{topic}-value")));
+    let id = verb.transactional_id.as_deref().or(settings.get("transactional.id"));
+    let mut sending = match id {
+        None => DeliveryTracker::start(&client, config, verb.sync)?,
+        Some(id) => {
+            let mut transaction = TransactionConfig::new(TransactionalId::new(id.trim()));
+            if let Some(text) = settings.get("transaction.timeout.ms") {
+                let timeout_ms = number("transaction.timeout.ms", text)?;
+                transaction.timeout = Duration::from_millis(timeout_ms);
+            }
+            DeliveryTracker::start_transaction(&client, config, transaction, verb.sync).await?
+        }
+    };
+    let mut pieces = InputRecords::start(env, input, delimiter);
+    let outcome = send_all(terminal, &mut pieces, &mut records, &mut sending, by).await;
+    if let Some(warning) = records.warning() {
+        terminal.error(warning);
+    }
+    let is_whole = outcome.is_ok() && !pieces.is_cut();
+    let written = sending.finish(terminal, is_whole).await;
+    outcome?;
+    let written = written?;
+    if verb.verbose {
+        terminal.error(format!("wrote {} to {topic}", plural(written, "record")));
+    }
+    if let Some(form) = verb.output {
+        let mut rows = ReportTable::new(&["topic", "written"]);
+        rows.push(vec![json!(topic.as_str()), json!(written)]);
+        rows.print(terminal, form);
+    }
+    Ok(())
+}
+
+async fn send_all(
+    terminal: &mut Terminal,
+    pieces: &mut InputRecords,
+    records: &mut Records<'_>,
+    sending: &mut DeliveryTracker,
+    mut by: Option<(Schemas, ValueFormat, String)>,
+) -> Outcome {
+    while let Some(piece) = pieces.next().await? {
+        if let Some(mut record) = records.read(piece)? {
+            if let (Some((schemas, format, subject)), Some(value)) = (&mut by, &record.value) {
+                record.value = Some(schemas.written(*format, subject, value).await?);
+            }
+            sending.send(terminal, record).await?;
+        }
+    }
+    Ok(())
+}

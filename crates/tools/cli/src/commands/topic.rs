@@ -1,0 +1,286 @@
+//! `keld topic`: create, list, describe, alter, delete, save and load topics.
+
+mod backup;
+mod usage;
+
+use clap::{Args, Subcommand};
+use keld_client::Admin;
+use keld_env::Env;
+use keld_ops::arguments::topic_name;
+use keld_ops::failure::Outcome;
+use keld_ops::text::plural;
+use keld_ops::topics::trim::{TrimPlan, TrimRequest};
+use keld_ops::topics::{self, CreateRequest, copy, readers};
+use keld_terminal::output::{OutputFormat, print_list};
+use keld_terminal::progress::TerminalMonitor;
+use keld_terminal::streams::Terminal;
+
+use super::{Connect, OutputArgs};
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  keld topic create orders -p 6 -c retention.ms=86400000
+  keld topic list -o json
+  keld topic describe orders
+  keld topic grow orders -p 12
+  keld topic usage --watch                # disk usage and rates, largest first
+  keld topic readers orders               # its consumer groups and their lag
+  keld topic rename orders purchases
+  keld topic copy orders orders-before
+  keld topic trim orders --to 7d          # preview the records to delete
+  keld topic delete orders
+  keld topic save orders                  # back up to orders.keld; restore with `keld topic load`";
+
+const RENAME_HELP: &str = "\
+The records are copied, so this takes as long as `keld topic save` and temporarily doubles the
+topic's disk usage. Stop its producers and consumers first. Committed offsets are preserved.";
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Topic {
+    /// Create topics.
+    Create {
+        /// Topic names.
+        #[arg(required = true)]
+        names: Vec<String>,
+        /// Number of partitions (default: the broker's `num.partitions`).
+        #[arg(short, long)]
+        partitions: Option<i32>,
+        /// Replication factor (default: the broker's `default.replication.factor`).
+        #[arg(short, long)]
+        replicas: Option<i16>,
+        /// Topic config (repeatable).
+        #[arg(short, long, value_name = "KEY=VALUE")]
+        config: Vec<String>,
+        /// Do not fail if a topic already exists.
+        #[arg(long)]
+        if_not_exists: bool,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// List topics.
+    List {
+        /// Include internal topics.
+        #[arg(short, long)]
+        all: bool,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show partitions with leaders, replicas and offsets.
+    Describe {
+        /// Topic names.
+        #[arg(required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Increase the number of partitions.
+    Grow {
+        /// Topic name.
+        name: String,
+        /// New total number of partitions.
+        #[arg(short, long)]
+        partitions: i32,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Delete topics with all their records.
+    Delete {
+        /// Topic names.
+        #[arg(required = true)]
+        names: Vec<String>,
+        /// Do not fail if a topic does not exist.
+        #[arg(long)]
+        if_exists: bool,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Show disk usage and growth rates per topic.
+    Usage(usage::Usage),
+    /// Show the groups that consume a topic and their lag.
+    Readers {
+        /// Topic name.
+        topic: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Rename a topic that has no active producers or consumers.
+    #[command(after_help = RENAME_HELP)]
+    Rename {
+        /// Topic to rename.
+        topic: String,
+        /// New topic name.
+        to: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Copy a topic's records and configs to a new topic.
+    Copy {
+        /// Topic to copy.
+        topic: String,
+        /// Name of the new topic.
+        to: String,
+        #[command(flatten)]
+        connect: Connect,
+        #[command(flatten)]
+        shown: OutputArgs,
+    },
+    /// Delete a topic's oldest records. Only a preview without `--execute`.
+    Trim(Trim),
+    /// Save a topic to a file: configs and records with their offsets, timestamps and headers.
+    Save(backup::Save),
+    /// Restore a topic from a saved file.
+    Load(backup::Load),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct Trim {
+    /// Topic name.
+    topic: String,
+    /// Trim only this partition (repeatable).
+    #[arg(short, long)]
+    partition: Vec<i32>,
+    /// First record to keep: an offset, -N from the end, a time (2026-05-01T00:00:00, UTC), a
+    /// duration ago (2h, 3d), or latest to keep none.
+    #[arg(long, allow_hyphen_values = true)]
+    to: String,
+    /// Delete the records.
+    #[arg(long)]
+    execute: bool,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: OutputArgs,
+}
+
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outcome {
+    match verb {
+        Topic::Save(save) => backup::save(terminal, env, save).await?,
+        Topic::Load(load) => backup::load(terminal, env, load).await?,
+        Topic::Usage(usage) => usage::run(terminal, env, usage).await?,
+        Topic::Trim(verb) => trim(terminal, env, verb).await?,
+        Topic::Create { names, partitions, replicas, config, if_not_exists, connect, shown } => {
+            let names = topics::names(&names)?;
+            let request =
+                CreateRequest { names, partitions, replicas, configs: config, if_not_exists };
+            let created = topics::create(&connect.admin(env)?, &request).await?;
+            print_lines(terminal, shown.form(), &created.report, |it| {
+                let (partitions, replicas) =
+                    (plural(it.partitions, "partition"), plural(it.replicas, "replica"));
+                format!("created topic {} with {partitions}, {replicas}", it.topic)
+            });
+            created.outcome?;
+        }
+        Topic::List { all, connect, shown } => {
+            let topics = topics::list(&connect.admin(env)?, all).await?;
+            print_list(terminal, shown.form(), &["topic", "partitions", "internal", "id"], &topics);
+        }
+        Topic::Describe { names, connect, shown } => {
+            describe(terminal, &connect.admin(env)?, &names, shown.form()).await?;
+        }
+        Topic::Grow { name, partitions, connect, shown } => {
+            let topic = topic_name(&name)?;
+            shown.done(
+                terminal,
+                &topics::grow(&connect.admin(env)?, &topic, partitions).await?.done,
+            );
+        }
+        Topic::Delete { names, if_exists, connect, shown } => {
+            connect.confirm(terminal, &format!("delete {}", names.join(", ")))?;
+            let deleted =
+                topics::delete(&connect.admin(env)?, &topics::names(&names)?, if_exists).await?;
+            print_lines(terminal, shown.form(), &deleted.report, |it| {
+                format!("deleted topic {}", it.topic)
+            });
+            deleted.outcome?;
+        }
+        Topic::Readers { topic, connect, shown } => {
+            let topic = topic_name(&topic)?;
+            let groups = readers::list(&connect.admin(env)?, &topic).await?;
+            if groups.is_empty() {
+                terminal.error(readers::none_found(&topic));
+            }
+            let columns = ["group", "type", "state", "members", "partitions", "lag"];
+            print_list(terminal, shown.form(), &columns, &groups);
+        }
+        Topic::Rename { topic, to, connect, shown } => {
+            let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
+            connect.confirm(terminal, &format!("rename {from} to {to}"))?;
+            let monitor = &mut TerminalMonitor::new(terminal, env);
+            let report = copy::rename(&connect.admin(env)?, &from, &to, monitor).await?;
+            shown.done(terminal, &report.done);
+        }
+        Topic::Copy { topic, to, connect, shown } => {
+            let (from, to) = (topic_name(&topic)?, topic_name(&to)?);
+            let monitor = &mut TerminalMonitor::new(terminal, env);
+            let report = copy::copy(&connect.admin(env)?, &from, &to, monitor).await?;
+            shown.done(terminal, &report.done);
+        }
+    }
+    Ok(())
+}
+
+/// Prints reports as JSON, or as one sentence each.
+fn print_lines<T: serde::Serialize>(
+    terminal: &mut Terminal,
+    form: OutputFormat,
+    reports: &[T],
+    line: impl Fn(&T) -> String,
+) {
+    match form {
+        OutputFormat::Json => terminal.report(&reports),
+        OutputFormat::Table => reports.iter().for_each(|report| terminal.line(line(report))),
+    }
+}
+
+async fn describe(
+    terminal: &mut Terminal,
+    admin: &Admin,
+    names: &[String],
+    form: OutputFormat,
+) -> Outcome {
+    let mut names = topics::names(names)?;
+    names.sort();
+    names.dedup();
+    let columns = ["topic", "partition", "leader", "epoch", "replicas", "isr", "start", "end"];
+    print_list(terminal, form, &columns, &topics::describe(admin, &names).await?);
+    if form == OutputFormat::Table {
+        for topic in &names {
+            for (name, value) in topics::overrides(admin, topic).await? {
+                terminal.line(format!("{topic}: {name}={}", value.as_deref().unwrap_or("null")));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn trim(terminal: &mut Terminal, env: &Env, verb: Trim) -> Outcome {
+    let admin = verb.connect.admin(env)?;
+    let request =
+        TrimRequest { topic: topic_name(&verb.topic)?, partitions: verb.partition, to: verb.to };
+    let plan = TrimPlan::new(&admin, &request).await?;
+    if verb.execute {
+        let TrimRequest { topic, to, .. } = &request;
+        verb.connect.confirm(terminal, &format!("delete records of {topic} up to {to}"))?;
+        plan.execute(&admin).await?;
+    }
+    let columns = ["topic", "partition", "first", "first_then", "deleted"];
+    print_list(terminal, verb.shown.form(), &columns, plan.partitions());
+    if !verb.execute {
+        terminal.error(TrimPlan::PREVIEW_NOTE);
+    }
+    Ok(())
+}

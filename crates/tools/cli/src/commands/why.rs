@@ -1,0 +1,80 @@
+//! `keld why`: diagnoses what a topic, group or client is waiting for, since when, and how to fix it.
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use keld_env::Env;
+use keld_ops::failure::Outcome;
+use keld_ops::time_spec;
+use keld_ops::why::{
+    self, Diagnosis, ResourceKind, SAMPLE_SECONDS, SAMPLE_SECONDS_MAX, WhyRequest,
+};
+use keld_terminal::output::{OutputFormat, beside};
+use keld_terminal::streams::Terminal;
+
+use super::{Connect, OutputArgs};
+
+pub(super) const EXAMPLES: &str = "\
+Examples:
+  keld why orders                    # a topic: slow disk or follower, quota, hot key, open transaction
+  keld why billing                   # a group: the cause of its lag
+  keld why loader --is client        # a client, by its client.id or its user
+  keld why                           # the cluster's last 24 hours";
+
+#[derive(Debug, Args)]
+pub(super) struct Why {
+    /// Topic, group, client.id or user (default: the whole cluster).
+    name: Option<String>,
+    /// Resource type, if the name is ambiguous.
+    #[arg(long, value_name = "KIND")]
+    #[arg(value_parser = PossibleValuesParser::new(["topic", "group", "client"]).try_map(|name| name.parse::<ResourceKind>()))]
+    is: Option<ResourceKind>,
+    /// Sampling time in seconds. 0 shows only the 24-hour history.
+    #[arg(long, value_name = "SECONDS", default_value_t = SAMPLE_SECONDS)]
+    #[arg(value_parser = clap::value_parser!(u32).range(..=i64::from(SAMPLE_SECONDS_MAX)))]
+    watch: u32,
+    #[command(flatten)]
+    connect: Connect,
+    #[command(flatten)]
+    shown: OutputArgs,
+}
+
+pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Why) -> Outcome {
+    let request = WhyRequest { name: verb.name, kind: verb.is, sample_seconds: verb.watch };
+    let timeout = request.timeout().as_millis().to_string();
+    let timeouts = ["default.api.timeout.ms", "request.timeout.ms"].map(|name| (name, &*timeout));
+    let diagnosis = why::explain(&verb.connect.admin_with(env, &timeouts)?, &request).await?;
+    match verb.shown.form() {
+        OutputFormat::Json => terminal.report(&diagnosis),
+        OutputFormat::Table => print(terminal, &diagnosis, env.clock.wall_ms()),
+    }
+    Ok(())
+}
+
+fn print(terminal: &mut Terminal, diagnosis: &Diagnosis, wall_ms: i64) {
+    let Diagnosis { kind, name, causes, summary, history, slow } = diagnosis;
+    let (now, columns) = (time_spec::now(wall_ms), terminal.columns);
+    if causes.is_empty() {
+        let name =
+            name.as_ref().map_or_else(|| "the cluster".to_owned(), |name| format!("{kind} {name}"));
+        terminal.line(format!("no bottleneck found for {name}: {summary}"));
+    }
+    for cause in causes {
+        let since = cause.since_ms.map(|ms| format!(", since {}", time_spec::shown(ms, &now)));
+        terminal.line(format!("{}{}", cause.what, since.unwrap_or_default()));
+        terminal.line(beside("  do:", &cause.next, columns));
+    }
+    if let Some(request) = slow.first() {
+        let text = format!(
+            "{} of {} took {} ms at {}: {}",
+            request.api,
+            request.client,
+            request.took_ms,
+            time_spec::shown(request.at_ms, &now),
+            request.breakdown()
+        );
+        terminal.line(beside("slowest of the last hour:", &text, columns));
+    }
+    for metric in history.iter().filter(|metric| !metric.is_zero()) {
+        terminal.line(metric.sparkline(&now));
+    }
+}

@@ -1,0 +1,149 @@
+//! Writes consumed records to standard output. Offsets of records that were not written are not
+//! committed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use keld_client::{Consumer, ConsumerRecord};
+use keld_env::Env;
+use keld_types::{Offset, TopicPartition};
+
+use crate::streams::Terminal;
+use keld_ops::failure::{Failure, Outcome};
+
+/// Bytes per write.
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// How long shutdown waits for a slow reader of standard output.
+const READER_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// Writes a consumer's records and keeps its positions in step with the output.
+#[derive(Debug)]
+pub struct ConsumerOutput<'a> {
+    env: &'a Env,
+    /// The destination of the records.
+    pub terminal: &'a mut Terminal,
+    /// The source of the records.
+    pub consumer: &'a mut Consumer,
+    /// Records written.
+    pub count: u64,
+    /// The write in progress.
+    pending: Option<PendingWrite>,
+}
+
+/// Partition offsets during a write.
+#[derive(Debug)]
+struct PendingWrite {
+    /// The next offsets after the records already written.
+    written: Offsets,
+    /// The next offsets once the current write completes.
+    writing: Offsets,
+}
+
+impl PendingWrite {
+    /// The state before any of `records` is written.
+    fn before(records: &[ConsumerRecord]) -> Self {
+        let mut start = Offsets::new();
+        for run in records.chunk_by(|one, next| one.partition == next.partition) {
+            if let Some(first) = run.first() {
+                start.entry(first.partition.clone()).or_insert(first.offset);
+            }
+        }
+        Self { writing: start.clone(), written: start }
+    }
+
+    /// Marks `records` as being written.
+    fn begin(&mut self, records: &[ConsumerRecord]) {
+        let runs = records.chunk_by(|one, next| one.partition == next.partition);
+        let lasts = runs.filter_map(|run| run.last());
+        self.writing.extend(lasts.map(|last| (last.partition.clone(), last.offset.next())));
+    }
+}
+
+impl<'a> ConsumerOutput<'a> {
+    /// Creates a writer that has written no records yet.
+    pub fn new(env: &'a Env, terminal: &'a mut Terminal, consumer: &'a mut Consumer) -> Self {
+        Self { env, terminal, consumer, count: 0, pending: None }
+    }
+
+    /// Whether `limit` records have been written.
+    pub fn is_full(&self, limit: Option<u64>) -> bool {
+        limit.is_some_and(|limit| self.count >= limit)
+    }
+
+    /// Writes polled records until the total reaches `limit`. `print` returns `None` to filter a
+    /// record out. The consumer is rewound to the first record that was over the limit or could not
+    /// be written.
+    pub async fn write(
+        &mut self,
+        records: &[ConsumerRecord],
+        limit: Option<u64>,
+        print: impl Fn(&ConsumerRecord) -> Option<Vec<u8>>,
+    ) -> Outcome {
+        let mut rest = records;
+        let pending = self.pending.insert(PendingWrite::before(records));
+        while !rest.is_empty() {
+            let (mut bytes, mut taken, mut written) = (Vec::new(), 0, 0);
+            for record in rest {
+                if bytes.len() >= CHUNK_BYTES
+                    || limit.is_some_and(|limit| self.count + written >= limit)
+                {
+                    break;
+                }
+                taken += 1;
+                if let Some(text) = print(record) {
+                    bytes.extend(text);
+                    written += 1;
+                }
+            }
+            if taken == 0 {
+                return self.settle().await;
+            }
+            let (chunk, after) = rest.split_at(taken);
+            pending.begin(chunk);
+            if written > 0 {
+                self.terminal.deliver(self.env, bytes).await;
+            }
+            if self.terminal.is_closed {
+                return self.settle().await;
+            }
+            pending.written.clone_from(&pending.writing);
+            self.count += written;
+            rest = after;
+        }
+        self.pending = None;
+        Ok(())
+    }
+
+    /// Seeks the consumer to the end of the written output. Call this before closing the consumer,
+    /// because a write may have been interrupted.
+    pub async fn settle(&mut self) -> Outcome {
+        let Some(pending) = self.pending.take() else { return Ok(()) };
+        let clock = &*self.env.clock;
+        let is_delivering = self.terminal.is_delivering();
+        tokio::select! {
+            biased;
+            () = self.terminal.delivered() => {}
+            () = clock.sleep_until(clock.monotonic() + READER_TIMEOUT) => {
+                self.terminal.give_up_output();
+            }
+        }
+        let is_through = is_delivering && !self.terminal.is_closed;
+        let end = if is_through { pending.writing } else { pending.written };
+        for (partition, offset) in end {
+            self.consumer.seek(&partition, offset)?;
+        }
+        Ok(())
+    }
+}
+
+/// Fails if standard output did not accept all records that the group consumed.
+pub fn check_written(terminal: &mut Terminal, group: &str) -> Outcome {
+    terminal.take_failure().map_or(Ok(()), |error| {
+        let message = format!("cannot write to standard output: {error}");
+        let hint = format!("group {group} resumes at the first record that was not written");
+        Err(Failure::failed(message).with_hint(hint))
+    })
+}
