@@ -9,7 +9,7 @@ use bytes::Bytes;
 use keld_client::{Client, SchemaFault, Schemas};
 use keld_registry::{ApiRequest, Registry, ResponseBody, ServerInfo};
 use keld_schemas::json::Json;
-use keld_schemas::{Format, Schema};
+use keld_schemas::{Format, Schema, message_indexes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -200,7 +200,11 @@ impl SchemaCache {
             // Parsing and printing would round numbers.
             Schema::Json(_) => return Ok(payload.to_vec()),
             Schema::Avro(schema) => schema.read_named(payload),
-            protobuf => protobuf.read_data(payload),
+            Schema::Protobuf(schema) => {
+                let (indexes, message) = message_indexes(payload)
+                    .ok_or_else(|| mismatch(id, &"invalid Protobuf message indexes"))?;
+                schema.read_standard(&indexes, message)
+            }
         };
         decoded.map(|json| json.to_text().into_bytes()).map_err(|error| mismatch(id, &error))
     }

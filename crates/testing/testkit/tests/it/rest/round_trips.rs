@@ -234,6 +234,64 @@ impl Message {
     }
 }
 
+/// The fields of a message by number, without the choices that an encoder is free to make: field
+/// order, packing, and whether a default value is written.
+type Fields = BTreeMap<u64, Vec<Field>>;
+
+#[derive(PartialEq, Debug)]
+enum Field {
+    Varint(u64),
+    Bytes(Vec<u8>),
+    Message(Fields),
+}
+
+fn read_varint(bytes: &mut &[u8]) -> u64 {
+    let length = 1 + bytes.iter().position(|byte| byte & 0x80 == 0).expect("a varint");
+    let digits = bytes.split_off(..length).expect("a varint");
+    digits.iter().rev().fold(0, |value, byte| value << 7 | u64::from(byte & 0x7f))
+}
+
+/// Decodes a `Sample`, or one of the flat messages inside it.
+fn decode_message(mut bytes: &[u8], is_sample: bool) -> Fields {
+    let mut fields = Fields::new();
+    while !bytes.is_empty() {
+        let tag = read_varint(&mut bytes);
+        let (number, wire_type) = (tag >> 3, tag & 7);
+        let values = fields.entry(number).or_default();
+        let may_omit_default = is_sample && number <= 16;
+        if wire_type == 0 {
+            let value = read_varint(&mut bytes);
+            values.extend((value != 0 || !may_omit_default).then_some(Field::Varint(value)));
+            continue;
+        }
+        let length = match wire_type {
+            1 => 8,
+            5 => 4,
+            _ => read_varint(&mut bytes) as usize,
+        };
+        let mut data = bytes.split_off(..length).expect("a whole field");
+        let is_default = data.is_empty() || (wire_type != 2 && data.iter().all(|byte| *byte == 0));
+        match number {
+            17 => {
+                while !data.is_empty() {
+                    values.push(Field::Varint(read_varint(&mut data)));
+                }
+            }
+            18..=23 => values.push(Field::Message(decode_message(data, number == 18))),
+            _ if is_default && may_omit_default => {}
+            _ => values.push(Field::Bytes(data.to_vec())),
+        }
+    }
+    fields.retain(|_, values| !values.is_empty());
+    fields
+}
+
+/// Splits a value in the binary format into its wire-format header and its fields.
+fn decode_record(json: &str) -> (Vec<u8>, Fields) {
+    let bytes = base64::decode(json.trim_matches('"')).expect("base64");
+    (bytes[..6].to_vec(), decode_message(&bytes[6..], true))
+}
+
 #[test]
 fn any_protobuf_message_survives_unchanged() {
     let (proxy, mut random) = (Proxy::start(), Random::seeded());
@@ -251,6 +309,6 @@ fn any_protobuf_message_survives_unchanged() {
     produce(&proxy, "copy", ("protobuf", SCHEMA), &as_json);
     let copies = consume(&proxy, "copy", "binary");
     for ((copy, original), json) in copies.iter().zip(&original).zip(&as_json) {
-        assert_eq!(copy, original, "{json}");
+        assert_eq!(decode_record(copy), decode_record(original), "{json}");
     }
 }
