@@ -25,19 +25,19 @@ start() {
 stop() { kill $node; wait $node; }
 tool() { env -i $variables $enter /bin/sh -c "$1"; }
 
-step without any variable
+step start without environment variables
 start $enter "$@"
 tool "kafka-topics.sh --bootstrap-server :9092 --create --topic orders"
 echo kept | "$client" -b localhost:9092 -P -t orders
 stop
-step again on the same data, where nothing else can be written to
+step restart on the same data with a read-only root
 mount -o remount,bind,ro "$root"
 start $enter "$@"
 tool "kafka-topics.sh --bootstrap-server :9092 --list" | grep -q orders
 test "$("$client" -b localhost:9092 -C -t orders -o beginning -e -q)" = kept
 test "$(stat -c %u "$root/var/lib/kafka/data/orders-0")" = "${user%:*}"
 stop
-step by the variables of a compose file
+step start with the variables of a Compose file
 mount -o remount,bind,rw "$root"
 start KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker,controller KAFKA_LOG_DIRS=/tmp/kraft-combined-logs \
     KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT \
@@ -51,7 +51,7 @@ tool "/opt/kafka/bin/kafka-cluster.sh cluster-id --bootstrap-server broker:19092
 echo hello | "$client" -b localhost:9192 -P -t greetings
 test "$("$client" -b localhost:9192 -C -t greetings -o beginning -e -q)" = hello
 stop
-step with certificates below the secrets, and users
+step start with TLS certificates and SASL users
 secrets=/etc/kafka/secrets
 mkdir -p "$root$secrets"
 chroot "$root" /usr/bin/keld cert --dir "$secrets" --host broker > /dev/null
@@ -78,7 +78,7 @@ start KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker,controller KAFKA_LOG_DIRS=/tmp/
 tool "kafka-topics.sh --bootstrap-server broker:19092 --create --topic orders \
     --command-config $secrets/client.properties"
 if tool "keld topic list -b broker:19092 -X default.api.timeout.ms=2000" 2> /dev/null; then
-    echo "somebody got in without a password" && exit 1
+    echo "a client connected without a password" && exit 1
 fi
 stop
-step "all is well"
+step "all checks passed"

@@ -54,7 +54,7 @@ start
 keld topic create orders
 echo kept | keld produce orders
 stop
-step upgrade, with a configuration of its own
+step upgrade with a modified configuration
 echo num.partitions=3 >> /etc/keld/server.properties
 add /tmp/next.$1
 grep -q num.partitions=3 /etc/keld/server.properties
@@ -72,6 +72,6 @@ if [ "$1" = deb ]; then
     test ! -e /etc/keld/server.properties
     test -e /var/lib/keld/orders-0
 fi
-step "all is well"
+step "all checks passed"
 INSIDE
 PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot "$space/root" env -u KELD_BOOTSTRAP_SERVERS sh /tmp/inside.sh $kind

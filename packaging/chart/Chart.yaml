@@ -4,6 +4,6 @@ description: A Kafka-compatible event streaming platform
 type: application
 version: 0.1.0
 appVersion: "0.1.0"
-# Pods are told their number by a label since then.
+# The chart needs the pod index label, which Kubernetes 1.28 added.
 kubeVersion: ">=1.28.0-0"
 keywords: [kafka, streaming]

@@ -1,69 +1,71 @@
-# Every value with its default; `helm show values` prints this.
+# Default values of the Keld chart.
 
 image:
   repository: keld
-  # The chart's own version when left out.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Nodes that are brokers and controllers: 1, 3 or 5. They agree on the metadata, more than half of them
-# must run, and their number stays as it is.
+# Number of combined broker and controller nodes: 1, 3 or 5. They form the KRaft quorum, so a majority
+# must be running. Do not change this number after installation.
 nodes: 3
 
-# Brokers beside them: add some when the cluster shall hold more, and run `keld cluster rebalance`.
+# Number of additional broker-only nodes. To add capacity, raise it and run `keld cluster rebalance`.
 brokers: 0
 
-# Each cluster has an id of its own: `keld storage random-uuid` draws one.
+# The cluster ID. Generate a unique one for each cluster with `keld storage random-uuid`.
 clusterId: 5L6g3nShT-eMCtK--X86sw
 
 storage:
   size: 20Gi
-  # The cluster's default class when left out.
+  # Defaults to the Kubernetes cluster's default StorageClass.
   className: ""
 
-# Options by Kafka's names (docs/config.md), such as `log.retention.hours: 24`.
+# Broker options, with Kafka's names (docs/config.md), such as `log.retention.hours: 24`.
 config: {}
 
-# Certificates of the nodes.
+# TLS certificates of the nodes.
 tls:
-  # A secret with tls.crt, tls.key and ca.crt, as cert-manager writes it; without one nothing is
-  # encrypted. The certificate is for the names SERVICE.NAMESPACE.svc and *.SERVICE-nodes.NAMESPACE.svc,
-  # and for those by which clients elsewhere reach nodes. A renewed one is taken without a restart.
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. Without one, traffic is not
+  # encrypted. The certificate must cover SERVICE.NAMESPACE.svc, *.SERVICE-nodes.NAMESPACE.svc and the
+  # host names that external clients use. A renewed certificate is reloaded without a restart.
   secret: ""
-  # Whether clients show a certificate, too: none, requested or required.
+  # Client certificate authentication (mTLS): none, requested or required.
   clientAuth: none
 
-# Passwords of users.
+# SASL users and passwords.
 users:
-  # A secret with client-users and client-passwords, each with commas between, and node-password, by
-  # which nodes log in to each other. Users are made with the cluster; `keld apply` or kafka-configs
-  # make others later.
+  # A Secret with client-users and client-passwords (both comma-separated), and node-password for
+  # inter-node authentication. These users are created with the cluster. Add more later with
+  # `keld apply` or kafka-configs.
   secret: ""
 
 listeners:
-  # Clients within Kubernetes: SERVICE:9092.
+  # For clients inside Kubernetes: SERVICE:9092.
   internal:
     port: 9092
-    # PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL; what fits `tls` and `users` when left out.
+    # PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. By default it follows from `tls` and `users`.
     protocol: ""
-  # Clients elsewhere; each node is reached by itself.
+  # For clients outside Kubernetes. Each node gets its own Service.
   external:
     enabled: false
     protocol: ""
     # NodePort or LoadBalancer.
     type: NodePort
-    # How a node is reached: `{index}` is its number.
+    # The advertised host name of a node. `{index}` is replaced by the pod's ordinal, which is
+    # prefixed with 10 for broker-only nodes.
     host: ""
-    # Ports of nodes are this and their number: 30090, 30091 and so on. With a load balancer it is 9094.
+    # A node's port is this prefix followed by its ordinal: 30090, 30091 and so on. Broker-only nodes
+    # use the next ten ports. With LoadBalancer the port is 9094.
     nodePortPrefix: 3009
     annotations: {}
 
-# How many nodes may be away at once when machines are drained.
+# The PodDisruptionBudget: how many pods may be unavailable during a Kubernetes node drain.
 disruptionBudget:
   maxUnavailable: 1
 
-# How long a node may take to hand over what it leads.
+# Time allowed for controlled shutdown, in which a node transfers its partition leaderships.
 terminationGracePeriodSeconds: 300
 
 resources:
@@ -74,5 +76,5 @@ resources:
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
-# Nodes are spread over machines where that is possible, unless this says something else.
+# Overrides the default anti-affinity, which spreads the pods across machines where possible.
 affinity: {}

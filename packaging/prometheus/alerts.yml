@@ -1,5 +1,5 @@
-# Alerts on the metrics of Keld's nodes (`/metrics`), each with what to do.
-# They expect a job named keld; `promtool test rules alerts.test.yml` tries them.
+# Prometheus alerts for Keld nodes (`/metrics`). The `do` annotation suggests the next step.
+# They expect a job named keld; `promtool test rules alerts.test.yml` tests them.
 groups:
   - name: keld
     rules:

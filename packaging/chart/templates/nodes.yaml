@@ -127,7 +127,7 @@ spec:
             {{- end }}
             - name: http
               containerPort: 9464
-          # A node that was killed reads its logs first.
+          # Allows time for log recovery after an unclean shutdown.
           startupProbe:
             httpGet:
               path: /health/live

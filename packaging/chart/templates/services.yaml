@@ -2,7 +2,7 @@
 {{- $name := include "keld.name" . -}}
 {{- $external := .Values.listeners.external -}}
 {{- $port := int .Values.listeners.internal.port -}}
-# Where clients begin.
+# The bootstrap Service for clients.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,7 +17,7 @@ spec:
       port: {{ $port }}
       targetPort: kafka
 ---
-# The names of single nodes.
+# The headless Service that gives each node a DNS name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -26,7 +26,7 @@ metadata:
     {{- include "keld.labels" . | nindent 4 }}
 spec:
   clusterIP: None
-  # Nodes look for each other before they are ready.
+  # Nodes must resolve each other before they are ready.
   publishNotReadyAddresses: true
   selector:
     {{- include "keld.selector" . | nindent 4 }}
