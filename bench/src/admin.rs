@@ -12,7 +12,7 @@ use crate::server::{now, pause};
 /// Timeout for a response, and for a new topic to get leaders.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The error code of a topic that is not there.
+/// The error code for an unknown topic.
 const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
 
 const METADATA: i16 = 3;

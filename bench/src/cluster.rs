@@ -57,7 +57,7 @@ impl Cluster {
         self.wait_until_formed()
     }
 
-    /// Starts every node that does not run, without waiting.
+    /// Starts every stopped node, without waiting.
     pub(crate) fn spawn(&mut self) -> anyhow::Result<()> {
         for node in self.nodes.iter_mut().filter(|node| !node.is_running()) {
             node.spawn()?;
@@ -83,7 +83,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every node answers and knows all the others.
+    /// Waits until every node responds and lists all the others in its metadata.
     fn wait_until_formed(&mut self) -> anyhow::Result<()> {
         for node in &mut self.nodes {
             node.first_answer()?;
@@ -97,7 +97,7 @@ impl Cluster {
             while client.metadata(&[], false)?.brokers.len() < self.nodes.len() {
                 ensure!(
                     began.elapsed() < TIMEOUT,
-                    "the nodes do not know each other: {}",
+                    "the nodes did not form a cluster: {}",
                     self.output_tail()
                 );
                 pause(STEP);
@@ -139,9 +139,9 @@ impl Cluster {
         if self.replicas() == 1 { &[] } else { &[("min.insync.replicas", "2")] }
     }
 
-    /// A connection to a node that runs.
+    /// A connection to a running node.
     pub(crate) fn client(&self) -> anyhow::Result<Client> {
-        let node = self.running().next().context("no node runs")?;
+        let node = self.running().next().context("no node is running")?;
         Client::connect(node.address())
     }
 
@@ -193,7 +193,7 @@ impl Cluster {
         wanted: impl Fn(NodeReplicas) -> bool,
     ) -> anyhow::Result<()> {
         let witness = self.running().find(|node| node.identity().id() != id);
-        let mut client = Client::connect(witness.context("no other node runs")?.address())?;
+        let mut client = Client::connect(witness.context("no other node is running")?.address())?;
         let began = now();
         loop {
             let replicas = client.replicas_of(id)?;

@@ -116,7 +116,9 @@ impl BrowserSession {
         let mut visitor =
             Self { address, connection, token: String::new(), names: BTreeMap::new() };
         let session = visitor.ask("session")?.0;
-        let token = session["token"].as_str().context("no token: does somebody have to log in?")?;
+        let token = session["token"]
+            .as_str()
+            .context("no session token: the console may require a login")?;
         token.clone_into(&mut visitor.token);
         Ok(visitor)
     }

@@ -47,7 +47,7 @@ impl Connection {
                 self.buffer.resize(2 * filled, 0);
             }
             let count = self.stream.read(&mut self.buffer[filled..])?;
-            ensure!(count > 0, "the connection was closed within a response");
+            ensure!(count > 0, "the connection closed before the response was complete");
             filled += count;
             match Head::of(&self.buffer[..filled])? {
                 Some(head) if head.end <= filled => break head,

@@ -210,7 +210,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     for path in [&tools.keld, &tools.kafka, &tools.librdkafka] {
         anyhow::ensure!(
             path.exists(),
-            "{} is missing: `cargo xtask bench` makes it",
+            "{} is missing: `cargo xtask bench` builds it",
             path.display()
         );
     }
@@ -235,7 +235,7 @@ fn choose(all: Vec<Scenario>, names: &[String]) -> anyhow::Result<Vec<Scenario>>
     for name in names {
         let known = all.iter().any(|scenario| scenario.id == scenarios::current_id(name));
         let ids: Vec<&str> = all.iter().map(|scenario| scenario.id).collect();
-        anyhow::ensure!(known, "no scenario {name}; there are {}", ids.join(", "));
+        anyhow::ensure!(known, "unknown scenario {name}; choose from {}", ids.join(", "));
     }
     // Keep the built-in order, which minimizes server restarts.
     let named = |one: &Scenario| names.iter().any(|name| one.id == scenarios::current_id(name));

@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::Options;
 use crate::process::{Broker, complete, now, pause, write_properties};
 
-/// A cluster id; any valid one serves.
+/// An arbitrary valid cluster ID.
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// The settling time before the idle measurement, and that measurement's duration.

@@ -13,7 +13,7 @@ use crate::subject::Program;
 /// The replication factor, if there are enough nodes.
 const REPLICAS: usize = 3;
 
-/// A cluster id; any valid one serves.
+/// An arbitrary valid cluster ID.
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// Kafka's heap size as a single node, and as one of several on the machine.

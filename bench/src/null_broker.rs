@@ -151,7 +151,7 @@ fn drop_bytes(stream: &TcpStream, nowhere: &mut Vec<u8>, mut count: usize) -> an
     while count > 0 {
         let flags = RecvFlags::TRUNC | RecvFlags::WAITALL;
         let (_, dropped) = rustix::net::recv(stream, &mut nowhere[..count], flags)?;
-        ensure!(dropped > 0, "the client left");
+        ensure!(dropped > 0, "the client disconnected");
         count = count.saturating_sub(dropped);
     }
     Ok(())
@@ -189,7 +189,7 @@ impl Responses {
     }
 }
 
-/// The length of the frame at the start, once its four bytes are there.
+/// The length of the first frame, once its four-byte prefix has arrived.
 fn frame(bytes: &[u8]) -> anyhow::Result<Option<usize>> {
     let Some(head) = bytes.first_chunk::<4>() else { return Ok(None) };
     let length = usize::try_from(i32::from_be_bytes(*head)).context("a negative length")?;
@@ -215,7 +215,7 @@ impl<'a> Cursor<'a> {
         Ok(i32::from_be_bytes(self.take(4)?.try_into()?))
     }
 
-    /// A string with its length before it, null as an empty one.
+    /// Reads a length-prefixed string. Null is returned as empty.
     fn string(&mut self) -> anyhow::Result<&'a [u8]> {
         let length = self.i16()?;
         self.take(usize::try_from(length).unwrap_or(0))
@@ -223,7 +223,7 @@ impl<'a> Cursor<'a> {
 }
 
 fn put_string(out: &mut Vec<u8>, text: &[u8]) {
-    // What is put here was read with this length, or is an address.
+    // The length fits: `text` is an address, or was read with a 16-bit length.
     out.extend(i16::try_from(text.len()).unwrap_or(0).to_be_bytes());
     out.extend(text);
 }
@@ -387,9 +387,9 @@ fn fetch(
 ) -> anyhow::Result<usize> {
     // Skip replica ID, max wait, min and max bytes, isolation level, session ID and epoch.
     cursor.take(if version >= 7 { 25 } else { 17 })?;
-    ensure!(cursor.i32()? == 1, "one topic a request");
+    ensure!(cursor.i32()? == 1, "only one topic per request is supported");
     let topic = cursor.string()?;
-    ensure!(cursor.i32()? == 1, "one partition a request");
+    ensure!(cursor.i32()? == 1, "only one partition per request is supported");
     let partition = cursor.i32()?;
     if version >= 9 {
         cursor.i32()?;
@@ -426,7 +426,7 @@ fn topics_changed(
     shared: &Shared,
     out: &mut Vec<u8>,
 ) -> anyhow::Result<()> {
-    ensure!(cursor.i32()? == 1, "one topic a request");
+    ensure!(cursor.i32()? == 1, "only one topic per request is supported");
     let name = cursor.string()?;
     if made {
         let partitions = cursor.i32()?;

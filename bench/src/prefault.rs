@@ -45,7 +45,7 @@ impl Probe {
     /// The reason why this result invalidates a run, if it does.
     pub(crate) fn void(self) -> Option<String> {
         (self.0 < RECYCLED_GB_S)
-            .then(|| format!("writing to the page cache made {:.2} GB/s only", self.0))
+            .then(|| format!("page cache writes reached only {:.2} GB/s", self.0))
     }
 }
 

@@ -39,7 +39,7 @@ impl Broker {
                 return Ok(self.started.elapsed());
             }
             if let Some(status) = self.child.try_wait()? {
-                bail!("the broker ended with {status} before it answered");
+                bail!("the broker exited with {status} before it responded");
             }
             if self.started.elapsed() > TIMEOUT {
                 bail!("no response within {TIMEOUT:?}");
@@ -92,7 +92,7 @@ impl Drop for Broker {
     }
 }
 
-/// Runs a command to its end; its output is the error when it fails.
+/// Runs a command to completion. If it fails, the error contains its output.
 pub(crate) fn complete(mut command: Command) -> anyhow::Result<()> {
     let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
     if !output.status.success() {

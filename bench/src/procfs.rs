@@ -138,7 +138,7 @@ pub(crate) struct Machine {
     /// User, nice and system time, without interrupts.
     pub(crate) busy: f64,
     pub(crate) interrupts: f64,
-    /// Taken by the hypervisor.
+    /// CPU steal: time taken by the hypervisor.
     pub(crate) steal: f64,
     pub(crate) all: f64,
     /// The part of `busy` used by kernel threads, such as writeback.
@@ -206,7 +206,7 @@ pub(crate) fn processors() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// A one-line file, trimmed; empty when it is not there.
+/// Reads and trims a one-line file. Returns an empty string if it does not exist.
 pub(crate) fn line(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default().trim().to_owned()
 }

@@ -47,7 +47,7 @@ const SVG_BYTES_MAX: u64 = 200_000;
 const FUNCTIONS: usize = 15;
 
 const PERF_IS_MISSING: &str = "\
-perf is not there or may not be used. Debian: apt install linux-perf; as another user than root: \
+perf is missing or not permitted. Debian: apt install linux-perf; if you are not root: \
 sysctl kernel.perf_event_paranoid=1 kernel.kptr_restrict=0";
 
 #[derive(Debug, Args)]
@@ -74,7 +74,7 @@ impl Arguments {
     }
 }
 
-/// A load that is profiled.
+/// A workload to profile.
 struct Load {
     id: &'static str,
     title: &'static str,
@@ -160,7 +160,7 @@ fn in_batches(tools: &Tools, server: &Server, rate: u64, seconds: u64) -> Comman
     client
 }
 
-/// Profiles and writes graphs and figures.
+/// Runs the profiles and writes their flame graphs and results.
 pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
     let perf = Command::new("perf").arg("--version").stdout(Stdio::null()).status();
     ensure!(perf.is_ok_and(|status| status.success()), PERF_IS_MISSING);
@@ -176,7 +176,7 @@ pub(crate) fn run(arguments: Arguments, session: &str) -> anyhow::Result<()> {
     for path in [&tools.keld, &tools.librdkafka] {
         ensure!(
             path.exists(),
-            "{} is missing: `cargo xtask bench profile` makes it",
+            "{} is missing: `cargo xtask bench profile` builds it",
             path.display()
         );
     }
@@ -243,7 +243,7 @@ fn fold(data: &Path) -> anyhow::Result<String> {
     // Inlined functions would take minutes to look up.
     script.args(["script", "--no-inline", "--force", "-i"]).arg(data);
     let mut script = script.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let output = script.stdout.take().context("no output of perf")?;
+    let output = script.stdout.take().context("perf produced no output")?;
     let mut folded = Vec::new();
     Folder::from(FolderOptions::default()).collapse(BufReader::new(output), &mut folded)?;
     ensure!(script.wait()?.success(), "perf script failed");

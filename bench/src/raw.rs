@@ -219,7 +219,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
     let (errors, first) = (number("errors"), number("first_error"));
     println!("{}", Value::Object(line));
     if errors > 0 {
-        bail!("{errors} requests were answered with an error, the first with {first}");
+        bail!("{errors} requests failed; the first error was {first}");
     }
     Ok(())
 }
@@ -227,7 +227,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<()> {
 /// The address of `HOST:PORT`.
 pub(crate) fn resolve(bootstrap: &str) -> anyhow::Result<SocketAddr> {
     let mut addresses =
-        bootstrap.to_socket_addrs().with_context(|| format!("no address {bootstrap}"))?;
+        bootstrap.to_socket_addrs().with_context(|| format!("cannot resolve {bootstrap}"))?;
     addresses.next().with_context(|| format!("no address for {bootstrap}"))
 }
 
@@ -240,7 +240,7 @@ fn now_ms() -> i64 {
 impl Common {
     fn plan(&self) -> anyhow::Result<Plan> {
         if self.connections == 0 || self.depth == 0 {
-            bail!("at least one connection with one request in flight");
+            bail!("at least one connection and one in-flight request are required");
         }
         Ok(Plan {
             address: resolve(&self.bootstrap)?,
@@ -256,7 +256,7 @@ impl Common {
     /// Like `plan`, but requires a request or time limit.
     fn bounded_plan(&self) -> anyhow::Result<Plan> {
         if self.requests.is_none() && self.seconds.is_none() {
-            bail!("--requests or --seconds must end the run");
+            bail!("--requests or --seconds is required");
         }
         self.plan()
     }
@@ -392,7 +392,7 @@ impl OffsetCommit {
             templates.push((0..self.partitions).map(commit).collect::<anyhow::Result<_>>()?);
         }
         if self.common.depth != 1 {
-            bail!("commits are templates: one in flight on a connection");
+            bail!("offset commits allow only one in-flight request per connection");
         }
         let outcome = engine::run(plan, &mut Commits { templates, offset: 0 })?;
         Ok(self.common.describe(outcome))

@@ -54,7 +54,7 @@ pub(crate) fn write(directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lists the goals of these scenarios and whether the results in `directory` reach them.
+/// Lists the goals of these scenarios and whether the results in `directory` meet them.
 pub(crate) fn goals(directory: &Path, scenarios: &[Scenario]) -> anyhow::Result<String> {
     let mut text = String::new();
     for result in results(directory)? {

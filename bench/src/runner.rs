@@ -79,7 +79,7 @@ impl Runner {
         let mut failed = Vec::new();
         for scenario in scenarios {
             eprintln!(
-                "# {}: about {}, all that is left about {}",
+                "# {}: about {}; about {} left in total",
                 scenario.title,
                 minutes(self.estimates.of(scenario)),
                 minutes(self.seconds_left())
@@ -126,7 +126,7 @@ impl Runner {
         }
         eprint!("{}", summary::of_case(case, &lines));
         if let Err(error) = self.testbed.end_case() {
-            eprintln!("   cannot clean up after {}: {error:#}; new servers", case.name);
+            eprintln!("   cannot clean up after {}: {error:#}; restarting the servers", case.name);
             self.testbed.clear();
         }
     }
@@ -173,7 +173,7 @@ impl Runner {
                 self.testbed.forget(subject);
             }
             if let Err(error) = self.keep(&measurement) {
-                eprintln!("   cannot write the raw line: {error:#}");
+                eprintln!("   cannot write the raw result: {error:#}");
             }
             self.print_progress(&measurement, case);
             let again = match measurement.failed() {

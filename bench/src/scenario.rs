@@ -3,14 +3,14 @@
 //! A [`Scenario`] is a table: its [`Case`]s are the rows and their [`Subject`]s the columns. The
 //! runner runs each subject of a case once per round, reversing the order every other round (A B B
 //! A). It calls [`Case::run`] with the [`Testbed`], which owns the servers. `run` creates a topic,
-//! runs a client process and returns its metrics, to which the arena adds the server's resource
+//! runs a client process and returns its metrics, to which the testbed adds the server's resource
 //! usage:
 //!
 //! ```text
-//! |arena, subject| {
-//!     let topic = arena.fresh_topic(subject, 1, &[])?;
-//!     let client = arena.tools().client("produce", arena.address(subject)?, &topic);
-//!     arena.measure(subject, client)          // Figures
+//! |testbed, subject| {
+//!     let topic = testbed.fresh_topic(subject, 1, &[])?;
+//!     let client = testbed.tools().client("produce", testbed.address(subject)?, &topic);
+//!     testbed.measure(subject, client)        // Metrics
 //! }
 //! ```
 //!
@@ -97,11 +97,11 @@ pub(crate) struct Case {
     pub(crate) name: String,
     /// In the order of the first round.
     pub(crate) subjects: Vec<Subject>,
-    /// Subjects measured only in the first round, such as the ceiling, which is in no ratio.
+    /// Subjects measured only in the first round, such as the null broker, which is in no ratio.
     pub(crate) once: Vec<Subject>,
-    /// The first is the like-for-like one.
+    /// The comparisons. The first is the like-for-like one.
     pub(crate) comparisons: Vec<Comparison>,
-    /// Keys of the figures that the table shows, the first is the headline.
+    /// Keys of the metrics that the table shows. The first is the headline.
     pub(crate) metrics: &'static [&'static str],
     pub(crate) goals: Vec<Goal>,
     pub(crate) limits: Vec<Limit>,
@@ -111,11 +111,11 @@ pub(crate) struct Case {
     pub(crate) rounds_max: u32,
     /// The estimated duration of a run, used until there are recorded results.
     pub(crate) run_seconds: u64,
-    /// How many nodes the arena's shared servers have.
+    /// The number of nodes in each of the testbed's shared clusters.
     pub(crate) nodes: usize,
-    /// The case starts servers itself; the arena's shared ones are not started for it.
+    /// Whether the case starts its own servers instead of using the testbed's shared ones.
     pub(crate) own_servers: bool,
-    /// Bytes of fresh page cache that a run needs; that much memory is touched beforehand.
+    /// Bytes of page cache that a run fills. That much memory is pre-faulted.
     pub(crate) memory_bytes: u64,
     pub(crate) run: Run,
 }

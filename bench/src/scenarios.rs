@@ -36,8 +36,8 @@ pub(crate) use support::BackgroundClient;
 
 use crate::scenario::Scenario;
 
-/// Every scenario; first those that share warm servers, then those that share
-/// warm clusters, then those that start their own.
+/// All scenarios: first those that share warm servers, then those that share warm clusters, then
+/// those that start their own.
 pub(crate) fn all() -> Vec<Scenario> {
     vec![
         produce::SCENARIO,

@@ -164,7 +164,7 @@ impl Server {
         self.child.is_some()
     }
 
-    /// Whether the process has ended by itself since it was started; if so, it can be started again.
+    /// Whether the process has exited on its own. If so, it can be started again.
     pub(crate) fn has_ended(&mut self) -> anyhow::Result<bool> {
         let child = self.child.as_mut().context("nothing was started")?;
         let has_ended = child.try_wait()?.is_some();
@@ -238,7 +238,7 @@ fn ask(address: SocketAddr) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs a command to its end; its output is the error when it fails.
+/// Runs a command to completion. If it fails, the error contains its output.
 pub(crate) fn complete(mut command: Command) -> anyhow::Result<()> {
     let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
     if !output.status.success() {

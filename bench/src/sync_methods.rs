@@ -195,7 +195,7 @@ fn cpu_time() -> anyhow::Result<Duration> {
     let mut total = 0;
     for entry in fs::read_dir("/proc/self/task")? {
         let text = fs::read_to_string(entry?.path().join("schedstat"))?;
-        let first = text.split_whitespace().next().context("schedstat has no figures")?;
+        let first = text.split_whitespace().next().context("schedstat is empty")?;
         total += first.parse::<u64>()?;
     }
     Ok(Duration::from_nanos(total))

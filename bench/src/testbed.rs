@@ -280,7 +280,10 @@ impl Testbed {
             let began = now();
             for server in cluster.nodes() {
                 while holds(server, &name)? {
-                    ensure!(began.elapsed() < DELETION, "files of {name} stay for {DELETION:?}");
+                    ensure!(
+                        began.elapsed() < DELETION,
+                        "files of {name} were not deleted within {DELETION:?}"
+                    );
                     pause(Duration::from_millis(20));
                 }
             }
@@ -289,7 +292,7 @@ impl Testbed {
     }
 }
 
-/// Whether any directory of the topic's partitions is still there, renamed for deletion or not.
+/// Whether any partition directory of the topic remains, including those renamed for deletion.
 fn holds(server: &Server, topic: &str) -> anyhow::Result<bool> {
     if server.program() == Program::NullBroker {
         return Ok(false);

@@ -7,14 +7,14 @@ use anyhow::{Context, ensure};
 
 use crate::metric::Metrics;
 
-/// The width of a window of the time line.
+/// The width of one timeline window.
 pub(crate) const WINDOW: Duration = Duration::from_millis(100);
 
 /// The timeline starts this long before the event. Its `WINDOWS` extend to 20 s after it.
 pub(crate) const BEFORE: Duration = Duration::from_secs(2);
 const WINDOWS: usize = 220;
 
-/// Acknowledgements in the order in which they came, in microseconds of the client's clock.
+/// Ack times in order of arrival, in microseconds on the client's clock.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Timeline {
     times_us: Vec<u32>,
@@ -65,7 +65,7 @@ impl Timeline {
 
     /// Adds `gap_s`, `gap_before_s` and the windows.
     pub(crate) fn describe(&self, figures: &mut Metrics) -> anyhow::Result<()> {
-        let (after, before) = self.gaps().context("nothing was acknowledged any more")?;
+        let (after, before) = self.gaps().context("no record was acknowledged after the event")?;
         figures.insert("gap_s".to_owned(), after);
         figures.insert("gap_before_s".to_owned(), before);
         for (at, count) in self.windows().into_iter().enumerate() {

@@ -14,7 +14,7 @@ use crate::subject::{Program, Subject};
 pub(crate) struct Tools {
     /// The release binary of Keld.
     pub(crate) keld: PathBuf,
-    /// The folder of Apache Kafka's jars.
+    /// The directory of Apache Kafka's jars.
     pub(crate) kafka: PathBuf,
     /// The librdkafka client of `bench/client`.
     pub(crate) librdkafka: PathBuf,
@@ -115,7 +115,7 @@ impl Tools {
     pub(crate) fn mirror_maker(&self) -> anyhow::Result<Command> {
         let jars = self.kafka.with_file_name("kafka-connectors");
         let is_there = jars.join("connect-mirror-4.3.1.jar").is_file();
-        ensure!(is_there, "no MirrorMaker in {}: cargo xtask bench gets it", jars.display());
+        ensure!(is_there, "no MirrorMaker in {}: `cargo xtask bench` installs it", jars.display());
         let mut command = Command::new("java");
         command.args(["-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]);
         command.args(["-XX:InitiatingHeapOccupancyPercent=35", "-Xms256M", "-Xmx2G", "-cp"]);
@@ -129,7 +129,11 @@ impl Tools {
         let [worker, connector] =
             ["kafka-connectors", "debezium"].map(|name| self.kafka.with_file_name(name));
         let is_there = worker.is_dir() && connector.is_dir();
-        ensure!(is_there, "no Debezium in {}: cargo xtask bench gets it", connector.display());
+        ensure!(
+            is_there,
+            "no Debezium in {}: `cargo xtask bench` installs it",
+            connector.display()
+        );
         let mut command = Command::new("java");
         command.args(["-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]);
         command.args(["-XX:InitiatingHeapOccupancyPercent=35", "-Xms256M", "-Xmx2G", "-cp"]);

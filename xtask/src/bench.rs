@@ -84,7 +84,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     needed(&[("java", "Debian: apt install openjdk-17-jre-headless")])?;
     if !Path::new(PROGRAM).exists() {
         needed(&[
-            ("mvn", "it gets Apache Kafka's jars once; Debian: apt install maven"),
+            ("mvn", "it downloads Apache Kafka's jars; Debian: apt install maven"),
             ("javac", "Debian: apt install openjdk-17-jdk-headless"),
         ])?;
     }

@@ -30,7 +30,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let check = match arguments {
         [] => false,
         [flag] if flag == "--check" => true,
-        other => bail!("codegen takes nothing or --check, not {other:?}"),
+        other => bail!("codegen accepts only --check, not {other:?}"),
     };
     let groups = load(Path::new(SCHEMAS))?;
     let files = format(generate(&groups)?)?;

@@ -6,12 +6,12 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 
-/// Runs the verb.
+/// Runs the command.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let check = match arguments {
         [] => false,
         [flag] if flag == "--check" => true,
-        other => bail!("docs takes nothing or --check, not {other:?}"),
+        other => bail!("docs accepts only --check, not {other:?}"),
     };
     let path = Path::new(keld_config::DOCUMENT_PATH);
     let text = keld_config::render_document();

@@ -70,7 +70,10 @@ fn pass(seed: u64) -> Result<()> {
         command.args(["--", filter]);
         command.env("KELD_FUZZ_SEED", seed.to_string()).env("KELD_FUZZ_CASES", CASES);
         let status = command.status().context("start cargo test")?;
-        ensure!(status.success(), "{package}: `cargo xtask fuzz --seed {seed}` shows it again");
+        ensure!(
+            status.success(),
+            "{package}: `cargo xtask fuzz --seed {seed}` reproduces the failure"
+        );
     }
     Ok(())
 }

@@ -48,14 +48,14 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     if of != toolchain {
         println!(
             "not compared: the baselines were counted with {of}, these with {toolchain}\n\
-             counts of two kinds of machine differ by themselves; `cargo xtask guard --renew` on the \
-             commit before a change gives baselines for this one"
+             counts depend on the toolchain and CPU; `cargo xtask guard --renew` on the \
+             commit before a change gives baselines for this machine"
         );
         return Ok(());
     }
     ensure!(
         failures.is_empty(),
-        "{}\nif that is meant: `cargo xtask guard --renew`, and commit {BASELINE}",
+        "{}\nif this is intended, run `cargo xtask guard --renew`, and commit {BASELINE}",
         failures.join("\n")
     );
     Ok(())
@@ -102,7 +102,7 @@ fn count_of(program: &Path, name: &str) -> Result<u64> {
     output(command).with_context(|| format!("count {name}"))?;
     let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
     let count = total(&text).filter(|count| *count > 0);
-    count.with_context(|| format!("Callgrind counted nothing of {name}"))
+    count.with_context(|| format!("Callgrind counted no instructions for {name}"))
 }
 
 /// Parses the total from a Callgrind output file.

@@ -72,13 +72,13 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
 }
 
 fn local_jar(module: &str) -> anyhow::Result<PathBuf> {
-    let home = std::env::var("HOME").context("HOME is not set; name the jars")?;
+    let home = std::env::var("HOME").context("HOME is not set; pass the jars as arguments")?;
     let jar = Path::new(&home)
         .join(".m2/repository/org/apache/kafka")
         .join(module)
         .join(RELEASE)
         .join(format!("{module}-{RELEASE}.jar"));
-    ensure!(jar.exists(), "{} is not there; name the jars as arguments", jar.display());
+    ensure!(jar.exists(), "{} does not exist; pass the jars as arguments", jar.display());
     Ok(jar)
 }
 
@@ -199,7 +199,7 @@ fn is_usual(kind: &Type, default: &str) -> bool {
 }
 
 fn versions(text: &str) -> anyhow::Result<Versions> {
-    Versions::parse(text).with_context(|| format!("`{text}` is no range of versions"))
+    Versions::parse(text).with_context(|| format!("`{text}` is not a version range"))
 }
 
 fn text<'a>(json: &'a Value, key: &str) -> Option<&'a str> {

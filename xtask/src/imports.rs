@@ -15,14 +15,14 @@ use std::sync::LazyLock;
 use anyhow::{Context, ensure};
 use regex::Regex;
 
-/// Crates in which not even a file and those in its folder import each other in a circle.
+/// Crates in which even a cycle between a file and its submodules is an error.
 const STRICT: [&str; 4] = ["broker", "config", "quorum", "transport"];
 
-/// Circles that stand: the crate, the modules, why.
+/// Accepted import cycles: the crate, the modules and the reason.
 const KNOWN: [(&str, &[&str], &str); 1] = [(
     "replication",
     &["commit", "other_brokers", "partition", "remote", "state"],
-    "a partition hands itself to its committer and to whoever asks for its ISR, and is called back",
+    "the committer and the sender of ISR changes hold the partition and call back into it",
 )];
 
 /// The broker's modules, each with its parts, in dependency order. The file of a module comes after
@@ -53,7 +53,7 @@ const BROKER: [(&str, &[&str]); 12] = [
     ("", &[]),
 ];
 
-/// Files of the broker that may have methods of the whole node. They rank as `node` itself.
+/// Broker files that may implement methods on `Node`. They have the same rank as `node`.
 const OF_THE_NODE: [&str; 2] = ["node.rs", "node/observe.rs"];
 
 /// A module path. The crate root is empty.
@@ -67,7 +67,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     for directory in crate::layers::crate_directories()? {
         let name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let files = read(&directory.join("src"))?;
-        problems.extend(check_circles(&name, &files));
+        problems.extend(check_cycles(&name, &files));
         if name == "broker" {
             problems.extend(check_broker(&files));
         }
@@ -237,34 +237,34 @@ fn reached(graph: &Graph, from: &str) -> BTreeSet<String> {
 }
 
 /// The cycles of a graph, each as a sorted list of modules.
-fn circles(graph: &Graph) -> BTreeSet<Vec<String>> {
+fn cycles(graph: &Graph) -> BTreeSet<Vec<String>> {
     let reach: BTreeMap<&str, BTreeSet<String>> =
         graph.keys().map(|module| (module.as_str(), reached(graph, module))).collect();
-    let mut circles = BTreeSet::new();
+    let mut cycles = BTreeSet::new();
     for (module, beyond) in &reach {
         if beyond.contains(*module) {
             let comes_back = |other: &&String| {
                 reach.get(other.as_str()).is_some_and(|far| far.contains(*module))
             };
-            circles.insert(beyond.iter().filter(comes_back).cloned().collect());
+            cycles.insert(beyond.iter().filter(comes_back).cloned().collect());
         }
     }
-    circles
+    cycles
 }
 
-fn check_circles(name: &str, files: &BTreeMap<Module, String>) -> Vec<String> {
-    let found = circles(&graph(files, STRICT.contains(&name)));
+fn check_cycles(name: &str, files: &BTreeMap<Module, String>) -> Vec<String> {
+    let found = cycles(&graph(files, STRICT.contains(&name)));
     let known: BTreeSet<Vec<String>> = KNOWN
         .iter()
         .filter(|(of, _, _)| *of == name)
         .map(|(_, modules, _)| modules.iter().map(|module| (*module).to_owned()).collect())
         .collect();
     let new = found.difference(&known).map(|modules| {
-        format!("crate `{name}`: modules import each other in a circle: {}", modules.join(", "))
+        format!("crate `{name}`: import cycle between modules: {}", modules.join(", "))
     });
     let gone = known.difference(&found).map(|modules| {
         format!(
-            "crate `{name}`: this circle is no more, take it out of xtask/src/imports.rs: {}",
+            "crate `{name}`: this cycle no longer exists, remove it from xtask/src/imports.rs: {}",
             modules.join(", ")
         )
     });
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn circles_are_found_through_braces_paths_and_folders() {
+    fn cycles_are_found_through_braces_paths_and_directories() {
         let files = files(&[
             ("", "mod a; mod b; mod c;"),
             ("a", "use crate::{b::{self, B}, x};"),
@@ -332,7 +332,7 @@ mod tests {
             ("c::inner", "use super::super::a::A; // use crate::d;"),
         ]);
         assert_eq!(
-            circles(&graph(&files, false)),
+            cycles(&graph(&files, false)),
             BTreeSet::from([vec!["a", "b", "c"].into_iter().map(str::to_owned).collect()])
         );
     }
@@ -340,8 +340,8 @@ mod tests {
     #[test]
     fn a_folder_may_know_its_module_but_in_strict_crates() {
         let files = files(&[("", ""), ("a", "use b::B;"), ("a::b", "use super::A;")]);
-        assert!(circles(&graph(&files, false)).is_empty());
-        assert_eq!(circles(&graph(&files, true)).len(), 1);
+        assert!(cycles(&graph(&files, false)).is_empty());
+        assert_eq!(cycles(&graph(&files, true)).len(), 1);
     }
 
     #[test]
@@ -351,7 +351,7 @@ mod tests {
             ("a", "#[cfg(test)]\nmod tests { use crate::b::B; fn f() { if x { } } }\nfn g() {}"),
             ("b", "use crate::a::A; #[cfg(test)] use crate::c; fn text() -> &str { \"crate::a\" }"),
         ]);
-        assert!(circles(&graph(&files, false)).is_empty());
+        assert!(cycles(&graph(&files, false)).is_empty());
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
 /// The `allow` list of the `[licenses]` section.
 fn allowed(rules: &str) -> anyhow::Result<BTreeSet<&str>> {
     let (_, rest) = rules.split_once("\nallow = [").context("deny.toml allows no licences")?;
-    let (list, _) = rest.split_once(']').context("the list of licences does not end")?;
+    let (list, _) = rest.split_once(']').context("the list of licences has no closing bracket")?;
     Ok(list.split('"').skip(1).step_by(2).collect())
 }
 

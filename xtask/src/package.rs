@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
         None => (arguments, None),
         Some(at) => match &arguments[at + 1..] {
             [binary] => (&arguments[..at], Some(PathBuf::from(binary))),
-            _ => bail!("write --binary FILE at the end"),
+            _ => bail!("--binary FILE must be the last argument"),
         },
     };
     let is_test = words == ["test"];
@@ -86,9 +86,9 @@ pub(crate) fn build() -> anyhow::Result<&'static str> {
 pub(crate) fn missing_for_test() -> Option<&'static str> {
     let is_root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
     if !is_root {
-        Some("only root may mount and install")
+        Some("mounting and installing require root")
     } else if !Path::new("/usr/bin/dpkg-deb").exists() {
-        Some("packages are tried on Debian and its descendants")
+        Some("packages can be tested only on Debian and its derivatives")
     } else {
         None
     }

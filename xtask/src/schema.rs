@@ -360,12 +360,12 @@ fn read_fields<'a>(
         }
         let wrong = |what: &str| format!("{what} in `{line}`");
         if indentation(line) > depth {
-            return Err(wrong("too deep an indentation"));
+            return Err(wrong("the line is indented too far"));
         }
         let mut words = line.trim().split(' ');
         let (Some(name), Some(kind), Some(versions)) = (words.next(), words.next(), words.next())
         else {
-            return Err(wrong("no name, type and versions"));
+            return Err(wrong("expected a name, a type and versions"));
         };
         let mut field = Field {
             name: name.to_owned(),

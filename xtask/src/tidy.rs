@@ -34,7 +34,7 @@ const LARGE: [&str; 5] = [
 const BANNED: [(&str, &str); 6] = [
     (concat!("FIX", "ME"), "fix it, or open an issue and say why it can wait"),
     (concat!("XX", "X:"), "fix it, or open an issue and say why it can wait"),
-    (concat!("TO", "DO"), "finish it, or open an issue and leave no mark"),
+    (concat!("TO", "DO"), "finish it, or open an issue and remove the marker"),
     (concat!("#[ig", "nore"), "make the test run, or delete it"),
     (concat!("to", "do!("), "finish it"),
     (concat!("unimple", "mented!("), "finish it"),

@@ -127,11 +127,11 @@ impl ReadCounts {
             if records > before {
                 last = Instant::now();
             } else if last.elapsed() > RECORD_TIMEOUT {
-                return Err(format!("{records} of {wanted} records came"));
+                return Err(format!("received {records} of {wanted} records"));
             }
         }
         if strange > 0 {
-            return Err(format!("{strange} records that nobody sent"));
+            return Err(format!("received {strange} records that were never sent"));
         }
         Ok(Self(found))
     }

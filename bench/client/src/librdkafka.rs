@@ -142,7 +142,7 @@ impl Producer {
             }
             std::thread::sleep(std::time::Duration::from_millis(50));
         }
-        Err(format!("no metadata of topic {topic}"))
+        Err(format!("no metadata for topic {topic}"))
     }
 
     fn knows_topic(&self) -> bool {
@@ -199,7 +199,7 @@ impl Producer {
         unsafe { c::rd_kafka_poll(self.handle.0, timeout_ms) };
     }
 
-    /// Waits until all that was queued is acknowledged or failed.
+    /// Waits until every queued record is acknowledged or has failed.
     pub fn flush(&self) -> Result<()> {
         // SAFETY: the handle is valid.
         let error = unsafe { c::rd_kafka_flush(self.handle.0, 120_000) };
@@ -307,7 +307,10 @@ impl Consumer {
                 )
             };
             if error != c::rd_kafka_resp_err_t::RD_KAFKA_RESP_ERR_NO_ERROR {
-                return Err(format!("the ends of partition {partition}: {}", name(error)));
+                return Err(format!(
+                    "cannot query the watermarks of partition {partition}: {}",
+                    name(error)
+                ));
             }
             records += u64::try_from(high - low).unwrap_or(0);
         }

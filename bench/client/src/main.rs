@@ -284,7 +284,7 @@ fn drain(consumer: &Consumer, wanted: u64, mut seen: impl FnMut()) -> Result<(u6
             seen();
             last = Instant::now();
         } else if last.elapsed() > RECORD_TIMEOUT {
-            return Err(format!("{records} of {wanted} records came"));
+            return Err(format!("received {records} of {wanted} records"));
         }
     }
     Ok((records, bytes))
@@ -395,7 +395,7 @@ fn open_loop(job: &Job, consumed: bool) -> Result<()> {
     let flushed = Instant::now();
     while consumed && got.load(Ordering::Relaxed) < total {
         if flushed.elapsed() > RECORD_TIMEOUT {
-            return Err(format!("{} of {total} records came", got.load(Ordering::Relaxed)));
+            return Err(format!("received {} of {total} records", got.load(Ordering::Relaxed)));
         }
         std::thread::sleep(Duration::from_millis(5));
     }

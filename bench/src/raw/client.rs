@@ -247,7 +247,7 @@ impl Client {
             match self.call(request, requests::FIND_COORDINATOR_VERSION)? {
                 Response::FindCoordinator(answer) if answer.error_code.is_none() => return Ok(()),
                 Response::FindCoordinator(answer) if began.elapsed() > timeout => {
-                    bail!("no coordinator of {whose:?}: {:?}", answer.error_code)
+                    bail!("no coordinator for {whose:?}: {:?}", answer.error_code)
                 }
                 Response::FindCoordinator(_) => pause(Duration::from_millis(10)),
                 other => bail!("unexpected response to FindCoordinator: {other:?}"),
@@ -267,7 +267,9 @@ impl Client {
             let answer = self.exchange(frame)?;
             match responses::offset_commit(answer.get(4..).context("a short response")?)? {
                 0 => return Ok(()),
-                error if began.elapsed() > timeout => bail!("error {error} to a commit"),
+                error if began.elapsed() > timeout => {
+                    bail!("offset commit failed with error {error}")
+                }
                 _ => pause(Duration::from_millis(10)),
             }
         }
@@ -298,7 +300,7 @@ impl RequestError {
     pub(crate) fn none(self) -> anyhow::Result<()> {
         match self.count {
             0 => Ok(()),
-            count => bail!("{count} refused, the first with {:?}", self.first),
+            count => bail!("{count} failed; the first error was {:?}", self.first),
         }
     }
 }

@@ -60,7 +60,7 @@ impl Keyed {
         let mut load = Generated { frames: vec![Vec::new(); plan.connections], make };
         let outcome = engine::run(plan, &mut load)?;
         if let Some(error) = failure {
-            return Err(error).context("cannot make a batch");
+            return Err(error).context("cannot build a batch");
         }
         let records = outcome.answered * self.records as u64;
         let mut line = Map::new();

@@ -112,7 +112,7 @@ struct Engine<'a, L> {
     turn: usize,
 }
 
-/// Runs a load to its end.
+/// Runs a workload to completion.
 pub(super) fn run<L: Load>(plan: Plan, load: &mut L) -> anyhow::Result<Outcome> {
     // The kernel may otherwise wake this thread 50 µs late on purpose.
     rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1))?;
@@ -346,7 +346,8 @@ impl<L: Load> Engine<'_, L> {
                 break;
             }
             let answer = &connection.buffer[at + 4..at + whole];
-            let id: [u8; 4] = answer.get(..4).context("a response without an id")?.try_into()?;
+            let id: [u8; 4] =
+                answer.get(..4).context("a response has no correlation ID")?.try_into()?;
             let slot = u32::from_be_bytes(id) as usize % self.plan.depth;
             let due = connection.due[slot];
             connection.in_flight =

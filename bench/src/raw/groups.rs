@@ -295,7 +295,7 @@ impl Shares {
         let work = |mut member: ShareMember| -> anyhow::Result<u64> {
             let (mut epoch, mut held, mut requests) = (0, Held::new(), 0);
             while accepted.load(Ordering::Relaxed) < self.records {
-                ensure!(began.elapsed() < TIMEOUT, "not read after {TIMEOUT:?}");
+                ensure!(began.elapsed() < TIMEOUT, "the topic was not consumed within {TIMEOUT:?}");
                 let response = member.fetch(epoch, &held)?;
                 accepted.fetch_add(count(&held), Ordering::Relaxed);
                 held = taken(&response)?;
@@ -372,7 +372,10 @@ pub(crate) fn wait_for_groups(address: SocketAddr, groups: usize) -> anyhow::Res
             && answer.groups.iter().all(|group| group.error_code.is_none())
         {
             let has_offset = answer.groups.iter().filter(|group| !group.topics.is_empty()).count();
-            ensure!(has_offset == wanted.len(), "offsets of {has_offset} groups are left");
+            ensure!(
+                has_offset == wanted.len(),
+                "only {has_offset} groups still have their offsets"
+            );
             return Ok(());
         }
         pause(Duration::from_millis(2));

@@ -45,7 +45,7 @@ impl<'a> Reply<'a> {
     fn one(&mut self, what: &str) -> anyhow::Result<()> {
         match self.i32()? {
             1 => Ok(()),
-            count => bail!("{count} {what} in the response, one was asked for"),
+            count => bail!("{count} {what} in the response, expected one"),
         }
     }
 }

@@ -54,7 +54,7 @@ impl Lookups {
             }
             let Some((mut connection, asked)) = in_flight.pop_front() else { break };
             let answer = connection.answer()?;
-            ensure!(answer.status == 200, "a lookup was answered with {}", answer.status);
+            ensure!(answer.status == 200, "a schema lookup returned HTTP {}", answer.status);
             latencies.record(asked.elapsed());
             idle.push(connection);
         }

@@ -54,7 +54,7 @@ impl WriteProbe {
             }
             ensure!(
                 began.elapsed() < timeout,
-                "{} partitions of {} accept nothing after {timeout:?}: {refusal:?}",
+                "{} partitions of {} are not writable after {timeout:?}: {refusal:?}",
                 self.pending.len(),
                 self.topic
             );

@@ -128,12 +128,15 @@ fn delete(testbed: &mut Testbed, subject: Subject, prefix: &str, count: u64) -> 
     let began = now();
     let data = server.data_directory();
     let of_run = |entry: std::fs::DirEntry| {
-        // Skip the arena's own topic, whose directory has no second dash and number.
+        // Skip the testbed's own topic, whose directory has no second dash and number.
         let name = entry.file_name().to_string_lossy().into_owned();
         name.strip_prefix(prefix).is_some_and(|rest| rest.contains('-'))
     };
     while std::fs::read_dir(&data)?.flatten().any(of_run) {
-        ensure!(began.elapsed() < DELETION, "directories of {prefix} stay for {DELETION:?}");
+        ensure!(
+            began.elapsed() < DELETION,
+            "directories of {prefix} were not deleted within {DELETION:?}"
+        );
         pause(Duration::from_millis(50));
     }
     Ok(())

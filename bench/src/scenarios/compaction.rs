@@ -83,7 +83,7 @@ fn compact(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow::Res
     let mut figures = Metrics::new();
     crate::testbed::describe(server.footprint()?, used, &mut figures);
     let kept = bytes_of(&segments(&server.data_directory(), TOPIC, 0)?);
-    ensure!(kept < bytes * 3 / 4, "{kept} of {bytes} bytes are left: that was no compaction");
+    ensure!(kept < bytes * 3 / 4, "{kept} of {bytes} bytes remain: the log was not compacted");
     figures.insert("bytes".to_owned(), bytes as f64);
     figures.insert("seconds".to_owned(), seconds);
     figures.insert("kept_mb".to_owned(), kept as f64 / 1e6);

@@ -217,7 +217,7 @@ const SENDERS: usize = 8;
 fn send_critical_event(connection: &mut Connection) -> anyhow::Result<()> {
     connection.send(&post("/", "{\"level\":\"error\",\"msg\":\"it matters\"}"))?;
     let status = connection.answer()?.status;
-    ensure!(status == 200, "a critical event was answered by {status}");
+    ensure!(status == 200, "a critical event got HTTP {status}");
     Ok(())
 }
 
@@ -254,7 +254,7 @@ fn critical(testbed: &mut Testbed, seconds: u64) -> anyhow::Result<Metrics> {
     declare(testbed, &node, "web", &["source=http".to_owned(), listen])?;
     let waited = now();
     while TcpStream::connect(at).is_err() {
-        left(waited, TIMEOUT).context("the pipe does not listen")?;
+        left(waited, TIMEOUT).context("the pipe is not listening")?;
         pause(STEP);
     }
     let wait = |seconds| {

@@ -176,7 +176,7 @@ fn volume(testbed: &mut Testbed, subject: Subject, requests: u64) -> anyhow::Res
     let (before, began) = (Cpu::of(worker)?, now());
     let records = i64::try_from(requests * BATCH)?;
     while records_of(&mut client, TOPIC, PARTITIONS)? < records {
-        left(began, TIMEOUT).context("not all is mirrored")?;
+        left(began, TIMEOUT).context("not all records are mirrored")?;
         pause(STEP);
     }
     let mut figures = Metrics::new();
@@ -231,7 +231,10 @@ fn idle(testbed: &mut Testbed, subject: Subject, topics: usize) -> anyhow::Resul
 }
 
 fn new_topic(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
-    ensure!(subject != Subject::MirrorMaker, "it would take ten minutes");
+    ensure!(
+        subject != Subject::MirrorMaker,
+        "MirrorMaker takes ten minutes to discover a new topic"
+    );
     let mut place = MirrorSetup::start(testbed)?;
     place.create(&["first".to_owned()], 1)?;
     place.mirror(testbed, subject, ".*")?;

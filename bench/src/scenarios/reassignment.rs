@@ -79,12 +79,12 @@ fn add_and_move(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow
     let mut client = cluster.client()?;
     client.move_topic(TOPIC, i32::from(PARTITIONS), NEW_BROKER_ID)?;
     while client.moving()? > 0 {
-        ensure!(began.elapsed() < TIMEOUT, "still moving after {TIMEOUT:?}");
+        ensure!(began.elapsed() < TIMEOUT, "the reassignment did not finish within {TIMEOUT:?}");
         pause(STEP);
     }
     let (seconds, used) = (began.elapsed().as_secs_f64(), cluster.cpu()? - before);
     let bytes = moved(&cluster)?;
-    ensure!(bytes > records * 1024, "{bytes} bytes of {records} records came");
+    ensure!(bytes > records * 1024, "only {bytes} bytes were copied for {records} records");
     let mut figures = Metrics::new();
     let mut put = |key: &str, value: f64| figures.insert(key.to_owned(), value);
     put("seconds", seconds);

@@ -102,13 +102,13 @@ fn registry(testbed: &mut Testbed, subject: Subject, schemas: u64) -> anyhow::Re
     client.args(["--schemas", &schemas.to_string()]);
     client.args(["--seconds", &testbed.plan().seconds(5).to_string()]);
     let mut figures = beside(&server, client)?;
-    let lookups_s = figures.get("requests_s").copied().context("no rate of lookups")?;
+    let lookups_s = figures.get("requests_s").copied().context("the result has no lookup rate")?;
 
     server.stop()?;
     server.spawn()?;
     wait_until_ready(&server, address)?;
     let answer = ask(address, &format!("/schemas/ids/{schemas}"))?;
-    ensure!(answer == 200, "a lookup was answered with {answer} after the start");
+    ensure!(answer == 200, "a schema lookup returned HTTP {answer} after startup");
     put(&mut figures, "ready_s", server.started().elapsed());
     figures.insert("idle_rss_mb".to_owned(), idle_mb);
     figures.insert("more_rss_mb".to_owned(), more_mb);

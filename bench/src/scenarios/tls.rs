@@ -87,7 +87,7 @@ fn cases(plan: Plan) -> Vec<Case> {
 
 /// The server's TLS address and CA certificate.
 fn protected(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<(SocketAddr, PathBuf)> {
-    testbed.server(subject)?.identity().protected().context("the server does not speak TLS")
+    testbed.server(subject)?.identity().protected().context("the server has no TLS listener")
 }
 
 /// Runs a client job over TLS, on a topic prefilled with `filled` records.

@@ -47,14 +47,14 @@ impl Writer {
         let mut line = String::new();
         writer.output.read_line(&mut line)?;
         if line.trim_end() != "running" {
-            bail!("the writer said {line:?}");
+            bail!("unexpected output from the writer: {line:?}");
         }
         Ok(writer)
     }
 
     /// Tells the client that the event happens now.
     pub(super) fn mark(&mut self) -> anyhow::Result<()> {
-        Ok(writeln!(self.input.as_ref().context("it was told to end")?, "mark")?)
+        Ok(writeln!(self.input.as_ref().context("the writer was already stopped")?, "mark")?)
     }
 
     /// Stops the client and returns its metrics, including the ack timeline.

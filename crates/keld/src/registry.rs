@@ -86,7 +86,7 @@ pub(crate) async fn serve(
     if config.listeners.is_empty() {
         return Ok(Vec::new());
     }
-    let lazy = lazy.context("keld.registry.listeners is for nodes with the broker role")?;
+    let lazy = lazy.context("keld.registry.listeners requires the broker role in process.roles")?;
     let site = Site {
         name: "schema registry",
         option: "keld.registry.listeners",

@@ -89,7 +89,7 @@ fn with_memory<T>(gigabytes: u64, work: impl FnOnce() -> Result<T>) -> Result<T>
     let mut memory = memory.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     BufReader::new(memory.stdout.take().context("its output")?).read_line(&mut String::new())?;
     let done = work();
-    ensure!(memory.wait()?.success(), "no memory was kept");
+    ensure!(memory.wait()?.success(), "the helper did not reserve memory");
     done
 }
 

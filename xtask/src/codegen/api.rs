@@ -53,7 +53,7 @@ pub(crate) fn key(apis: &[Api<'_>]) -> String {
     for api in apis {
         let _ = writeln!(out, "{} => Self::{},", api.key, api.name);
     }
-    out += "_ => return None, }) }\n\n/// The key as it stands on the wire.\npub const fn code(self) -> i16 { self as i16 }\n\n";
+    out += "_ => return None, }) }\n\n/// The numeric API key on the wire.\npub const fn code(self) -> i16 { self as i16 }\n\n";
     out += "/// Kafka's name of the API.\npub const fn name(self) -> &'static str { match self {\n";
     for api in apis {
         let _ = writeln!(out, "Self::{0} => \"{0}\",", api.name);
@@ -95,7 +95,7 @@ pub(crate) fn key(apis: &[Api<'_>]) -> String {
 
 /// Generates `request.rs`.
 pub(crate) fn request(apis: &[Api<'_>]) -> String {
-    let mut out = "//! Any request, and which response belongs to it.\n\n".to_owned();
+    let mut out = "//! The `Request` enum, and the response type of each request.\n\n".to_owned();
     out += "use crate::messages::{";
     for api in apis {
         let _ = write!(out, "{}, {}, ", api.request.name, api.response.name);

@@ -549,7 +549,7 @@ fn plain_type(kind: &Type) -> anyhow::Result<&'static str> {
         Type::Uint32 => "u32",
         Type::Int64 => "i64",
         Type::Float64 => "f64",
-        other => anyhow::bail!("{other} is no plain type"),
+        other => anyhow::bail!("{other} is not a primitive type"),
     })
 }
 
@@ -568,7 +568,7 @@ fn default(field: &Field) -> anyhow::Result<String> {
             number(field)?.to_string()
         }
         kind => {
-            ensure!(field.default.is_none(), "{} has a default of a kind not seen yet", field.name);
+            ensure!(field.default.is_none(), "{} has an unsupported kind of default", field.name);
             match kind {
                 Type::Float64 => "0.0".to_owned(),
                 Type::Uuid => "Uuid::ZERO".to_owned(),

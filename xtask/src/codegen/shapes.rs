@@ -32,7 +32,7 @@ const TABLES: [(&str, &str, &str, Member); 9] = [
     }),
     (
         "CONSUMER_PROTOCOL",
-        "What consumers of classic groups tell each other.",
+        "Subscriptions and assignments of classic consumer groups.",
         "consumer_protocol",
         |_| true,
     ),

@@ -15,9 +15,9 @@ fn title(group: &str) -> &'static str {
         "coordinator_records" => {
             "Keys and values of `__consumer_offsets`, `__transaction_state` and `__share_group_state`."
         }
-        "consumer_protocol" => "What consumers of classic groups tell each other.",
+        "consumer_protocol" => "Subscriptions and assignments of classic consumer groups.",
         "quorum_records" => "Control records, snapshot records and the quorum's state file.",
-        _ => "Data of files on disk.",
+        _ => "Records of on-disk formats.",
     }
 }
 

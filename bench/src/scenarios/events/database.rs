@@ -67,7 +67,7 @@ impl Database {
         let began = now();
         while let Err(error) = database.ask("SELECT 1") {
             if began.elapsed() > TIMEOUT {
-                return Err(error.context("PostgreSQL does not answer"));
+                return Err(error.context("PostgreSQL does not respond"));
             }
             pause(Duration::from_millis(20));
         }

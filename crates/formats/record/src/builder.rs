@@ -21,7 +21,7 @@ pub enum BuildError {
     TooLarge,
     /// The offset does not increase, or is too far from the base offset.
     #[error(
-        "offset {offset} cannot follow in a batch from {base_offset} whose last is {last_offset}"
+        "offset {offset} cannot be appended to a batch with base offset {base_offset} and last offset {last_offset}"
     )]
     Offset {
         /// The rejected offset.

@@ -187,7 +187,9 @@ impl Compression {
                 if length == whole.end && pieces.next().is_none() {
                     Ok(())
                 } else {
-                    Err(invalid(format!("{self} of another length than before")))
+                    Err(invalid(format!(
+                        "{self} data decompressed to a different length than before"
+                    )))
                 }
             }
         }

@@ -81,7 +81,7 @@ impl ControlRecordType {
 pub struct ControlRecord {
     /// The type, which determines the value's schema.
     pub record_type: ControlRecordType,
-    /// The value, with its version in front.
+    /// The encoded value, which starts with its version.
     pub value: Bytes,
 }
 

@@ -163,13 +163,16 @@ impl Message {
         while !rest.is_empty() {
             let inner = Self::parse(&rest)?;
             if inner.magic != self.magic || inner.codec()?.is_some() {
-                return Err(self.unreadable("a message of another format inside".to_owned()));
+                return Err(
+                    self.unreadable("the wrapper contains a message of another format".to_owned())
+                );
             }
             rest.advance(inner.header.size());
             records.push(inner.into_record());
         }
         let last = records.last().map(|record| record.offset);
-        let last = last.ok_or_else(|| self.unreadable("no message inside".to_owned()))?;
+        let last =
+            last.ok_or_else(|| self.unreadable("the wrapper contains no message".to_owned()))?;
         for record in &mut records {
             if self.magic == 1 {
                 record.offset = record.offset + (self.header.base_offset - last);

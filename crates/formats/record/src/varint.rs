@@ -34,12 +34,12 @@ fn unsigned_length(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// Undoes the zigzag of 32 bits.
+/// Decodes a 32-bit zigzag value.
 pub(crate) fn unzigzag32(raw: u32) -> i32 {
     (raw >> 1).cast_signed() ^ -((raw & 1).cast_signed())
 }
 
-/// Undoes the zigzag of 64 bits.
+/// Decodes a 64-bit zigzag value.
 pub(crate) fn unzigzag64(raw: u64) -> i64 {
     (raw >> 1).cast_signed() ^ -((raw & 1).cast_signed())
 }

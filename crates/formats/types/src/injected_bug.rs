@@ -10,7 +10,7 @@
 pub enum InjectedBug {
     /// The high watermark advances and `acks=all` is accepted below `min.insync.replicas`.
     MinIsrIgnored,
-    /// acks=all is answered before the record is committed.
+    /// An `acks=all` request is acknowledged before the record is committed.
     AcknowledgedUncommitted,
     /// A deposed leader acknowledges its pending appends.
     AcknowledgedAfterDeposed,

@@ -15,7 +15,7 @@ integer_newtype! {
     PartitionIndex(i32)
 }
 
-/// A topic's id, unique over re-creation under the same name (KIP-516).
+/// A topic ID (KIP-516). A topic that is recreated under the same name gets a new one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct TopicId(Uuid);
 

@@ -25,8 +25,8 @@ impl Uuid {
         Self((((most as u128) << 64) | least as u128).to_be_bytes())
     }
 
-    /// From 128 random bits: sets version 4 and the RFC 4122 variant. Kafka never hands out an id
-    /// that prints with a leading dash (it would read as a flag); callers draw again on `None`.
+    /// Creates a version 4, RFC 4122 UUID from 128 random bits. Returns `None` if it would print
+    /// with a leading dash, which Kafka avoids because it looks like a flag. Callers then retry.
     pub fn from_random(bits: [u8; 16]) -> Option<Self> {
         let id = Self::version_4(bits);
         (!id.to_string().starts_with('-')).then_some(id)

@@ -385,7 +385,7 @@ impl ApiKey {
         })
     }
 
-    /// The key as it stands on the wire.
+    /// The numeric API key on the wire.
     pub const fn code(self) -> i16 {
         self as i16
     }

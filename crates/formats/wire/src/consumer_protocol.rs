@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! What consumers of classic groups tell each other.
+//! Subscriptions and assignments of classic consumer groups.
 
 pub mod consumer_protocol_assignment;
 pub mod consumer_protocol_subscription;

@@ -88,7 +88,7 @@ impl Encoder {
         parts.sum::<usize>() + self.buffer.len()
     }
 
-    /// Puts the length of all that follows into the first four bytes, which were written as zero.
+    /// Writes the frame length into the first four bytes, which were reserved as zeros.
     pub(crate) fn set_frame_length(&mut self) -> Result<(), EncodeError> {
         let length = self.length().saturating_sub(4);
         let Ok(prefix) = i32::try_from(length) else {

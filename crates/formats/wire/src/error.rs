@@ -47,7 +47,7 @@ pub enum DecodeError {
     },
     /// An array exceeds Kafka's element limit, or its elements would use far more memory than their
     /// encoded size.
-    #[error("{field} has {count} elements, which are too many")]
+    #[error("{field} has too many elements ({count})")]
     TooManyElements {
         /// `Struct.Field`.
         field: &'static str,

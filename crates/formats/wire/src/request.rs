@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! Any request, and which response belongs to it.
+//! The `Request` enum, and the response type of each request.
 
 use crate::messages::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest,

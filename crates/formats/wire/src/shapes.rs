@@ -1228,7 +1228,7 @@ pub const SHARE_STATE_VALUES: &[Shape] = &[
     },
 ];
 
-/// What consumers of classic groups tell each other.
+/// Subscriptions and assignments of classic consumer groups.
 pub const CONSUMER_PROTOCOL: &[Shape] = &[
     Shape {
         name: "ConsumerProtocolAssignment",

@@ -1,5 +1,5 @@
 // Written by `cargo xtask codegen` from `crates/formats/wire/schemas`; edit the schemas instead.
-//! Data of files on disk.
+//! Records of on-disk formats.
 
 pub mod aborted_txn;
 pub mod producer_snapshot;

@@ -30,7 +30,7 @@ impl VersionRange {
         self.max < self.min
     }
 
-    /// The versions both ranges hold.
+    /// The intersection of both ranges.
     pub fn intersect(self, other: Self) -> Self {
         let both = Self { min: self.min.max(other.min), max: self.max.min(other.max) };
         if both.is_empty() { Self::NONE } else { both }

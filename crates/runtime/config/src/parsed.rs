@@ -69,7 +69,7 @@ impl Parsed {
     pub(crate) fn boolean(&self, name: &str) -> bool {
         match self.get(name) {
             Some(Value::Boolean(value)) => *value,
-            other => panic!("{name} is no boolean: {other:?}"),
+            other => panic!("{name} is not a boolean: {other:?}"),
         }
     }
 
@@ -82,14 +82,14 @@ impl Parsed {
             Some(Value::Int(value)) => Some(*value),
             Some(Value::Short(value)) => Some(i32::from(*value)),
             None => None,
-            other => panic!("{name} is no integer: {other:?}"),
+            other => panic!("{name} is not an integer: {other:?}"),
         }
     }
 
     pub(crate) fn short(&self, name: &str) -> i16 {
         match self.get(name) {
             Some(Value::Short(value)) => *value,
-            other => panic!("{name} is no short: {other:?}"),
+            other => panic!("{name} is not a short: {other:?}"),
         }
     }
 
@@ -101,14 +101,14 @@ impl Parsed {
         match self.get(name) {
             Some(Value::Long(value)) => Some(*value),
             None => None,
-            other => panic!("{name} is no long: {other:?}"),
+            other => panic!("{name} is not a long: {other:?}"),
         }
     }
 
     pub(crate) fn double(&self, name: &str) -> f64 {
         match self.get(name) {
             Some(Value::Double(value)) => *value,
-            other => panic!("{name} is no double: {other:?}"),
+            other => panic!("{name} is not a double: {other:?}"),
         }
     }
 
@@ -120,7 +120,7 @@ impl Parsed {
         match self.get(name) {
             Some(Value::String(value) | Value::Class(value)) => Some(value),
             None => None,
-            other => panic!("{name} is no text: {other:?}"),
+            other => panic!("{name} is not a string: {other:?}"),
         }
     }
 
@@ -129,7 +129,7 @@ impl Parsed {
         match self.get(name) {
             Some(Value::Password(value)) => Some(value),
             None => None,
-            Some(_) => panic!("{name} is no password"),
+            Some(_) => panic!("{name} is not a password"),
         }
     }
 
@@ -141,7 +141,7 @@ impl Parsed {
         match self.get(name) {
             Some(Value::List(items)) => Some(items),
             None => None,
-            other => panic!("{name} is no list: {other:?}"),
+            other => panic!("{name} is not a list: {other:?}"),
         }
     }
 }

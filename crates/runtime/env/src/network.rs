@@ -49,7 +49,7 @@ pub trait Network: Send + Sync + Debug {
 
     /// Binds a UDP socket. The error includes the address. The simulator does not support UDP.
     fn datagrams(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Datagrams>>> {
-        let error = format!("no datagrams can be taken at {address}");
+        let error = format!("cannot bind UDP socket {address}: UDP is not supported");
         Box::pin(async { Err(io::Error::new(io::ErrorKind::Unsupported, error)) })
     }
 }

@@ -75,7 +75,7 @@ impl<'a> Given<'a> {
     pub fn number<T: FromStr>(&self, name: &str) -> Option<T> {
         self.option(name).map(|value| match value.parse() {
             Ok(number) => number,
-            Err(_) => panic!("{name}={value} of {} is no number", self.verb),
+            Err(_) => panic!("{name}={value} of {} is not a number", self.verb),
         })
     }
 
@@ -89,7 +89,7 @@ impl<'a> Given<'a> {
 /// input.
 pub fn ids(text: &str) -> Vec<i32> {
     let parts = text.split(',').filter(|part| !matches!(*part, "" | "-"));
-    let id = |part: &str| part.parse().unwrap_or_else(|_| panic!("{part} in {text} is no id"));
+    let id = |part: &str| part.parse().unwrap_or_else(|_| panic!("{part} in {text} is not an ID"));
     parts.map(id).collect()
 }
 

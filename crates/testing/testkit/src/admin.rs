@@ -24,6 +24,6 @@ pub fn ask_at<R: Rpc>(address: &str, request: R, version: i16) -> Result<R::Resp
     let mut answer = Decoder::new(Bytes::from(connection.receive()?));
     let header_version = R::API_KEY.response_header_version(version);
     let header = ResponseHeader::decode(&mut answer, header_version)?;
-    ensure!(header.correlation_id == 1, "an answer to another request");
+    ensure!(header.correlation_id == 1, "the response belongs to another request");
     Ok(R::Response::decode(&mut answer, version)?)
 }

@@ -352,20 +352,20 @@ impl TestCluster {
                 Err(error) => reasons.push(format!("node {id}: {error:#}")),
             }
         }
-        bail!("no broker answers {}: {}", R::NAME, reasons.join("; "))
+        bail!("no broker responds to {}: {}", R::NAME, reasons.join("; "))
     }
 
     /// Waits until the metadata of each broker in `ids` lists exactly these brokers.
     #[track_caller]
     pub fn await_brokers(&self, ids: &[i32]) {
         let wanted: BTreeSet<i32> = ids.iter().copied().collect();
-        eventually_within("the brokers are there", TIMEOUT, || {
+        eventually_within("all brokers are in the metadata", TIMEOUT, || {
             for id in ids {
                 let request =
                     MetadataRequest { topics: Some(vec![]), ..MetadataRequest::default() };
                 let answer = self.ask_node(*id, request)?;
                 let found: BTreeSet<i32> = answer.brokers.iter().map(|one| one.node_id).collect();
-                ensure!(found == wanted, "node {id} names {found:?}");
+                ensure!(found == wanted, "node {id} lists {found:?}");
             }
             Ok(())
         });
@@ -403,9 +403,12 @@ impl TestCluster {
             let mut last = Vec::new();
             for id in self.running_brokers() {
                 last = self.partitions_seen_by(id, topic)?;
-                ensure!(last.iter().all(PartitionState::is_in_sync), "by node {id}: {last:?}");
+                ensure!(
+                    last.iter().all(PartitionState::is_in_sync),
+                    "according to node {id}: {last:?}"
+                );
             }
-            ensure!(!last.is_empty(), "no broker runs");
+            ensure!(!last.is_empty(), "no broker is running");
             Ok(last)
         })
     }
@@ -413,7 +416,7 @@ impl TestCluster {
     /// Waits until a partition has a leader other than `but`, and returns it.
     #[track_caller]
     pub fn await_leader(&self, topic: &str, partition: i32, but: Option<i32>) -> i32 {
-        eventually_within("the partition is led", TIMEOUT, || {
+        eventually_within("the partition has a leader", TIMEOUT, || {
             let found = self.partitions(topic)?;
             let state = found.iter().find(|one| one.index == partition);
             let state = state.with_context(|| format!("no partition {partition}"))?;

@@ -100,7 +100,7 @@ impl Connection {
             Some([0, 0, 0, 77, 0, 0]) => Ok(()),
             _ => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("not an answer to ApiVersions: {:?}", answer.get(..16).unwrap_or(&answer)),
+                format!("not an ApiVersions response: {:?}", answer.get(..16).unwrap_or(&answer)),
             )),
         }
     }

@@ -22,13 +22,13 @@ pub enum DriverError {
     #[error("{0}")]
     Client(String),
     /// The program exited or timed out.
-    #[error("driver {name} gave no answer to {op}: {reason}")]
+    #[error("driver {name} did not respond to {op}: {reason}")]
     Lost {
         /// The driver's name.
         name: String,
         /// The command that got no response.
         op: String,
-        /// What happened instead.
+        /// The reason: an exit or a timeout.
         reason: String,
     },
 }
@@ -129,7 +129,9 @@ impl Driver {
         match self.try_call(op, arguments.clone()) {
             Err(DriverError::Client(error)) => error,
             Err(error) => panic!("{}: {op} {arguments}: {error}", self.name),
-            Ok(value) => panic!("{}: {op} {arguments} should fail, gave {value}", self.name),
+            Ok(value) => {
+                panic!("{}: {op} {arguments} should fail, but returned {value}", self.name)
+            }
         }
     }
 

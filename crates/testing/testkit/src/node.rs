@@ -252,8 +252,8 @@ impl TestNode {
 
     /// Waits for the process to exit on its own.
     pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
-        let child = self.child.as_mut().context("the node does not run")?;
-        let status = eventually_within("the node ends", STOP_DEADLINE, || {
+        let child = self.child.as_mut().context("the node is not running")?;
+        let status = eventually_within("the node exits", STOP_DEADLINE, || {
             child.try_wait().ok().flatten().ok_or("still running")
         });
         self.child = None;
@@ -265,15 +265,15 @@ impl TestNode {
             Some(Roles::Controller) => self.controller(),
             _ => self.bootstrap(),
         };
-        let child = self.child.as_mut().context("the node does not run")?;
-        let ended = eventually_within("the node answers", START_DEADLINE, || {
+        let child = self.child.as_mut().context("the node is not running")?;
+        let ended = eventually_within("the node responds", START_DEADLINE, || {
             if let Ok(Some(status)) = child.try_wait() {
                 return Ok(Some(status));
             }
             Connection::open(&bootstrap).and_then(|mut open| open.answers()).map(|()| None)
         });
         match ended {
-            Some(status) => bail!("the node ended at once: {status}"),
+            Some(status) => bail!("the node exited during startup: {status}"),
             None => Ok(()),
         }
     }
@@ -294,7 +294,7 @@ impl TestNode {
 
     /// Sends a signal to the process.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        let child = self.child.as_ref().context("the node does not run")?;
+        let child = self.child.as_ref().context("the node is not running")?;
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("no such pid")?;
         kill_process(pid, signal).context("signal the node")
     }
@@ -318,14 +318,14 @@ impl TestNode {
 
     /// Like [`Self::taken_over_by`], but takes effect at the next start.
     pub fn hand_over(&mut self, broker: Broker) -> Result<()> {
-        ensure!(self.child.is_none(), "the node still runs");
+        ensure!(self.child.is_none(), "the node is still running");
         self.broker = broker;
         self.write_properties()
     }
 
     /// Removes every data directory. The process must be stopped.
     pub fn wipe(&self) -> Result<()> {
-        ensure!(self.child.is_none(), "the node still runs");
+        ensure!(self.child.is_none(), "the node is still running");
         for directory in self.log_dirs() {
             fs::remove_dir_all(&directory)
                 .with_context(|| format!("remove {}", directory.display()))?;
@@ -405,7 +405,7 @@ impl TestNode {
 
     /// Translates a path in the node's mount namespace into one that other processes can open.
     pub fn seen_by_node(&self, path: &Path) -> Result<PathBuf> {
-        let pid = self.pid().context("the node does not run")?;
+        let pid = self.pid().context("the node is not running")?;
         let within = path.strip_prefix("/").context("an absolute path")?;
         Ok(Path::new("/proc").join(pid.to_string()).join("root").join(within))
     }

@@ -75,7 +75,7 @@ impl Program {
         let child = &mut self.child;
         let ended = try_within(patience, || child.try_wait().ok().flatten());
         ended.ok_or_else(|| {
-            anyhow!("{} has not ended in {patience:?}:\n{}", self.name, self.output())
+            anyhow!("{} did not exit within {patience:?}:\n{}", self.name, self.output())
         })
     }
 

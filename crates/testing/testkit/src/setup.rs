@@ -372,7 +372,7 @@ pub fn postgres() -> Result<PathBuf> {
         return Ok(folder);
     }
     debian("pg_ctlcluster", "postgresql")?;
-    found().context("apt installed postgresql, but its programs are not there")
+    found().context("apt installed postgresql, but its programs are missing")
 }
 
 /// Debian's Valgrind, with which `cargo xtask guard` counts instructions.
@@ -456,7 +456,7 @@ fn debian(program: &str, name: &str) -> Result<PathBuf> {
             format!("{name} is needed: install it with `apt-get install {name}`")
         })?;
     }
-    found().with_context(|| format!("apt installed {name}, but {program} is not there"))
+    found().with_context(|| format!("apt installed {name}, but {program} is missing"))
 }
 
 /// Creates `target/test-deps/<name>` with `install`, unless its stamp matches `inputs`.

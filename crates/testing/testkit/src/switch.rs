@@ -94,7 +94,7 @@ impl Switch {
     /// Creates an empty switch in this process's namespace.
     pub(crate) fn start() -> Result<Self> {
         let is_inside = std::env::var_os(IN_NAMESPACE_VARIABLE).is_some();
-        ensure!(is_inside, "a switch is made only by a test that is `in_own_network`");
+        ensure!(is_inside, "a switch can be created only inside `in_own_network`");
         for line in [
             "link set lo up",
             "link add hub type bridge",

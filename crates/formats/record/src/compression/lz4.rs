@@ -225,7 +225,7 @@ pub(super) fn decompress_pieces_over(
         if piece.is_wanted {
             let length = frame.put(data, is_compressed, scratch, start)?;
             if start + length != piece.end {
-                return Err(invalid("LZ4 block of another length than before"));
+                return Err(invalid("LZ4 block decompressed to a different length than before"));
             }
         }
         start = piece.end;

@@ -7,7 +7,7 @@
 //! | 12–15 | lowest compatible version 1 |
 //! | then, repeated | block length, big-endian, and a raw Snappy block |
 //!
-//! Frames may follow each other: their magic stands where a block length would.
+//! Frames may be concatenated. The next magic then appears in place of a block length.
 
 use super::{ensure_len, invalid};
 use bytes::{Buf, Bytes};
@@ -43,7 +43,7 @@ pub(super) struct SnappyReader {
 }
 
 impl SnappyReader {
-    /// Framed if it begins with Xerial's header, else one raw block.
+    /// The input is framed if it starts with Xerial's header, and one raw block otherwise.
     pub(super) fn new(input: Bytes) -> Self {
         let framed = input.len() >= HEADER_LENGTH && input.starts_with(&MAGIC);
         Self { input, framed, decoder: snap::raw::Decoder::new() }

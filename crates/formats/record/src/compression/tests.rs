@@ -1,4 +1,4 @@
-//! The codecs: round trips, foreign framings, hostile input.
+//! Codec tests: round trips, other writers' framing, and malformed input.
 
 use super::*;
 use proptest::prelude::{

@@ -1,4 +1,4 @@
-//! The header: bytes, order of checks.
+//! Tests of the header's encoding and the order of its checks.
 
 use super::*;
 use proptest::prelude::{Strategy, any, prop_assert_eq, proptest};

@@ -1,5 +1,5 @@
-//! Messages as `LegacyRecordBatchBuilder` of kafka-python 2.0.2 writes them, with the outer offsets
-//! and timestamps that a broker gives.
+//! Tests with messages written by `LegacyRecordBatchBuilder` of kafka-python 2.0.2, with the
+//! wrapper offsets and timestamps that a broker assigns.
 
 use super::*;
 use crate::{batches, stored_batches};

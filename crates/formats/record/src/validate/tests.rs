@@ -18,7 +18,7 @@ fn batch(codec: Compression, count: i64) -> RecordBatch {
     builder.finish_batch().expect("has records")
 }
 
-/// `batch` with bytes of its header changed and the CRC made right again.
+/// Returns `batch` with header bytes changed and the CRC recomputed.
 fn patched(batch: &RecordBatch, change: impl FnOnce(&mut BatchHeader)) -> RecordBatch {
     let mut header = *batch.header();
     change(&mut header);
@@ -343,7 +343,7 @@ fn bombs_are_refused_and_truncations_and_flips_never_pass_or_panic() {
             let accepted = validate(&batch, &options).is_ok();
             // Base offset is checked, leader epoch overwritten, the rest under the checksum.
             assert_eq!(accepted, (96..128).contains(&bit), "{codec} bit {bit}");
-            // The same flip under a right checksum: anything but a panic.
+            // The same bit flip with a recomputed checksum must not panic.
             let fixed = patched(&batch, |_| {});
             if validate(&fixed, &options).is_ok() {
                 let count = fixed.records().expect("it was good").filter(Result::is_ok).count();

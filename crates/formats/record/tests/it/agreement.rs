@@ -1,4 +1,4 @@
-//! Our bytes are those of the `kafka-protocol` crate, and each reads the other's.
+//! Tests that this crate and `kafka-protocol` write identical bytes and read each other's batches.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;
@@ -36,7 +36,7 @@ proptest! {
             });
         let mut theirs = Vec::new();
         for (i, (timestamp, key, value, headers)) in fields.iter().enumerate() {
-            // Their headers are a map: give each key once, in one order.
+            // `kafka-protocol` stores headers in a map, so use unique keys in a fixed order.
             let headers: IndexMap<String, Option<Vec<u8>>> = headers.iter().cloned().collect();
             let ours: Vec<Header> = headers
                 .iter()
@@ -70,7 +70,8 @@ proptest! {
         let options = RecordEncodeOptions { version: 2, compression: TheirCompression::None };
         RecordBatchEncoder::encode(&mut encoded, theirs.iter(), &options).expect("encodes");
         let ours = builder.finish().expect("has records");
-        // Their base timestamp is the smallest, ours the first, as in Kafka; so compare what is read.
+        // `kafka-protocol` uses the smallest timestamp as the base, while Keld and Kafka use the
+        // first. So compare the decoded records.
         let read = |bytes: Bytes| -> Vec<Record> {
             let mut cut = batches(bytes);
             let batch = cut.next().expect("one batch").expect("good");

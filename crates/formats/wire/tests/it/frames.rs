@@ -66,7 +66,7 @@ fn unknown_apis_and_versions_are_told_apart() {
         bytes.extend([0, 0, 0, 1, 0xff, 0xff, 0]);
         Bytes::from(bytes)
     };
-    // 4 was LeaderAndIsr, which Kafka 4 has no versions of.
+    // API key 4 was LeaderAndIsr, which Kafka 4 removed.
     for key in [-1, 4, 95, i16::MAX] {
         let error = parse_request(frame(key, 0)).expect_err("no such API");
         assert_eq!(error, DecodeError::UnknownApi { api_key: key });
@@ -166,7 +166,7 @@ fn a_fetch_response_is_a_list_of_byte_and_file_ranges() {
         let length = frame_length([first[0], first[1], first[2], first[3]], 1 << 20);
         assert_eq!(length, Ok(encoded.length() - 4), "v{version}");
         assert!(encoded.parts.iter().all(|part| part.length() > 0));
-        // With the files' bytes in place it reads back.
+        // With the file ranges replaced by their bytes, the message decodes.
         let mut frame = Vec::new();
         for part in &encoded.parts {
             match part {

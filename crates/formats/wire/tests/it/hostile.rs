@@ -127,7 +127,8 @@ fn random_bytes_never_panic_nor_reserve() {
             let length = random.below(200);
             let bytes: Vec<u8> = (0..length)
                 .map(|_| {
-                    // Half of the bytes small: else the first length refuses nearly everything.
+                    // Make half of the bytes small, or the first length field would reject nearly
+                    // every input.
                     let byte = random.next().to_be_bytes()[0];
                     if byte & 1 == 0 { byte & 7 } else { byte }
                 })
@@ -144,9 +145,9 @@ fn null_where_it_is_forbidden_names_the_field() {
     let null = |field| DecodeError::UnexpectedNull { field };
     let mechanism = "SaslHandshakeRequest.Mechanism";
     assert_eq!(read::<SaslHandshakeRequest>(1, &[0xff, 0xff]), Err(null(mechanism)));
-    // Any negative length is null to Kafka.
+    // Kafka treats any negative length as null.
     assert_eq!(read::<SaslHandshakeRequest>(1, &[0x80, 0x00]), Err(null(mechanism)));
-    // Metadata v0 has no null list of topics, v1 has.
+    // The topic list is nullable in Metadata v1 but not in v0.
     let topics = "MetadataRequest.Topics";
     assert_eq!(read::<MetadataRequest>(0, &[0xff; 4]), Err(null(topics)));
     assert_eq!(read::<MetadataRequest>(1, &[0xff; 4]).map(|read| read.topics), Ok(None));
@@ -220,7 +221,7 @@ fn tags_out_of_order_are_read_and_written_in_order() {
     let body = [2, b'a', 2, b'b', 3, 9, 1, 0xaa, 4, 1, 0xbb, 9, 1, 0xcc];
     let message = read::<ApiVersionsRequest>(3, &body).expect("Kafka reads any order");
     let written = keld_wire::encode_message(&message, 3).expect("can be written");
-    // The last value of a tag that came twice is kept.
+    // If a tag occurs twice, the last value is kept.
     assert_eq!(&written[..], [2, b'a', 2, b'b', 2, 4, 1, 0xbb, 9, 1, 0xcc]);
 }
 
@@ -238,7 +239,7 @@ fn reading_stops_where_the_message_ends() {
 fn more_elements_than_kafka_takes_are_refused() {
     let body = |count: i32| {
         let mut body = count.to_be_bytes().to_vec();
-        // Each an empty name.
+        // Each element is an empty name.
         body.extend(std::iter::repeat_n(0, 2 * usize::try_from(count).expect("small")));
         body.push(1);
         body

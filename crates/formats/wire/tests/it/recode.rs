@@ -11,9 +11,9 @@ pub(crate) struct Recoder {
     pub(crate) group: &'static str,
     /// The versions.
     pub(crate) versions: VersionRange,
-    /// Reads the input; gives how many bytes were left.
+    /// Decodes the input and returns the number of trailing bytes.
     pub(crate) decode: fn(Bytes, i16) -> Result<usize, DecodeError>,
-    /// Reads the input and writes it again; also how many bytes were left.
+    /// Decodes and re-encodes the input. Also returns the number of trailing bytes.
     pub(crate) recode: fn(Bytes, i16) -> Result<(Bytes, usize), String>,
     /// Writes an instance with every field at its default.
     pub(crate) default: fn(i16) -> Result<Bytes, EncodeError>,

@@ -13,7 +13,7 @@ static RUN: LazyLock<u64> = LazyLock::new(|| {
 pub(crate) struct Seeded(u64);
 
 impl Seeded {
-    /// From a text and a number, so that each case has its own values.
+    /// Seeds from a name and a number, so that each case gets its own values.
     pub(crate) fn of(text: &str, number: u64) -> Self {
         let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

@@ -1,6 +1,6 @@
-//! The tables of records: their JSON is what Kafka's converters write.
+//! Tests that the record tables produce the same JSON as Kafka's converters.
 //!
-//! `Schema::json` is the other side; `kafka_java` compares it with Kafka's own classes.
+//! The expected JSON comes from `Schema::json`, which `kafka_java` compares with Kafka's classes.
 
 use bytes::Bytes;
 use keld_wire::{Decoder, Shape as Table, bytes_of_base64, shapes};

@@ -251,7 +251,7 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// The JSON of the message as Kafka's converters read it; written by them it has empty records.
+    /// The message's JSON as Kafka's converters read it. When they write it, records are empty.
     pub(crate) fn json(self, value: &Struct, with_records: bool) -> Json {
         self.struct_json(&self.message.fields, value, with_records)
     }

@@ -1,6 +1,6 @@
 //! The roles of a node.
 
-/// Which roles a node plays (`process.roles`); at least one is true.
+/// A node's `process.roles`. At least one is true.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProcessRoles {
     /// The node hosts partitions and serves clients.

@@ -35,7 +35,7 @@ pub struct OsDisk;
 #[derive(Debug)]
 struct OsFile(fs::File);
 
-/// A directory's descriptor: `syncfs` reports what failed on the volume since it was opened.
+/// A directory descriptor. `syncfs` reports the volume's write-back errors since it was opened.
 #[derive(Debug)]
 struct OsVolume(fs::File);
 

@@ -76,7 +76,7 @@ impl Network for OsNetwork {
     fn datagrams(&self, address: Address) -> BoxFuture<io::Result<Box<dyn Datagrams>>> {
         Box::pin(async move {
             let named = |error: io::Error| {
-                io::Error::new(error.kind(), format!("cannot take datagrams at {address}: {error}"))
+                io::Error::new(error.kind(), format!("cannot bind UDP socket {address}: {error}"))
             };
             let socket = try_each_address(&address, UdpSocket::bind).await.map_err(named)?;
             let address = socket.local_addr().map_err(named)?;
@@ -140,7 +140,7 @@ where
 
 fn bind(address: SocketAddr, backlog: u32) -> io::Result<std::net::TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // A restarted node takes its port back although old connections linger in TIME_WAIT.
+    // Lets a restarted node bind its port while old connections are in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(backlog)?.into_std()

@@ -241,7 +241,7 @@ impl Shared {
     }
 
     fn check_space(&self, growth: u64, path: &Path) -> io::Result<()> {
-        // Counting walks the whole disk: only done when a test made it small.
+        // Counting walks the whole disk, so do it only if a test has limited the capacity.
         let full = self.capacity_bytes < CAPACITY_BYTES
             && self.tree.used_bytes().saturating_add(growth) > self.capacity_bytes;
         if full { Err(tree::error(io::ErrorKind::StorageFull, path)) } else { Ok(()) }

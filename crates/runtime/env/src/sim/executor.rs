@@ -24,14 +24,14 @@ const STEPS_MAX: u64 = 50_000_000;
 /// Why a simulation stopped before its future completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Stalled {
-    /// Nothing is ready and nothing waits for time: the future can never complete.
-    #[error("deadlock: no task is ready and none waits for time")]
+    /// No task is ready and no timer is pending, so the future can never complete.
+    #[error("deadlock: no task is ready and no timer is pending")]
     Deadlock,
     /// Tasks keep running without completing the future.
     #[error("livelock: {STEPS_MAX} steps were not enough")]
     Livelock,
     /// The virtual time limit was reached.
-    #[error("the simulated time given was used up")]
+    #[error("the simulated time limit was reached")]
     OutOfTime,
 }
 

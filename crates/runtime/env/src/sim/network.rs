@@ -132,7 +132,7 @@ impl SimNet {
         self.block(other, one);
     }
 
-    /// Delivers all that was held, and lets everything through again.
+    /// Heals all links and delivers the traffic that was held.
     pub fn heal(&self) {
         let mut shared = self.shared();
         shared.blocked.clear();
@@ -481,7 +481,7 @@ impl Drop for SimStream {
         let mut shared = self.net.shared();
         let [here, there] = [self.side, 1 - self.side];
         if let Some(connection) = shared.connections.get_mut(&self.connection) {
-            // Unread bytes make the close a reset for the writer, as TCP has it.
+            // As in TCP, closing with unread bytes resets the connection for the writer.
             let unread = !connection.pipes[there].pieces.is_empty();
             connection.pipes[here].closed = true;
             let both = connection.pipes[there].closed;

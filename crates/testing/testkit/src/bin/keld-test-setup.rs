@@ -14,6 +14,8 @@ fn main() -> anyhow::Result<()> {
             keld_testkit::setup::debezium_jars().map(drop)
         }
         ["guard"] => keld_testkit::setup::valgrind().map(drop),
-        _ => anyhow::bail!("{words:?}: nothing, kafka, connectors or guard"),
+        _ => {
+            anyhow::bail!("unknown arguments {words:?}: expected kafka, connectors, guard or none")
+        }
     }
 }

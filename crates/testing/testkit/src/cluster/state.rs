@@ -40,7 +40,7 @@ pub(super) fn metadata_of(topic: &str) -> MetadataRequest {
 /// Extracts a topic's partitions from a response, sorted by index.
 pub(super) fn states(answer: MetadataResponse, topic: &str) -> Result<Vec<PartitionState>> {
     let found = answer.topics.into_iter().find(|one| one.name.as_deref() == Some(topic));
-    let found = found.with_context(|| format!("no answer for {topic}"))?;
+    let found = found.with_context(|| format!("the response lacks topic {topic}"))?;
     ensure!(!found.partitions.is_empty(), "{topic}: {}", found.error_code);
     let mut states: Vec<PartitionState> = found
         .partitions

@@ -19,18 +19,18 @@ const ROOT: Inode = 0;
 /// The kind of crash, which determines the unsynced operations that survive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Crash {
-    /// The process was killed: all that was written is there.
+    /// The process was killed. Every write survives.
     Killed,
-    /// The power failed, and nothing un-synced had reached the disk.
+    /// The power failed, and no unsynced operation reached the disk.
     PowerLossAll,
     /// The power failed, and the seed decides which unsynced entry changes, truncations and sectors
     /// survive.
     PowerLoss {
-        /// Decides what is kept.
+        /// The seed that selects the surviving operations.
         seed: u64,
     },
-    /// The power failed, and of the un-synced operations (in the order they were issued) exactly
-    /// those with a `true` had reached the disk, whole. Missing entries count as `false`.
+    /// The power failed. The mask has one entry per unsynced operation, in issue order, and exactly
+    /// those marked `true` reached the disk in full. Missing entries count as `false`.
     Keep(Vec<bool>),
 }
 
@@ -388,7 +388,7 @@ fn write_at(content: &mut Vec<u8>, position: u64, data: &[u8]) {
     content[start..end].copy_from_slice(data);
 }
 
-/// Which un-synced operations a crash keeps.
+/// Selects the unsynced operations that survive a crash.
 enum Survivors {
     None,
     Random(SplitMix),
