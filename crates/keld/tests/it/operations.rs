@@ -22,7 +22,7 @@ fn block(page: &str, heading: &str) -> String {
     block.split_once("```").expect("its end").0.to_owned()
 }
 
-/// The port before three free ones, for a page that adds a node's ID to a base port.
+/// A base port followed by three free ports, for a page that adds a node's ID to it.
 fn free_base() -> u16 {
     keld_env::os::free_ports(3).expect("three free ports").start - 1
 }

@@ -181,7 +181,7 @@ impl Partition {
     }
 
     /// Open transactions that began in a leader epoch below `epoch_min`. Empty unless this node leads
-    /// the partition and it is no mirror.
+    /// the partition and it is not a mirror.
     pub fn left_open(&self, epoch_min: LeaderEpoch) -> Vec<LeftOpen> {
         self.peek(|state| {
             let is_own = state.settings.mirror.is_none() && matches!(state.role, Role::Leader(_));

@@ -71,7 +71,7 @@ impl TopicLimits {
     }
 }
 
-/// What a pipe writes to a topic, which decides the topic's configuration.
+/// The kind of data that a pipe writes to a topic, which decides the topic's configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TopicRole {
     /// Events of one class. An existing topic is updated to that class's configs.

@@ -100,7 +100,7 @@ fn move_to(path: &str, topic: &str, partitions: &[i32]) -> AlterReplicaLogDirsRe
     }
 }
 
-/// For each directory: code, and `topic-N` or `topic-N+lag` for a copy.
+/// Each directory's error code and replicas: `topic-N`, or `topic-N+lag` for a future replica.
 async fn dirs(client: &mut Client) -> Vec<(String, i16, Vec<String>)> {
     let request = DescribeLogDirsRequest { topics: None, ..DescribeLogDirsRequest::default() };
     let response = client.call(request, 5).await;
@@ -405,7 +405,7 @@ fn moves_between_directories_share_the_rate_that_is_asked_for() {
             }
         }
     });
-    // 10 MB; the first second may bring a megabyte at once.
+    // The log has 10 MB, and the throttle may allow the first megabyte as a burst.
     let seconds = 8.5..=11.0;
     assert!(seconds.contains(&took.as_secs_f64()), "{took:?}");
     let text = world.node.metrics_text();

@@ -271,7 +271,7 @@ fn members_share_a_group_and_find_it_again_after_a_restart() {
         let first = joined.member_id.clone();
         let synced = one.call(sync("g", &joined, &[(&first, "all")]), 5).await;
         assert_eq!((synced.error_code, &synced.assignment[..]), (ErrorCode::NONE, &b"all"[..]));
-        // The second one parks until the first has joined again.
+        // The second member's JoinGroup waits until the first member has rejoined.
         let asked = two.call(join("g", ""), 9).await;
         let second = asked.member_id.clone();
         two.send(&join("g", &second), 9).await;
@@ -355,7 +355,7 @@ fn offsets_are_committed_and_fetched_at_every_version() {
             ..OffsetFetchRequest::default()
         };
         assert_eq!(client.call(old, 7).await.topics.len(), 1);
-        // Topics that are not there, by name and by id.
+        // Unknown topics, by name and by ID.
         let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         let response = client.call(commit("g", "gone", id, 1), 9).await;
         assert_eq!(errors_of(&response), [(0, unknown), (7, unknown)]);

@@ -194,7 +194,7 @@ impl Served {
         })
     }
 
-    /// Asks until the coordinator is there.
+    /// Polls until the coordinator is available.
     fn producer(&self, name: &str, timeout_ms: i32) -> Producer {
         for _ in 0..1_000 {
             self.ask(find(1, name), 6);
@@ -493,7 +493,7 @@ fn the_next_transaction_begins_while_the_last_one_ends() {
         assert_eq!(node.write(&producer, 0, "one", JOINING), ErrorCode::NONE);
         let next = Producer { epoch: producer.epoch + 1, ..producer.clone() };
         let (end, write) = (producer.end(true), next.write(0, 0, "next"));
-        // The second request is there before the markers of the first are written.
+        // The second request arrives before the markers of the first are written.
         let code = node.world.talk(|env| async move {
             let mut client = Client::connect(&env).await;
             client.send(&end, 5).await;

@@ -161,7 +161,8 @@ mod tests {
             let mut rest = &bytes[..];
             let mut before = rest;
             while let Ok(record) = take_record(&mut rest) {
-                // Whatever passes as a record is exactly the bytes consumed, and no prefix of it does.
+                // An accepted record spans exactly the consumed bytes, and no prefix of it is
+                // valid.
                 assert_eq!([record.bytes, rest].concat(), before);
                 assert!(take_record(&mut &record.bytes[..record.bytes.len() - 1]).is_err());
                 before = rest;

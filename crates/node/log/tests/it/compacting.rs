@@ -207,7 +207,7 @@ pub(crate) struct World {
     pub(crate) now_ms: i64,
     /// Every record that was appended, and the transaction it is part of.
     pub(crate) written: Vec<(Seen, Option<usize>)>,
-    /// Transactions: whether they were committed, and where the marker stands, once they ended.
+    /// Each ended transaction's outcome and marker offset.
     pub(crate) txns: Vec<Option<(bool, i64)>>,
     pub(crate) open: BTreeMap<u8, usize>,
     pub(crate) sequences: BTreeMap<i64, i32>,
@@ -400,7 +400,7 @@ impl World {
             assert!(keys.insert(seen.key.clone()), "{seen:?} is not the only one below {cleaned}");
             assert!(seen.key.is_some(), "a record without a key below {cleaned}");
         }
-        // From any offset, in fetches of any size, the same is read.
+        // Reads return the same records from any offset and with any fetch size.
         for (from, bytes_max) in [(last / 3, 1), (last / 2, 400), (last - 1, 900)] {
             let from = Offset::new(from.max(start.get()));
             let tail: Vec<Seen> =

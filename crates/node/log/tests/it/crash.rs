@@ -380,7 +380,7 @@ fn every_state_a_crash_can_leave_is_recovered() {
             let mut crashes = vec![Crash::Killed, Crash::PowerLossAll];
             crashes.extend((0..5).map(|n| Crash::PowerLoss { seed: seed * 1000 + n }));
             let unsynced = work.disk.crashed_at(changes, Crash::Killed).unwrap().unsynced();
-            // Single operations kept or dropped.
+            // Keep only one operation, or drop only one.
             for one in 0..unsynced.min(4) {
                 let only = (0..unsynced).map(|n| n == unsynced - 1 - one).collect();
                 let all_but = (0..unsynced).map(|n| n != unsynced - 1 - one).collect();

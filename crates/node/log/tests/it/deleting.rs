@@ -124,7 +124,7 @@ fn a_segment_rolls_when_its_first_record_is_old() {
     for n in 0..12 {
         append_bytes(&mut log, &batch(&[b"x"], NOW + n * 1000, None), 0, NOW + 100_000).unwrap();
     }
-    // A segment holds 0 to 5 000 ms after its first record, and the next one begins after.
+    // A segment holds the records within 5,000 ms of its first one. A later record rolls it.
     let bases: Vec<i64> = log.segment_base_offsets().map(|base| base.get()).collect();
     assert_eq!(bases, [0, 6]);
 }

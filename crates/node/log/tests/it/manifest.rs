@@ -72,7 +72,7 @@ fn forbid_visits(disk: &SimDisk) {
 
 #[test]
 fn a_clean_start_and_stop_visit_no_partition() {
-    // Everything the stop left is durable.
+    // Everything that the shutdown wrote is durable.
     let disk = stopped().crashed(Crash::PowerLossAll);
     for _ in 0..2 {
         let disk = disk.crashed(Crash::Killed);

@@ -77,8 +77,8 @@ fn messages(from: i64, to: i64) -> Vec<Message> {
     (from..to).map(message).collect()
 }
 
-/// A partition that has lived since 0.8: single messages, compressed ones, both formats, and since
-/// then batches. Returns the disk and what is in there.
+/// Builds a partition that dates from Kafka 0.8: plain and compressed messages in both legacy
+/// formats, followed by batches. Returns the disk and its messages.
 fn disk(config: &LogConfig) -> (SimDisk, Vec<Message>) {
     let (disk, directory, log) = fresh(config);
     drop((log, directory));

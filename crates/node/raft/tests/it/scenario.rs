@@ -236,7 +236,7 @@ fn a_leader_that_nobody_listens_for_is_not_waited_for() {
 
 #[test]
 fn voters_that_lost_their_leader_do_not_ask_at_once_together() {
-    // Node 1 is the second of those that are left.
+    // Node 1 is second among the remaining voters.
     let (mut node, request_id) = following(&[0, 1, 3]);
     fails(&mut node, 20, request_id, true);
     node.step(Millis::new(169), Input::Tick).unwrap();

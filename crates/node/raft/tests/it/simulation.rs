@@ -559,7 +559,7 @@ fn three_voters_stay_safe_under_loss_partitions_and_crashes() {
         elections += won;
         committed += records;
     }
-    // The faults must not be so hard that nothing is tested.
+    // The faults must leave enough progress for the run to test something.
     assert!(elections > 1000, "{elections} elections");
     assert!(committed > 100_000, "{committed} commits");
 }

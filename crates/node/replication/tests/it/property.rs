@@ -134,7 +134,7 @@ impl History {
             controller.isr = change.isr.iter().map(|(id, _)| id.get()).collect();
             controller.partition_epoch += 1;
             if is_lost {
-                // The leader learns of it by the metadata.
+                // The leader learns of the change from the metadata.
                 continue;
             }
             let answer = AlterPartitionResult {

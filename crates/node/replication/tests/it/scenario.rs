@@ -53,7 +53,7 @@ struct Runner {
     held: BTreeMap<i32, Answer>,
     /// The last response that each follower applied.
     last: BTreeMap<i32, Answer>,
-    /// Proposals that were taken out to be answered later.
+    /// ISR proposals that are held back, to be answered later.
     taken: Vec<(Arc<Partition>, Arc<IsrChange>)>,
 }
 

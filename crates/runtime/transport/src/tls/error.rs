@@ -96,7 +96,7 @@ pub(super) fn describe(error: &rustls::Error) -> String {
     }
 }
 
-/// What is wrong with a certificate, as the end of a sentence about it.
+/// Describes a certificate's problem, as the end of a sentence about the certificate.
 fn certificate_problem(reason: &CertificateError) -> String {
     match reason {
         // `BadSignature`: the issuer is a different CA with the same name.

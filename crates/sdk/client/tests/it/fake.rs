@@ -153,7 +153,7 @@ impl FakeBroker {
         (broker, process)
     }
 
-    /// Starts the same broker, with what it has, on another process.
+    /// Starts the same broker, with its state, on another process.
     pub(crate) fn start_on(&self, process: &Process) {
         let (served, env) = (self.clone(), process.env().clone());
         process.env().spawn.spawn("fake broker", Box::pin(served.listen(env)));

@@ -316,7 +316,8 @@ impl Worker {
             records = self.consumer.poll(timeout) => records?,
             () = self.process.call(self.thread) => Vec::new(),
         };
-        // First to those who are there already: what is committed is where the consumer is.
+        // Queue records for existing tasks before applying the assignment, because a commit uses
+        // the consumer's position.
         let records = self.enqueue_records(records);
         self.apply_assignment(&records).await?;
         self.enqueue_records(records);

@@ -20,7 +20,7 @@ use crate::store::{Kind, StoreOptions};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// What the right side must do with a subscription.
+/// The action that the right side must take for a subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Instruction {
     /// Subscribe, and respond only if the right row exists.

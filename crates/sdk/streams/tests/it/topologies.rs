@@ -17,7 +17,7 @@ use keld_streams::{
 };
 use std::time::Duration;
 
-/// Which records have nulls.
+/// The parts of a record that may be null.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Nulls {
     Keys,
@@ -42,7 +42,7 @@ fn b(it: &Topology) -> Stream<'_, String, String> {
     it.stream("b")
 }
 
-/// With all nulls.
+/// A stream that keeps null keys and values.
 fn raw<'t>(it: &'t Topology, topic: &str) -> Stream<'t, Text, Text> {
     it.stream(topic)
 }
@@ -86,7 +86,7 @@ fn is_even(text: &str) -> bool {
     number(text) % 2 == 0
 }
 
-/// One of the keys of the records, or none.
+/// Derives a foreign key from a value, or `None`.
 fn foreign(value: &str) -> Option<String> {
     let number = usize::try_from(number(value)).expect("positive");
     (number != 5).then(|| ["x", "y", "xy"][number % 3].to_owned())

@@ -17,7 +17,7 @@ const UNCHANGED_BYTES: &str = "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==";
 /// digits that a `numeric` column can declare.
 const DECIMAL_BYTES_MAX: usize = 512;
 
-/// What a record does to its table.
+/// A record's effect on its table.
 pub(super) enum Operation {
     Upsert(Fields),
     /// With the old row, as far as the record has it.

@@ -1,4 +1,4 @@
-//! `/metrics/kafka` and `/metrics` give what dashboards ask for.
+//! Tests that `/metrics/kafka` and `/metrics` expose the metrics that dashboards query.
 
 use crate::console::{ask, http, keld};
 use crate::links::{shell, stored};
@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-/// What Strimzi's dashboards of brokers and of the quorum show, and those of Confluent's monitoring
-/// stacks (cluster, topics, quorum), and a node tells.
+/// The metrics that a node exposes for Strimzi's broker and quorum dashboards, and for Confluent's
+/// cluster, topic and quorum dashboards.
 const GIVEN: &str = "
     jvm_gc_collection_seconds_count jvm_gc_collection_seconds_sum jvm_memory_used_bytes
     jvm_threads_current process_cpu_seconds_total process_open_fds
@@ -59,11 +59,12 @@ const GIVEN: &str = "
     kafka_server_raftmetrics_append_records_rate kafka_server_raftmetrics_fetch_records_rate
     kafka_server_replicafetchermanager_maxlag";
 
-/// What they show and a node does not tell. `docs/operations/metrics.md` names the panels.
+/// The metrics that those dashboards query but a node does not expose. `docs/operations/metrics.md`
+/// lists the panels.
 const LACKING: [&str; 2] = [
-    // A request is handled by the thread that has read it: there is no such queue.
+    // There is no request queue: the thread that reads a request also handles it.
     "kafka_network_requestmetrics_requestqueuetimems",
-    // Only answers that a client is slow to take are timed: percentiles of those would mislead.
+    // Only responses to slow clients are timed, so percentiles would be misleading.
     "kafka_network_requestmetrics_responsesendtimems",
 ];
 
@@ -133,7 +134,7 @@ fn the_dashboards_of_kafka_and_our_own_find_their_series() {
     let dashboard = fs::read_to_string(path).expect("our dashboard");
     let words = dashboard.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let asked: BTreeSet<_> = words.filter(|word| word.starts_with("keld_")).collect();
-    // Those of links are there only where a link is.
+    // Mirror metrics exist only on a node with a cluster link.
     let unknown: Vec<_> = asked.difference(&own).filter(|it| !it.contains("_mirror_")).collect();
     assert!(asked.len() > 10 && unknown.is_empty(), "{unknown:?} in none of {own:?}");
 
@@ -141,7 +142,7 @@ fn the_dashboards_of_kafka_and_our_own_find_their_series() {
     let alerts = fs::read_to_string(folder.join("alerts.yml")).expect("our alerts");
     let words = alerts.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let asked: BTreeSet<_> = words.filter(|word| word.starts_with("keld_")).collect();
-    // The audit log has figures where there is one.
+    // Audit metrics exist only if the audit log is enabled.
     let is_always = |name: &&&str| !name.contains("_mirror_") && !name.contains("_audit_");
     let unknown: Vec<_> = asked.difference(&own).filter(is_always).collect();
     assert!(asked.len() > 8 && unknown.is_empty(), "{unknown:?} in none of {own:?}");

@@ -44,7 +44,7 @@ pub(crate) struct Killed(pub(crate) Child);
 
 impl Drop for Killed {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         self.0.kill().ok();
         self.0.wait().ok();
     }
@@ -259,7 +259,7 @@ fn debug_events_use_only_their_own_quota() {
     let set =
         command.args(quota.split(' ')).args(["--bootstrap-server", &node.bootstrap()]).output();
     assert!(set.as_ref().is_ok_and(|set| set.status.success()), "{set:?}");
-    // The quota of seven minutes: far longer than an event waits.
+    // The first event uses seven minutes of quota, far longer than an event waits.
     for (level, length) in [("debug", 900_000), ("error", 1), ("error", 1), ("error", 1)] {
         let event = json!({ "level": level, "msg": "x".repeat(length) });
         let answer = call(&at[0], "POST", "/", &event).expect("an answer");

@@ -1,5 +1,4 @@
-//! The schema registry as its clients see it: stock serializers, other brokers, and a log that is
-//! written by several at once.
+//! Schema Registry tests with stock serializers, other brokers and concurrent writers.
 
 mod avro;
 mod commands;
@@ -125,7 +124,8 @@ fn stock_serializers_read_what_each_of_them_writes() {
                 }
                 let asked = json!({ "topic": topic, "format": format, "bytes": bytes });
                 let mut read = driver.call("read", asked);
-                // Protobuf's JSON has 64-bit integers as strings, and protobuf.js as two halves.
+                // Protobuf's JSON mapping encodes 64-bit integers as strings, and protobuf.js as
+                // two halves.
                 let id = match &read["id"] {
                     Value::Object(halves) => halves["low"].clone(),
                     Value::String(text) => json!(text.parse::<i64>().expect("a number")),
@@ -172,7 +172,7 @@ fn a_value_may_name_its_schema_in_a_header() {
     let at = registry(&node);
     let python = Serializer::ConfluentPython;
     let mut driver = python.start(&format!("http://{at}")).expect("the driver starts");
-    // The client takes values of fewer than six bytes for broken ones.
+    // The client rejects values shorter than six bytes as malformed.
     let value = json!({ "note": "long enough" });
     let schema = r#"{"type":"record","name":"R","fields":[{"name":"note","type":"string"}]}"#;
     let read = driver.call("by_header", json!({ "topic": "t", "schema": schema, "value": value }));

@@ -33,7 +33,7 @@ impl Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         for child in &mut self.0 {
-            // It may have ended by itself.
+            // The process may have exited already.
             child.kill().ok();
             child.wait().ok();
         }

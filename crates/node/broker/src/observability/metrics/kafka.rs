@@ -53,7 +53,7 @@ pub(crate) struct KafkaSnapshot {
     pub(crate) lag_max: i64,
     pub(crate) image: Arc<ClusterImage>,
     pub(crate) node: BrokerId,
-    /// `None` if this node is no controller, otherwise whether it is the active one.
+    /// `None` if this node is not a controller, otherwise whether it is the active one.
     pub(crate) controller: Option<bool>,
     pub(crate) raft: Option<RaftStats>,
     pub(crate) replicas: Vec<ReplicaStats>,

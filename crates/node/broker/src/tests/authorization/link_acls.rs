@@ -17,7 +17,7 @@ use std::time::Duration;
 
 const OPTIONS: [(&str, &str); 3] =
     [AUTHORIZER[0], ("super.users", "User:ANONYMOUS"), ("offsets.topic.num.partitions", "1")];
-/// More than one `acls.carried` option holds.
+/// Enough users that their ACLs do not fit in one `acls.carried` option.
 const USERS: usize = 2_600;
 
 fn allow(principal: &str, resource_type: ResourceType, name: &str) -> Acl {

@@ -117,7 +117,7 @@ fn copy(rates: &[&str], replicas: &[(&str, Option<&str>)]) {
     }
     for changed in [RATE / 4, RATE * 4] {
         cluster.limit_brokers(&[1, 2], rates, Some(changed));
-        // What was sent just before counts against the new rate.
+        // Bytes sent just before the change count against the new rate.
         cluster.rates(1);
         assert_near(&cluster.rates(4), changed);
     }

@@ -148,7 +148,7 @@ impl Clients {
         self.leaders.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
     }
 
-    /// The leader of a partition, as some node knows it.
+    /// The leader of a partition according to any node.
     pub(super) async fn leader(&self, key: Key) -> Option<&Peer> {
         let known = |id: &i32| self.peers.get(id);
         let held = self.leaders.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
@@ -217,7 +217,7 @@ impl Clients {
         Ok(())
     }
 
-    /// Sends a batch until it is acknowledged; its base offset.
+    /// Retries a batch until it is acknowledged, and returns its base offset.
     async fn send(&self, key: Key, records: &Bytes) -> Result<i64, String> {
         let mut out_of_order = 0;
         loop {

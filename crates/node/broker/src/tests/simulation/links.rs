@@ -66,7 +66,7 @@ pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
         acknowledged: world.oracle.acknowledged_count(),
         transactions: 0,
     };
-    // The tasks hold the simulation that holds them.
+    // Drop the tasks, to break their reference cycle with the simulation.
     for slot in &mut world.slots {
         slot.end(&Crash::Killed, Duration::ZERO);
     }

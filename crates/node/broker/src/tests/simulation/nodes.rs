@@ -192,7 +192,7 @@ impl Slot {
         true
     }
 
-    /// Ends the process; the disk is as `crash` says. True when there was one.
+    /// Ends the process and applies `crash` to its disk. Returns whether a process was running.
     pub(super) fn end(&mut self, crash: &Crash, until: Monotonic) -> bool {
         let State::Up(life) = &self.state else { return false };
         // The node owns its listeners, so it must be dropped first.

@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// Drops all tasks, which hold the simulation that holds them.
+    /// Drop all tasks, to break their reference cycle with the simulation.
     fn end(mut self) {
         for slot in &mut self.slots {
             slot.end(&Crash::Killed, Duration::ZERO);
@@ -279,7 +279,7 @@ impl World {
         let until = self.now() + SETTLE_TIMEOUT;
         while self.now() < until {
             self.step()?;
-            // Often enough to be exact to a tenth of a second.
+            // Checking every tenth step is accurate to 100 ms.
             if self.looks.is_multiple_of(10) && is_so(self) {
                 return Ok(());
             }
@@ -503,7 +503,7 @@ impl World {
         }
     }
 
-    /// One or two nodes, and the clients at times.
+    /// Picks one or two random nodes, and sometimes the clients.
     fn group(&mut self) -> BTreeSet<String> {
         let count = 1 + self.random.below(2);
         let mut group: BTreeSet<String> =
@@ -514,7 +514,7 @@ impl World {
         group
     }
 
-    /// All nodes are there, every replica is in sync and has everything, and every batch was
+    /// Whether all nodes run, every replica is in sync and complete, and every batch was
     /// acknowledged.
     fn is_at_rest(&self) -> bool {
         let clients = self.clients.as_ref();

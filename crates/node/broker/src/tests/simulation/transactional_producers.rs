@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const TRANSACTIONAL_PRODUCERS: u32 = 2;
 /// The transaction timeout: short enough to expire during the faults.
 const TIMEOUT_MS: i32 = 6000;
-/// How often the end of a partition is asked for until no transaction is open.
+/// The maximum number of polls of a partition's end while a transaction is still open.
 const CLOSED_TRIES_MAX: u32 = 300;
 
 /// The key types of FindCoordinator.

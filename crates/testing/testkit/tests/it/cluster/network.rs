@@ -4,7 +4,7 @@ use super::{Stage, hold};
 use keld_testkit::{Client, ClusterPlan, eventually};
 use std::time::Duration;
 
-/// Which way a node is cut off from all others.
+/// The direction in which a node is cut off from all others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Cut {
     Sends,

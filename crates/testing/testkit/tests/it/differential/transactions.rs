@@ -94,7 +94,7 @@ pub(crate) fn add_offsets(side: &Side, id: &str, group: &str) -> AddOffsetsToTxn
     }
 }
 
-/// Version 6 names topics by their ids.
+/// Version 6 identifies topics by ID.
 const BY_TOPIC_ID: i16 = 6;
 
 fn commit_offset(

@@ -1,4 +1,4 @@
-//! A server of PostgreSQL for one test.
+//! A temporary PostgreSQL server for one test.
 
 use super::{certify, create};
 use keld_testkit::{TestNode, eventually, free_port, setup};
@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 pub(super) const PASSWORD: &str = "very-secret";
 
-/// A server of its own; killed when dropped.
+/// A PostgreSQL server process, killed on drop.
 pub(super) struct Database {
     programs: PathBuf,
     folder: PathBuf,
@@ -41,7 +41,8 @@ impl Database {
         database
     }
 
-    /// One of the server's programs on its data. It refuses to run as root.
+    /// A command for one of PostgreSQL's programs on this data directory. They refuse to run as
+    /// root.
     fn program(&self, name: &str) -> Command {
         let path = self.programs.join(name);
         let mut command = if rustix::process::getuid().is_root() {
@@ -80,19 +81,19 @@ impl Database {
 
     pub(super) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
+            // The process may have exited already.
             child.kill().ok();
             child.wait().ok();
         }
     }
 
-    /// Does what must work.
+    /// Runs SQL that must succeed, and returns its output.
     #[track_caller]
     pub(super) fn sql(&self, sql: &str) -> String {
         self.ask(sql).unwrap_or_else(|error| panic!("{sql}: {error}"))
     }
 
-    /// Declares a pipe that follows all tables.
+    /// Creates a pipe that captures changes from all tables.
     #[track_caller]
     pub(super) fn follow(&self, node: &TestNode, name: &str, more: &[&str]) {
         let (port, password) =

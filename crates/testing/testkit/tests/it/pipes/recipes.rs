@@ -47,7 +47,7 @@ fn run(node: &TestNode, folder: &Path, kind: &str, block: &str) -> String {
     said
 }
 
-/// rsyslog with the line of the page, which takes what `logger` writes to a socket.
+/// Starts rsyslog with the page's configuration line. It reads the socket that `logger` writes to.
 fn rsyslog(folder: &Path, line: &str) -> Killed {
     let socket = folder.join("log");
     let conf = folder.join("rsyslog.conf");
@@ -63,7 +63,7 @@ fn rsyslog(folder: &Path, line: &str) -> Killed {
     child
 }
 
-/// The page's program in Rust.
+/// The page's Rust example.
 fn program(url: &str) -> Result<(), String> {
     let events = keld_events::Events::to(url, "shop")?;
     let subscriber = tracing_subscriber::registry().with(events.layer());
@@ -100,7 +100,7 @@ fn the_recipes_for_events_work_as_they_stand() {
                 let name = if is_logback { "logback.xml" } else { "log4j2.xml" };
                 std::fs::write(folder.path().join(name), text).expect("written");
             }
-            // The function has the lines of the page.
+            // The function `program` must contain every line of the page's example.
             "rust" => {
                 let has =
                     |line: &str| SOURCE.contains(line.split("Events::to(").next().unwrap_or(line));

@@ -1,4 +1,4 @@
-//! Tables are read by DuckDB and PyIceberg while they are written and the node that does so is killed.
+//! DuckDB and PyIceberg read Iceberg tables while a pipe writes them and its node is killed.
 
 use super::{certify, create, node, protect};
 use crate::support::unique;
@@ -20,7 +20,7 @@ struct Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         self.child.kill().ok();
         self.child.wait().ok();
     }
@@ -170,7 +170,7 @@ fn an_idle_writer_commits_after_the_versions_it_knew_have_expired() {
     }
 }
 
-/// A topic with a record of Avro, whose schema is in the registry.
+/// Creates a topic with one Avro record, whose schema is in the registry.
 fn typed(node: &TestNode, folder: &Path) -> String {
     let topic = unique("typed");
     keld(node, &["topic", "create", &topic], "").expect("made");

@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::thread;
 
-/// Commands that show something, by some of their words, and what those before them put there.
+/// A fragment of each command that lists state, and the text that its output must contain.
 const SHOWN: [(&str, &[&str]); 5] = [
     ("keld acl list", &["anna", "bob", "eve"]),
     ("keld role list", &["billing", "anna", "accounting"]),
@@ -16,7 +16,7 @@ const SHOWN: [(&str, &[&str]); 5] = [
     ("anna.properties --describe", &["User:anna", "User:bob"]),
 ];
 
-/// The pages on authentication, and those on authorization.
+/// The text of the authentication pages and of the authorization pages.
 fn parts() -> (String, String) {
     let read = |page: &str| {
         let path = setup::tests_directory().join(format!("../docs/security/{page}.md"));
@@ -25,13 +25,14 @@ fn parts() -> (String, String) {
     (["tls", "sasl"].map(read).concat(), ["acls", "audit", "quotas", "users"].map(read).concat())
 }
 
-/// The blocks of a language.
+/// The fenced code blocks in `language`.
 fn blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
     let fence = format!("```{language}\n");
     text.split(&fence).skip(1).filter_map(|rest| rest.split("```").next()).collect()
 }
 
-/// Every section with settings: the node starts by the first block, a client gets in by the second.
+/// In each section with settings, the first block configures a node and the second a client, which
+/// must authenticate.
 #[test]
 fn the_settings_of_the_manual_work() {
     let (protection, _) = parts();
@@ -52,14 +53,14 @@ fn the_settings_of_the_manual_work() {
     });
 }
 
-/// One node with all settings of the authorization pages, and every command in its order.
+/// Starts one node with all settings of the authorization pages, and runs their commands in order.
 #[test]
 fn the_commands_of_the_manual_work() {
     let (_, rights) = parts();
     let folder = tempfile::tempdir().expect("a folder");
     let here = folder.path().display().to_string();
     let settings = blocks(&rights, "properties").concat().replace("/var/log/keld", &here);
-    // As the manual asks for where nodes connect by PLAINTEXT.
+    // The manual requires this if nodes connect to each other over PLAINTEXT.
     let settings = settings.replace("super.users=", "super.users=User:ANONYMOUS;");
     let mut options: Vec<_> = settings.lines().filter_map(|line| line.split_once('=')).collect();
     options.push(("delegation.token.secret.key", "a-key"));
@@ -76,7 +77,7 @@ fn the_commands_of_the_manual_work() {
         format!("{here}/{name}")
     };
     let before = client("before.properties", "512", PASSWORD);
-    // By the password that the manual gives her.
+    // Use the password that the manual sets for `anna`.
     let after = client("anna.properties", "512", "secret");
     let as_anna = |file: &str, words: &[&str]| {
         keld(&[words, &["-b", &login, "--command-config", file]].concat())
@@ -89,7 +90,7 @@ fn the_commands_of_the_manual_work() {
     // As after `cargo install`: Kafka's scripts are not on the path.
     symlink(setup::keld_binary().expect("the binary"), folder.path().join("keld")).expect("a link");
     let run = |command: &str| {
-        // Not everybody has `jq`.
+        // `jq` may not be installed.
         let command = command.split(" | jq ").next().unwrap_or_default();
         let address = if command.contains("--command-config") { &login } else { &open };
         let output = Command::new("/bin/sh")

@@ -13,7 +13,7 @@ use serde_json::json;
 /// The first version of InitProducerId that supports two-phase commit.
 const TWO_PHASE_VERSION: i16 = 6;
 
-/// The last version of AddPartitionsToTxn that clients speak.
+/// The last version of AddPartitionsToTxn that clients use.
 const CLIENTS_VERSION: i16 = 3;
 
 fn described(node: &TestNode, id: &str) -> TransactionState {

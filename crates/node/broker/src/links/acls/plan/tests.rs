@@ -1,4 +1,4 @@
-//! Plans, checked by what the authorizer makes of them.
+//! Tests of ACL sync plans, checked by the authorizer's decisions on the resulting ACLs.
 
 use super::*;
 use keld_security::acl::{Action, AuthorizerConfig, CompiledAcls};
@@ -34,7 +34,7 @@ fn names(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }
 
-/// A link with its source's ACLs and the ACLs here.
+/// A link with the ACLs of the source cluster and of this one.
 struct Setup {
     config: LinkConfig,
     at_source: Vec<Acl>,
@@ -72,7 +72,7 @@ impl Setup {
         assert_eq!(next(self), self.carried);
     }
 
-    /// Those of `candidates` that `user` may use here.
+    /// The `candidates` that `user` may access in this cluster.
     fn allowed<'a>(&self, user: &str, resource_type: &str, candidates: &[&'a str]) -> Vec<&'a str> {
         let acls: Vec<Acl> = self.carried.union(&self.local).cloned().collect();
         let rules = CompiledAcls::new(&AuthorizerConfig::default(), &acls);

@@ -78,7 +78,8 @@ impl Faults {
         let minority: Vec<i32> = source.other().nodes().chain([id]).collect();
         let majority = source.nodes().filter(|other| *other != id);
         let pairs = majority.flat_map(|a| minority.iter().map(move |b| (host(a), host(*b))));
-        // Records that the old leader cannot commit would give it away, so no client reaches it.
+        // Cut clients off too: records that the old leader cannot commit would reveal that it is
+        // stale.
         self.cuts.push((pairs.chain([("client".to_owned(), host(id))]).collect(), until));
         self.count += 1;
         let until = until.as_secs_f64();

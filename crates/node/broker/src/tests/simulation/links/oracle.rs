@@ -76,7 +76,7 @@ pub(super) struct State {
     pub(super) mirror: Option<Side>,
     /// Faults are injected until then; the side is the current source.
     pub(super) faults: Option<(Side, Monotonic)>,
-    /// A source leader that the operator wants replaced behind its back.
+    /// A source leader that the operator wants replaced without that leader knowing.
     pub(super) leader_to_replace: Option<i32>,
     /// How many of `acknowledged` were found on the mirror.
     pub(super) checked: usize,
