@@ -1,7 +1,7 @@
 //! `cargo xtask scenarios [--passes N] [FILTER]...`: runs the multi-node scenarios repeatedly and
 //! reports how often each passed.
 //!
-//! Without a filter it runs the `cluster`, `quorum`, `programs` and `security::siege` tests and the
+//! Without a filter it runs the `cluster`, `quorum`, `ecosystem` and `security::overload` tests and the
 //! `killed` tests of `keld-streams`. The last three run longer here than in the normal suite. A
 //! failure does not stop a pass.
 
@@ -13,7 +13,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 /// The default test filters.
-const DEFAULT: [&str; 5] = ["cluster::", "quorum::", "programs::", "security::siege::", "killed::"];
+const DEFAULT: [&str; 5] = ["cluster::", "quorum::", "ecosystem::", "security::overload::", "killed::"];
 
 /// Runs all passes and prints the summary. Fails if any test failed.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
