@@ -470,7 +470,7 @@ impl Client {
         let reason = reason.unwrap_or_else(|| {
             let asked: Vec<String> =
                 self.config().bootstrap.iter().map(ToString::to_string).collect();
-            format!("no answer from {}", asked.join(", "))
+            format!("no response from {}", asked.join(", "))
         });
         tracing::info!("{reason}; still trying");
     }

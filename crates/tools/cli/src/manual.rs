@@ -151,7 +151,7 @@ fn page(command: &Command, name: &str) -> ManualPage {
             let own = options(verb).filter(|option| !is_shared(option));
             own.for_each(|option| describe(&mut roff, option));
         }
-        roff.heading("options of several commands");
+        roff.heading("common options");
         let mut told = Vec::new();
         for option in commands.iter().flat_map(|verb| options(verb)).filter(is_shared) {
             let text = shown(option);
@@ -223,7 +223,7 @@ fn script(name: &str, script: Script) -> ManualPage {
     roff.heading("description");
     roff.paragraph(purpose);
     roff.paragraph(
-        "It takes the options of Apache Kafka's script of this name, and prints its lines.",
+        "It has the same options and output as Apache Kafka's script of this name.",
     );
     roff.heading("options");
     of_script(&mut roff, specs);

@@ -141,8 +141,8 @@ impl Utf16 {
 
 fn not_utf_16() -> io::Error {
     io::Error::other(
-        "it begins with the mark of UTF-16 and is not in UTF-16 throughout; records of bytes that \
-         are no text can be written as JSON, with -J",
+        "the input has a UTF-16 byte order mark but is not valid UTF-16; use -J to produce binary \
+         records",
     )
 }
 
@@ -248,7 +248,7 @@ mod tests {
             assert_eq!(read, ["k:ä😀".as_bytes(), b"w"]);
         }
         let error = read(b"\xff\xfea", b'\n').expect_err("half a letter").to_string();
-        assert!(error.starts_with("it begins with the mark of UTF-16"), "{error}");
+        assert!(error.starts_with("the input has a UTF-16 byte order mark"), "{error}");
     }
 
     #[test]

@@ -122,7 +122,7 @@ impl io::Write for Logged {
 fn silence_is_told_once_while_it_is_tried_on() {
     tracing_subscriber::fmt().with_ansi(false).with_writer(|| Logged).init();
     for (is_listening, reason) in
-        [(false, "cannot connect to broker:9092"), (true, "no answer from broker:9092")]
+        [(false, "cannot connect to broker:9092"), (true, "no response from broker:9092")]
     {
         let mut simulation = Simulation::new(4);
         let server = simulation.process(HOST);

@@ -46,7 +46,7 @@ pub fn trace(pipe: &Pipe, classes: &Classes, latest: &LookupTables, mut item: It
                 }
                 _ => item.text().into_owned(),
             },
-            Ok(false) => "goes no further".to_owned(),
+            Ok(false) => "dropped".to_owned(),
             Err(reason) => format!("goes to {}: {reason}", pipe.errors),
         };
         steps.push(TraceStep { step: step.text.clone(), text });

@@ -17,13 +17,13 @@ const WIDTH: usize = 48;
 
 /// Each metric's name, cross-node aggregation and display unit.
 const METRICS: [(&str, Merge, &str); 7] = [
-    ("written", Merge::Sum, "records a minute"),
-    ("lag", Merge::Largest, "records not read"),
+    ("written", Merge::Sum, "records per minute"),
+    ("lag", Merge::Largest, "records of consumer lag"),
     ("quota_percent", Merge::Largest, "% of the quota"),
-    ("received", Merge::Sum, "bytes received a minute"),
-    ("sent", Merge::Sum, "bytes sent a minute"),
-    ("sync_us", Merge::Largest, "µs for a sync of the slowest disk"),
-    ("out_of_sync", Merge::Sum, "partitions with replicas out of sync"),
+    ("received", Merge::Sum, "bytes received per minute"),
+    ("sent", Merge::Sum, "bytes sent per minute"),
+    ("sync_us", Merge::Largest, "µs per fsync on the slowest disk"),
+    ("out_of_sync", Merge::Sum, "under-replicated partitions"),
 ];
 
 /// The merged 24-hour series of each metric.
