@@ -140,7 +140,7 @@ mod tests {
             MetricSeries { figure: "written".to_owned(), first: 0, values: vec![0, 7, 70, 35] };
         let now = time_spec::now(0);
         let line = Histories(vec![day.clone()]).report()[0].sparkline(&now);
-        assert!(line.starts_with("▁▂█▅ records a minute: now 35, peak 70 at 1970"), "{line}");
+        assert!(line.starts_with("▁▂█▅ records per minute: now 35, peak 70 at 1970"), "{line}");
         let read = read(&json!({ "figure": "written", "first": 0, "values": [0, 7, 70, 35] }));
         assert_eq!(read, Some(day));
     }
