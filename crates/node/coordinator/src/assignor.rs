@@ -15,12 +15,13 @@ use keld_types::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The group size at which the full assignment interval applies.
+/// The number of members from which a group waits the full configured interval between two
+/// assignments. Smaller groups wait proportionally less.
 const FULL_INTERVAL_MEMBERS: i64 = 1_000;
 
-/// Whether the assignment interval has elapsed, for a previous assignment that covered `members`.
-/// The interval limits assignment cost, so it shrinks with the group size and small groups barely
-/// wait.
+/// Whether enough time has passed since the assignment made at `made_at_ms` to compute a new one
+/// for a group of `members` members. The interval `interval_ms` limits assignment cost, so it is
+/// scaled down for smaller groups, which barely wait.
 pub(crate) fn is_due_again(now: Now, made_at_ms: i64, interval_ms: i32, members: usize) -> bool {
     let members =
         i64::try_from(members).unwrap_or(FULL_INTERVAL_MEMBERS).min(FULL_INTERVAL_MEMBERS);
@@ -55,8 +56,8 @@ impl Assignor {
         }
     }
 
-    /// Computes one assignment per subscriber, in order. `sizes` has the partition count of every
-    /// subscribed topic.
+    /// Computes one partition assignment per group member, in the order in which the members are
+    /// given. `sizes` has the partition count of every subscribed topic.
     pub(crate) fn assign(
         self,
         readers: &[Subscriber<'_>],

@@ -46,9 +46,11 @@ pub(crate) struct ClassicGroup {
     id: GroupId,
     state: State,
     previous_state: State,
-    /// When the group entered its state. `None` in records that predate this field.
+    /// When the group entered its current state, in Unix milliseconds. `None` if the group was
+    /// loaded from a record that predates this field.
     state_timestamp_ms: Option<i64>,
-    /// `None` for a simple group, which has offsets but never had members.
+    /// The group's protocol type, such as `consumer`. `None` for a simple group, which has offsets
+    /// but never had members.
     protocol_type: Option<Arc<str>>,
     protocol: Option<Arc<str>>,
     generation: Generation,
@@ -61,19 +63,21 @@ pub(crate) struct ClassicGroup {
     pending_syncs: BTreeSet<MemberId>,
     awaiting_joins: usize,
     protocols: BTreeMap<Arc<str>, usize>,
-    /// `None` if the subscriptions cannot be parsed.
+    /// The topics that the group's members subscribe to. `None` if the subscriptions cannot be
+    /// parsed.
     subscribed_topics: Option<BTreeSet<TopicName>>,
     new_member_added: bool,
-    /// The leader's assignment for this generation is appended but not yet committed.
+    /// Whether the group leader's assignment for this generation is appended to the log but not yet
+    /// committed.
     is_assigning: bool,
     /// Whether the log has a group metadata record for this group.
     pub(crate) is_persisted: bool,
-    /// The group became empty, but appending the record that says so failed.
+    /// Whether the group became empty but appending the record that says so failed.
     pub(crate) is_unwritten: bool,
 }
 
 impl ClassicGroup {
-    /// Creates an empty group that has no record yet.
+    /// Creates an empty classic group that is not yet stored in `__consumer_offsets`.
     pub(crate) fn new(id: GroupId, state_timestamp_ms: Option<i64>) -> Self {
         Self {
             id,
@@ -163,7 +167,8 @@ impl ClassicGroup {
         self.generation
     }
 
-    /// The generation's protocol or, before the first generation, the one that would be selected.
+    /// The name of the group protocol (assignor) selected for the current generation or, before the
+    /// first generation, the one that would be selected.
     pub(crate) fn common_protocol(&self) -> Option<Arc<str>> {
         self.protocol.clone().or_else(|| self.select_protocol())
     }
@@ -180,7 +185,8 @@ impl ClassicGroup {
         self.leader.as_ref() == Some(member)
     }
 
-    /// Adds a member. Its protocols must have been validated.
+    /// Adds a member to the group. The caller must have checked that the member's protocols are
+    /// compatible with the group.
     fn insert(&mut self, member: Member) {
         if let Some(instance_id) = &member.instance_id {
             self.static_members.insert(instance_id.clone(), member.id.clone());
@@ -199,7 +205,8 @@ impl ClassicGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Removes a member, pending or not. Its parked requests must already have been completed.
+    /// Removes a member from the group, including one that has an ID but has not joined yet. The
+    /// caller must already have answered the member's waiting JoinGroup and SyncGroup requests.
     fn remove(&mut self, id: &MemberId) {
         if let Some(member) = self.members.remove(id) {
             self.count_protocols(&member, false);
@@ -298,8 +305,9 @@ impl ClassicGroup {
 
 #[cfg(test)]
 impl ClassicGroup {
-    /// The group's persisted state as text. The state timestamp is included only for an `Empty`
-    /// group, where offset expiry uses it. A `Stable` group's record slightly predates the state.
+    /// The group's persisted state as text, for comparison with a replay of the log. The time of
+    /// the last state change is included only for an `Empty` group, where offset expiry uses it. A
+    /// `Stable` group's record is written slightly before that change.
     pub(crate) fn digest(&self) -> String {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members: Vec<_> = self

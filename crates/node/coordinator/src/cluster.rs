@@ -15,15 +15,16 @@ pub struct Topic {
     pub partitions: i32,
 }
 
-/// The effective configs of a consumer or share group. A share group's option names begin with
-/// `share`.
+/// The effective configs of a consumer group or share group. For a share group, the option names
+/// begin with `share.` instead of `consumer.`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct GroupSettings {
     /// `consumer.session.timeout.ms`: a member without a heartbeat for this long is removed.
     pub session_timeout_ms: i32,
     /// `consumer.heartbeat.interval.ms`: the heartbeat interval given to members.
     pub heartbeat_interval_ms: i32,
-    /// `consumer.assignment.interval.ms`: the minimum time between two assignments.
+    /// `consumer.assignment.interval.ms`: the minimum time between two computations of the group's
+    /// target assignment.
     pub assignment_interval_ms: i32,
 }
 
@@ -44,7 +45,8 @@ pub struct StreamsSettings {
     pub session_timeout_ms: i32,
     /// `streams.heartbeat.interval.ms`: the heartbeat interval given to members.
     pub heartbeat_interval_ms: i32,
-    /// `streams.assignment.interval.ms`: the minimum time between two assignments.
+    /// `streams.assignment.interval.ms`: the minimum time between two computations of the group's
+    /// target assignment.
     pub assignment_interval_ms: i32,
     /// `streams.initial.rebalance.delay.ms`: how long the first assignment waits for more members.
     pub initial_delay_ms: i32,
@@ -89,7 +91,8 @@ pub trait Cluster: Debug + Send + Sync {
     /// Looks up a topic by ID.
     fn topic_by_id(&self, id: TopicId) -> Option<Topic>;
 
-    /// The [`topic_hash`] of a topic.
+    /// The [`topic_hash`] of the topic `name`: a hash of the metadata that affects assignment.
+    /// `None` if the topic does not exist.
     fn topic_hash(&self, name: &str) -> Option<i64>;
 
     /// Calls `see` with the name of every topic.
@@ -104,7 +107,8 @@ pub trait Cluster: Debug + Send + Sync {
     /// The effective configs of a streams group.
     fn streams_settings(&self, group: &str) -> StreamsSettings;
 
-    /// The topic's `keld.mirror.epoch` while a cluster link mirrors it.
+    /// The value of the topic's `keld.mirror.epoch` config while a cluster link mirrors the topic
+    /// from another cluster, or else `None`.
     fn mirror_epoch(&self, _topic: &TopicName) -> Option<LeaderEpoch> {
         None
     }
@@ -190,7 +194,7 @@ fn utf16_length(text: &str) -> i32 {
     i32::try_from(text.encode_utf16().count()).unwrap_or(i32::MAX)
 }
 
-/// Values that Kafka 4.3.1 computed (`Utils.computeTopicHash`, `computeGroupHash`).
+/// The expected hashes were computed by Kafka 4.3.1 (`Utils.computeTopicHash`, `computeGroupHash`).
 #[cfg(test)]
 #[test]
 fn hashes_are_kafkas() {

@@ -8,9 +8,11 @@ use std::time::Duration;
 /// The broker configuration that a [`crate::GroupShard`] uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CoordinatorConfig {
-    /// `group.min.session.timeout.ms`.
+    /// `group.min.session.timeout.ms`: the shortest session timeout that a classic group member may
+    /// request.
     pub session_timeout_min_ms: i32,
-    /// `group.max.session.timeout.ms`.
+    /// `group.max.session.timeout.ms`: the longest session timeout that a classic group member may
+    /// request.
     pub session_timeout_max_ms: i32,
     /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty group waits.
     pub initial_rebalance_delay_ms: i32,
@@ -20,13 +22,15 @@ pub struct CoordinatorConfig {
     pub offset_metadata_length_max: usize,
     /// `offsets.commit.timeout.ms`: how long a request waits for its records to be committed.
     pub write_timeout: Duration,
-    /// `offsets.retention.minutes`.
+    /// `offsets.retention.minutes` in milliseconds: how long a group's committed offsets are kept
+    /// once they are no longer in use.
     pub offsets_retention_ms: i64,
-    /// `offsets.retention.check.interval.ms`.
+    /// `offsets.retention.check.interval.ms`: how often the coordinator looks for expired offsets.
     pub retention_check_interval: Duration,
     /// `group.consumer.max.size`: maximum members of a consumer group.
     pub consumer_group_size_max: usize,
-    /// `group.consumer.assignors`. The first is the default.
+    /// `group.consumer.assignors`: the server-side assignors that consumer group members may
+    /// select. The first is the default.
     pub consumer_assignors: Vec<Assignor>,
     /// `group.consumer.migration.policy`: whether a non-empty classic group can become a consumer
     /// group.
@@ -45,8 +49,9 @@ pub struct CoordinatorConfig {
 }
 
 impl CoordinatorConfig {
-    /// How long a new member's JoinGroup may stay parked. The member does not know its ID yet and
-    /// cannot heartbeat, so without this a client that gave up would stay a member forever.
+    /// How long a new member's JoinGroup request may wait for its response. The member does not
+    /// know its ID yet and cannot heartbeat, so without this timeout a client that gave up would
+    /// stay a member forever.
     pub const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 }
 

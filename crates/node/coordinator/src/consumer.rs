@@ -50,37 +50,42 @@ const STATIC_LEAVE_EPOCH: i32 = -2;
 /// The initial group and assignment epoch. Joining members have epoch 0.
 const FIRST_EPOCH: i32 = 1;
 
-/// A consumer group.
+/// A group that uses the consumer rebalance protocol (KIP-848), in which the coordinator assigns
+/// the partitions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConsumerGroup {
     epoch: Option<GroupEpoch>,
-    /// Whether the log has the partition metadata record that Kafka 4.0 wrote and later versions
-    /// delete.
+    /// Whether `__consumer_offsets` holds a partition metadata record for this group. Kafka 4.0
+    /// wrote such records, and later versions delete them.
     has_partition_metadata: bool,
     assignment: Option<AssignmentEpoch>,
     members: BTreeMap<MemberId, Member>,
     targets: BTreeMap<MemberId, Assignment>,
     patterns: BTreeMap<Arc<str>, Pattern>,
-    /// Derived from the fields above.
+    /// Member counts and lookup tables, derived from the group's members.
     index: Index,
     pub(crate) seen: CheckedVersions,
     last_offset: Option<Offset>,
 }
 
-/// The metadata versions last checked for this group. In memory only: a new coordinator checks
-/// again.
+/// The versions of the topic metadata against which a consumer group was last checked. Kept in
+/// memory only: a new coordinator checks again.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct CheckedVersions {
-    /// The topics version that the group epoch is up to date with.
+    /// The version of the topic metadata (`Cluster::topics_version`) that the group epoch is up to
+    /// date with.
     pub(crate) topics: Option<i64>,
-    /// The topics version that the regexes were last resolved against, and the time.
+    /// The version of the topic metadata against which the group's regex subscriptions were last
+    /// resolved, and the time of that resolution in Unix milliseconds.
     pub(crate) patterns: Option<(i64, i64)>,
-    /// The same for a resolution whose changes may not have reached the log.
+    /// The topic metadata version and the time, in Unix milliseconds, of a regex resolution that
+    /// changed the matched topics and whose records may not have reached the log.
     pub(crate) changed_patterns: Option<(i64, i64)>,
 }
 
 impl ConsumerGroup {
-    /// Applies the record at log offset `offset`.
+    /// Updates the consumer group from one of its records, which is at `offset` in
+    /// `__consumer_offsets`.
     pub(crate) fn apply(&mut self, record: ConsumerRecord, offset: Offset) {
         match record {
             ConsumerRecord::Group(epoch) => self.epoch = epoch,
@@ -120,7 +125,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether all of the group's records have been deleted.
+    /// Whether all of the group's records in `__consumer_offsets` have been deleted by tombstones.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && !self.has_partition_metadata
@@ -130,7 +135,7 @@ impl ConsumerGroup {
             && self.patterns.is_empty()
     }
 
-    /// The log offset of the group's latest record.
+    /// The offset of the group's latest record in `__consumer_offsets`.
     pub(crate) fn last_offset(&self) -> Option<Offset> {
         self.last_offset
     }
@@ -153,7 +158,8 @@ impl ConsumerGroup {
         info.classic.as_ref().map(|classic| classic.session_timeout_ms)
     }
 
-    /// The epoch and rebalance timeout of a member that must revoke partitions.
+    /// The revocation timer for member `id`, with its epoch and rebalance timeout, if the member
+    /// must revoke partitions and does not use the classic protocol.
     pub(crate) fn revocation(&self, id: &MemberId) -> Option<Revocation> {
         let member = self.members.get(id)?;
         let current = member.current.as_ref()?;
@@ -203,7 +209,7 @@ impl ConsumerGroup {
 
 #[cfg(test)]
 impl ConsumerGroup {
-    /// The group's persisted state as text.
+    /// The group's persisted state as text, for comparison with a replay of the log.
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, has_partition_metadata, assignment, members, targets, .. } = self;
         let Self { patterns, index, .. } = self;
@@ -213,7 +219,8 @@ impl ConsumerGroup {
         )
     }
 
-    /// Partitions that several members own at once. Must be empty.
+    /// The partitions that several members own at once. Any result violates an invariant of the
+    /// group.
     pub(crate) fn shared_partitions(&self) -> Vec<(TopicId, PartitionIndex)> {
         let held = self.index.held.iter();
         held.filter(|(_, holders)| **holders > 1).map(|(partition, _)| *partition).collect()

@@ -14,15 +14,17 @@ use std::sync::Arc;
 /// One committed offset.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CommittedOffset {
-    /// The log offset of the commit record.
+    /// The position in `__consumer_offsets` of the record that committed this offset.
     pub(crate) record_offset: Offset,
     pub(crate) offset: Offset,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) metadata: Arc<str>,
     pub(crate) commit_timestamp_ms: i64,
-    /// Set only by old clients that send a retention time.
+    /// When the committed offset expires, in Unix milliseconds. Set only for old clients that send
+    /// a retention time.
     pub(crate) expire_timestamp_ms: Option<i64>,
-    /// Zero in records that predate topic IDs.
+    /// The ID of the topic that the offset was committed for. Zero in records that predate topic
+    /// IDs.
     pub(crate) topic_id: TopicId,
     pub(crate) origin: OffsetOrigin,
 }
@@ -66,7 +68,8 @@ impl OffsetMap {
 type OpenTransactions =
     BTreeMap<GroupId, BTreeMap<(TopicName, PartitionIndex), BTreeSet<ProducerId>>>;
 
-/// All offsets of one shard.
+/// The committed and pending transactional offsets of all groups in one `__consumer_offsets`
+/// partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Offsets {
     committed: OffsetMap,
@@ -85,7 +88,7 @@ impl Offsets {
         self.committed.0.iter()
     }
 
-    /// Offsets of open transactions, of all groups.
+    /// The offsets that open transactions have written but not yet committed, for all groups.
     pub(crate) fn pending(&self) -> impl Iterator<Item = (&GroupId, &TopicOffsets)> {
         self.pending.values().flat_map(|offsets| offsets.0.iter())
     }
@@ -128,7 +131,7 @@ impl Offsets {
         self.open.get(group).into_iter().flat_map(BTreeMap::keys)
     }
 
-    /// Applies a commit record.
+    /// Applies an offset commit record from `__consumer_offsets`.
     pub(crate) fn commit(
         &mut self,
         group: GroupId,
@@ -150,7 +153,8 @@ impl Offsets {
         self.pending.entry(producer).or_default().put(group, topic, partition, offset);
     }
 
-    /// Applies a tombstone, which also drops earlier pending transactional commits.
+    /// Applies the tombstone of a group's offset for one partition. It also drops earlier offset
+    /// commits for that partition that are pending in open transactions.
     pub(crate) fn remove(&mut self, group: &GroupId, topic: &TopicName, partition: PartitionIndex) {
         self.committed.remove(group.as_str(), topic.as_str(), partition);
         let Some(partitions) = self.open.get_mut(group) else { return };
@@ -168,7 +172,8 @@ impl Offsets {
         }
     }
 
-    /// Applies a producer's transaction marker.
+    /// Applies a producer's transaction marker: the offsets pending in its transaction take effect
+    /// if `committed` is set, and are dropped otherwise.
     pub(crate) fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         let Some(staged) = self.pending.remove(&producer) else { return };
         for (group, topics) in staged.0 {

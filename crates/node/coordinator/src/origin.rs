@@ -7,24 +7,30 @@ use bytes::Bytes;
 use keld_types::LeaderEpoch;
 use keld_wire::TaggedFields;
 
-/// An int32: the mirror epoch of a client's commit, or [`COPIED`]. Far above Kafka's own tags.
+/// The tag of a tagged field in an offset commit record that says who committed the offset. Its
+/// int32 value is the topic's mirror epoch for a client's commit, or [`COPIED`] for a cluster
+/// link's. The tag is far above Kafka's own tags.
 const ORIGIN_TAG: u32 = 10_000;
-/// An int64: the expiry that an old client asked for. Version 4 has no field for it.
+/// The tag of a tagged field in an offset commit record that holds, as an int64, the expiry time
+/// that an old client requested. Version 4 of the record has no field for it.
 const EXPIRY_TAG: u32 = 10_001;
 const COPIED: i32 = -1;
 
 /// The writer of a committed offset, as far as cluster links need to know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetOrigin {
-    /// Committed while the topic was not a mirror, or by a version that stored no origin.
+    /// The offset was committed while no cluster link mirrored the topic, or by a version that did
+    /// not record who committed it.
     Unmarked,
-    /// Written by a cluster link.
+    /// A cluster link copied the offset from the source cluster.
     Copied,
-    /// Committed by a client while the topic was a mirror with this `keld.mirror.epoch`.
+    /// A client committed the offset while a cluster link mirrored the topic. Holds the topic's
+    /// `keld.mirror.epoch` config at that time.
     OnMirror(LeaderEpoch),
 }
 
-/// The tagged fields for an origin and an expiry in milliseconds since 1970.
+/// Builds the tagged fields of an offset commit record that store who committed the offset
+/// (`origin`) and its `expiry` in Unix milliseconds.
 pub(crate) fn write(origin: OffsetOrigin, expiry: Option<i64>) -> TaggedFields {
     let mut fields = TaggedFields::default();
     let number = match origin {
@@ -39,7 +45,8 @@ pub(crate) fn write(origin: OffsetOrigin, expiry: Option<i64>) -> TaggedFields {
     fields
 }
 
-/// The inverse of [`write`].
+/// Reads who committed an offset, and its expiry time, from the tagged fields that [`write`]
+/// builds.
 pub(crate) fn read(fields: &TaggedFields) -> (OffsetOrigin, Option<i64>) {
     let origin = match array(fields, ORIGIN_TAG).map(i32::from_be_bytes) {
         None => OffsetOrigin::Unmarked,

@@ -60,11 +60,13 @@ pub(crate) mod kind {
     pub(crate) const STREAMS_TOPOLOGY: i16 = 23;
 }
 
-/// The value version of GroupMetadata that Kafka 4.4 writes.
+/// The schema version in which Kafka 4.4 writes the value of a GroupMetadata record.
 const GROUP_METADATA_VALUE_VERSION: i16 = 3;
-/// The OffsetCommit value version for commits with an explicit expiry. It lacks the newer fields.
+/// The schema version of an OffsetCommit record's value for a commit with an explicit expiry time.
+/// This version lacks the fields of later ones.
 const OFFSET_COMMIT_VALUE_VERSION_EXPIRING: i16 = 1;
-/// The value version of every other OffsetCommit.
+/// The schema version of an OffsetCommit record's value, unless the commit needs the older version
+/// with an explicit expiry time.
 const OFFSET_COMMIT_VALUE_VERSION: i16 = 4;
 
 /// A parsed `__consumer_offsets` record.
@@ -185,7 +187,8 @@ pub(crate) fn decode<T: Decode>(body: Bytes, version: i16, what: &str) -> Result
     T::decode(&mut Decoder::new(body), version).map_err(|error| format!("{what}: {error}"))
 }
 
-/// Encodes a key or value: its type or version `number`, then the message.
+/// Encodes a record key or value: the int16 `number`, which is the record type in a key and the
+/// schema version in a value, followed by `message`.
 pub(crate) fn encode<T: Encode>(number: i16, message: &T, version: i16) -> Bytes {
     let mut out = Encoder::new();
     out.i16(number);
@@ -205,7 +208,8 @@ fn offset_key(group: &GroupId, topic: &TopicName, partition: PartitionIndex) -> 
     encode(kind::OFFSET_COMMIT, &key, 0)
 }
 
-/// Builds an offset commit record. `record_offset` is not encoded, since the append determines it.
+/// Builds an offset commit record for `__consumer_offsets`. The `record_offset` field of the
+/// committed offset is not encoded, since the append determines it.
 pub(crate) fn offset_commit(
     group: &GroupId,
     topic: &TopicName,

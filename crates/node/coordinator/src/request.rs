@@ -21,7 +21,8 @@ pub struct RequestContext {
     pub client_host: Arc<str>,
     /// Random bits for generating a new member ID.
     pub random: [u8; 16],
-    /// Limits regex subscriptions. `None` without an authorizer.
+    /// The principal's topic ACLs, which limit the topics that a regex subscription matches. `None`
+    /// if no authorizer is configured.
     pub topic_access: Option<Arc<dyn TopicAccess>>,
 }
 

@@ -60,12 +60,14 @@ pub struct GroupShard {
     classic: BTreeMap<GroupId, ClassicGroup>,
     consumer: BTreeMap<GroupId, ConsumerGroup>,
     share: BTreeMap<GroupId, ShareGroup>,
-    /// When each outstanding share state initialization was requested, by group and topic.
+    /// When the coordinator sent each unanswered request to initialize share partition state, in
+    /// Unix milliseconds, by share group and topic.
     share_init_requested: BTreeMap<GroupId, BTreeMap<TopicId, i64>>,
     streams: BTreeMap<GroupId, StreamsGroup>,
     /// Consumer groups that were just downgraded to classic groups.
     downgraded: Vec<GroupId>,
-    /// While loading: the latest record of each classic group, with its offset.
+    /// The latest record of each classic group, with its offset, collected while the log is
+    /// replayed. `None` once loading has finished.
     loading: Option<BTreeMap<GroupId, (Offset, GroupMetadataValue)>>,
     timers: Timers,
     out: Outbox,
@@ -88,7 +90,8 @@ struct Appending {
 struct Uncommitted {
     last_offset: Offset,
     pending: Pending,
-    /// When the wait times out.
+    /// The monotonic time at which the waiting requests fail if their records are still not
+    /// committed.
     deadline: Duration,
 }
 
@@ -304,7 +307,8 @@ impl CoordinatorMachine for GroupShard {
 }
 
 impl GroupShard {
-    /// Creates an empty shard, ready to replay its log.
+    /// Creates an empty group coordinator state for one `__consumer_offsets` partition, ready to
+    /// replay that partition's log.
     pub fn new(config: CoordinatorConfig) -> Self {
         Self {
             config,
@@ -326,7 +330,8 @@ impl GroupShard {
         }
     }
 
-    /// Holds `pending` until `last_offset` is committed or `offsets.commit.timeout.ms` elapses.
+    /// Holds back the replies and follow-up actions in `pending` until the record at `last_offset`
+    /// is committed or `offsets.commit.timeout.ms` elapses.
     fn wait_for(&mut self, last_offset: Offset, pending: Pending, now: Now) {
         let deadline = now.monotonic.saturating_add(self.config.write_timeout);
         // Use a single timer. Most writes commit before it fires, and it then rearms for the next.
@@ -406,7 +411,8 @@ impl GroupShard {
         Some(act(group, &mut ShardContext { config, timers, out, now }))
     }
 
-    /// Turns the outbox into the step to return.
+    /// Takes the records and replies that the current call has collected, and returns them as a
+    /// `Step` for the driver.
     fn step(&mut self, now: Now) -> Step {
         let Outbox { records, mut replies, pending } = std::mem::take(&mut self.out);
         if records.is_empty() {

@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 /// The initial group and assignment epoch. Joining members have epoch 0.
 const FIRST_EPOCH: i32 = 1;
 
-/// A share group.
+/// A share group (KIP-932), whose members can consume the same partition concurrently.
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroup {
     epoch: Option<GroupEpoch>,
@@ -41,13 +41,15 @@ pub(crate) struct ShareGroup {
     targets: BTreeMap<MemberId, Assignment>,
     state: Option<StatePartitions>,
     last_offset: Option<Offset>,
-    /// The last record offset and topics version at which the group needed no update. In memory
-    /// only.
+    /// The offset of the group's latest record and the topic metadata version at which a heartbeat
+    /// last found nothing to update. While both are unchanged, heartbeats take a fast path. Kept in
+    /// memory only.
     pub(crate) settled: Option<(Option<Offset>, i64)>,
 }
 
 impl ShareGroup {
-    /// Applies the record at log offset `offset`.
+    /// Updates the share group from one of its records, which is at `offset` in
+    /// `__consumer_offsets`.
     pub(crate) fn apply(&mut self, record: ShareRecord, offset: Offset) {
         match record {
             ShareRecord::Group(epoch) => self.epoch = epoch,
@@ -77,7 +79,7 @@ impl ShareGroup {
         }
     }
 
-    /// Whether all of the group's records have been deleted.
+    /// Whether all of the group's records in `__consumer_offsets` have been deleted by tombstones.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.assignment.is_none()
@@ -86,7 +88,7 @@ impl ShareGroup {
             && self.targets.is_empty()
     }
 
-    /// The log offset of the group's latest record.
+    /// The offset of the group's latest record in `__consumer_offsets`.
     pub(crate) fn last_offset(&self) -> Option<Offset> {
         self.last_offset
     }
@@ -119,7 +121,8 @@ impl ShareGroup {
         topics.collect()
     }
 
-    /// The initialization state of the group's partitions.
+    /// The group's partitions by their status in the share coordinator: initializing, initialized
+    /// or being deleted.
     fn state(&self) -> Option<&StatePartitions> {
         self.state.as_ref()
     }
@@ -145,7 +148,7 @@ impl ShareGroup {
         records
     }
 
-    /// The group's persisted state as text.
+    /// The group's persisted state as text, for comparison with a replay of the log.
     #[cfg(test)]
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, assignment, members, targets, state, .. } = self;

@@ -29,7 +29,7 @@ pub trait CoordinatorMachine: Send + 'static {
     /// Replays the marker that ends a producer's transaction.
     fn replay_marker(&mut self, producer: ProducerId, committed: bool);
 
-    /// Ends the replay, starts the timers and begins serving requests.
+    /// Ends the replay of the log, starts the timers and begins serving requests.
     fn finish_loading(&mut self, now: Now) -> Step<Self::Reply>;
 
     /// The number of records that could not be parsed and were skipped.
@@ -41,22 +41,22 @@ pub trait CoordinatorMachine: Send + 'static {
     /// Runs one expired timer. Returns `None` if none has expired.
     fn fire(&mut self, now: Now) -> Option<Step<Self::Reply>>;
 
-    /// Reports that the last step's records were appended at `base_offset`.
+    /// Reports that the records of the previously returned `Step` were appended at `base_offset`.
     fn appended(&mut self, base_offset: Offset, now: Now) -> Step<Self::Reply>;
 
-    /// Reports that the last step's records could not be appended.
+    /// Reports that the records of the previously returned `Step` could not be appended.
     fn append_failed(&mut self, error: ErrorCode, now: Now) -> Step<Self::Reply>;
 
     /// Reports that all records below `high_watermark` are committed.
     fn committed(&mut self, high_watermark: Offset, now: Now) -> Step<Self::Reply>;
 
-    /// Whether anything is waiting for a commit.
+    /// Whether any reply or follow-up action is waiting for appended records to be committed.
     fn has_uncommitted(&self) -> bool;
 
     /// Reports that `topics` were deleted.
     fn topics_deleted(&mut self, topics: Vec<(TopicName, TopicId)>, now: Now) -> Step<Self::Reply>;
 
-    /// Unloads the shard when this broker stops leading the partition. Waiting requests fail with
-    /// `NOT_COORDINATOR`. The shard must not be used afterwards.
+    /// Unloads the coordinator state when this broker stops leading the internal topic's partition.
+    /// Waiting requests fail with `NOT_COORDINATOR`. The value must not be used afterwards.
     fn give_up(&mut self, now: Now) -> Step<Self::Reply>;
 }

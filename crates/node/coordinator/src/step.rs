@@ -23,7 +23,7 @@ use std::time::Duration;
 pub struct ReplyToken(u64);
 
 impl ReplyToken {
-    /// Creates a token from the driver's counter.
+    /// Creates a reply token from a number that the caller never reuses.
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
@@ -49,7 +49,7 @@ pub enum Reply {
     OffsetFetch(OffsetFetchResponseGroup),
     /// The OffsetDelete response.
     OffsetDelete(OffsetDeleteResponse),
-    /// The DeleteGroups results for this shard's groups.
+    /// The DeleteGroups results for the groups of one `__consumer_offsets` partition.
     DeleteGroups(Vec<DeletableGroupResult>),
     /// The TxnOffsetCommit response.
     TxnOffsetCommit(TxnOffsetCommitResponse),
@@ -69,13 +69,14 @@ impl From<ErrorCode> for Reply {
     }
 }
 
-/// The output of a shard call. The driver first sends the replies. It then appends any records as
-/// one batch and calls [`appended`](crate::Machine::appended) or
-/// [`append_failed`](crate::Machine::append_failed) before anything else.
+/// The replies and log records that one call to a coordinator produces. The driver first sends the
+/// replies. It then appends any records as one batch and calls
+/// [`appended`](crate::Machine::appended) or [`append_failed`](crate::Machine::append_failed)
+/// before anything else.
 #[derive(Clone, PartialEq, Debug)]
 #[must_use]
 pub struct Step<R = Reply> {
-    /// Records to append atomically.
+    /// The records to append atomically to the coordinator's internal topic.
     pub records: Vec<CoordinatorRecord>,
     /// Replies to send immediately.
     pub replies: Vec<(ReplyToken, R)>,
@@ -87,7 +88,8 @@ impl<R> Default for Step<R> {
     }
 }
 
-/// Follow-up work for when a step's records are committed or fail.
+/// Follow-up work that the group coordinator performs when appended records are committed, or when
+/// the append fails.
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Distribute the leader's assignment and make the group `Stable`.
@@ -118,7 +120,8 @@ pub(crate) struct StaticMember {
     pub(crate) skips_assignment: bool,
 }
 
-/// Collects the output of the current call.
+/// Collects the log records, replies and follow-up actions that the current call to the group
+/// coordinator produces.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     pub(crate) records: Vec<CoordinatorRecord>,
@@ -126,7 +129,7 @@ pub(crate) struct Outbox {
     pub(crate) pending: Pending,
 }
 
-/// Replies and actions that wait for a commit.
+/// Replies and follow-up actions that wait for appended records to be committed.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     pub(crate) held: Vec<(ReplyToken, Reply)>,
@@ -139,7 +142,8 @@ impl Pending {
     }
 }
 
-/// The shard's configuration, timers and outbox, as passed to a classic group's methods.
+/// The group coordinator's configuration, timers, output buffer and current time, as passed to a
+/// classic group's methods.
 #[derive(Debug)]
 pub(crate) struct ShardContext<'a> {
     pub(crate) config: &'a CoordinatorConfig,
@@ -154,7 +158,8 @@ impl ShardContext<'_> {
         self.out.replies.push((token, reply));
     }
 
-    /// Sends a reply once all records appended so far, including this step's, are committed.
+    /// Holds back `reply` until all records appended so far, including those of the current call,
+    /// are committed.
     pub(crate) fn hold(&mut self, token: ReplyToken, reply: Reply) {
         self.out.pending.held.push((token, reply));
     }
@@ -176,7 +181,8 @@ impl ShardContext<'_> {
     }
 }
 
-/// Converts a request's timeout. A negative one expires immediately.
+/// Converts a request's timeout in milliseconds to a `Duration`. A negative timeout expires
+/// immediately.
 pub(crate) fn milliseconds(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0))
 }

@@ -40,7 +40,8 @@ const STATIC_LEAVE_EPOCH: i32 = -2;
 /// The initial group and assignment epoch. Joining members have epoch 0.
 const FIRST_EPOCH: i32 = 1;
 
-/// A streams group.
+/// A group that uses the streams rebalance protocol (KIP-1071), in which the coordinator assigns
+/// Kafka Streams tasks.
 #[derive(Debug, Default)]
 pub(crate) struct StreamsGroup {
     epoch: Option<GroupEpoch>,
@@ -56,7 +57,8 @@ pub(crate) struct StreamsGroup {
 /// heartbeats.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SoftState {
-    /// The topology resolved against the cluster's topics, with that topics version.
+    /// The group's topology resolved against the cluster's topics, with the topic metadata version
+    /// at which it was resolved.
     topics: Option<(i64, Arc<ResolvedTopology>)>,
     progress: TaskOffsetsByMember,
     /// The member that requested a shutdown of the whole application.
@@ -66,7 +68,8 @@ pub(crate) struct SoftState {
 }
 
 impl StreamsGroup {
-    /// Applies the record at log offset `offset`.
+    /// Updates the streams group from one of its records, which is at `offset` in
+    /// `__consumer_offsets`.
     pub(crate) fn apply(&mut self, record: StreamsRecord, offset: Offset) {
         match record {
             StreamsRecord::Group(epoch) => self.epoch = epoch,
@@ -103,7 +106,7 @@ impl StreamsGroup {
         }
     }
 
-    /// Whether all of the group's records have been deleted.
+    /// Whether all of the group's records in `__consumer_offsets` have been deleted by tombstones.
     pub(crate) fn is_gone(&self) -> bool {
         self.epoch.is_none()
             && self.assignment.is_none()
@@ -112,7 +115,7 @@ impl StreamsGroup {
             && self.targets.is_empty()
     }
 
-    /// The log offset of the group's latest record.
+    /// The offset of the group's latest record in `__consumer_offsets`.
     pub(crate) fn last_offset(&self) -> Option<Offset> {
         self.last_offset
     }
@@ -129,7 +132,8 @@ impl StreamsGroup {
         self.members.keys()
     }
 
-    /// The epoch and rebalance timeout of a member that must revoke tasks.
+    /// The epoch and the rebalance timeout in milliseconds of member `id`, if that member must
+    /// revoke tasks.
     pub(crate) fn revocation(&self, id: &MemberId) -> Option<(i32, i32)> {
         let member = self.members.get(id)?;
         let current = member.current.as_ref()?;
@@ -161,13 +165,14 @@ impl StreamsGroup {
 
 #[cfg(test)]
 impl StreamsGroup {
-    /// The group's persisted state as text.
+    /// The group's persisted state as text, for comparison with a replay of the log.
     pub(crate) fn digest(&self) -> String {
         let Self { epoch, assignment, topology, members, targets, .. } = self;
         format!("{epoch:?} {assignment:?} {topology:?} {members:?} {targets:?}")
     }
 
-    /// Active tasks that several members own at once. Must be empty.
+    /// The active tasks that several members own at once. Any result violates an invariant of the
+    /// group.
     pub(crate) fn shared_tasks(&self) -> Vec<String> {
         let held = self.members.values().filter_map(|member| member.current.as_ref());
         let held = held.flat_map(|it| it.assigned.active.keys().chain(it.revoking.active.keys()));

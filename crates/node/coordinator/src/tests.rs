@@ -9,7 +9,8 @@ mod scenario;
 mod topics;
 mod world;
 
-/// Values that Java computed: `Utils.abs(group.hashCode()) % partitions`.
+/// The expected partitions were computed in Java with Kafka's formula,
+/// `Utils.abs(group.hashCode()) % partitions`.
 #[test]
 fn groups_lie_where_kafka_looks_for_them() {
     let partition = |group, partitions| crate::partition_for(group, partitions).get();

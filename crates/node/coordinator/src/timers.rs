@@ -34,13 +34,13 @@ pub(crate) enum TimerKey {
 /// A timeout that removes a consumer group member when it expires.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum MemberTimeout {
-    /// The member must send a heartbeat.
+    /// The session timeout, within which the member must send a heartbeat.
     Heartbeat,
-    /// The member must revoke partitions.
+    /// The timeout within which the member must revoke the partitions that it is losing.
     Revoke,
-    /// A classic-protocol member must rejoin.
+    /// The timeout within which a classic-protocol member must rejoin.
     Join,
-    /// A classic-protocol member must send SyncGroup.
+    /// The timeout within which a classic-protocol member must send SyncGroup.
     Sync,
 }
 
@@ -51,18 +51,19 @@ impl MemberTimeout {
 /// Data that a timer carries to its handler.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum TimerAction {
-    /// No data. The key determines the action.
+    /// The timer carries no data. Its `TimerKey` alone determines what happens when it expires.
     Expire,
     /// The initial rebalance delay. It is extended, up to `remaining_ms`, while new members arrive.
     InitialJoin {
-        /// The length of the delay that just ended.
+        /// The length in milliseconds of the initial rebalance delay, or of its latest extension,
+        /// that this timer measures.
         delay_ms: i32,
-        /// The maximum total of further extensions.
+        /// The total milliseconds by which the initial rebalance delay may still be extended.
         remaining_ms: i32,
     },
-    /// The generation whose sync phase is timed.
+    /// The classic group generation whose members must send SyncGroup before the timer expires.
     Generation(Generation),
-    /// The epoch that the member must have left by the deadline.
+    /// The member epoch that the member must have advanced past when the timer expires.
     MemberEpoch(i32),
 }
 

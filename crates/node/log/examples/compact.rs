@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const VALUE_BYTES: usize = 1024;
-/// Number of distinct values, which records use round-robin.
+/// Number of distinct record values. The generated records cycle through them.
 const VALUES: usize = 4096;
 const BATCH_RECORDS: u64 = 500;
 
@@ -76,7 +76,7 @@ fn next(state: &mut u64) -> u64 {
     *state
 }
 
-/// Generates a value of random words, as the benchmark does.
+/// Generates a record value of random words, like the values in Keld's benchmark.
 fn value(state: &mut u64) -> Vec<u8> {
     const WORDS: [&str; 12] = [
         "page_view",

@@ -14,7 +14,8 @@ use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition}
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// Size limit for reading a checkpoint. It fits a million partitions with maximum-length names.
+/// Size limit in bytes for reading a checkpoint file. It fits a million partitions with
+/// maximum-length topic names.
 pub(crate) const BYTES_MAX: u64 = 512 << 20;
 
 /// Offsets by partition: the content of each of a log directory's four offset checkpoints.
@@ -73,7 +74,8 @@ pub(crate) fn decode_epochs(content: &[u8]) -> Result<Vec<(LeaderEpoch, Offset)>
     Ok(entries)
 }
 
-/// Checks the version and the entry count, and passes each entry line to `entry`.
+/// Checks the format version and the entry count of a checkpoint file, and passes each entry line
+/// to `entry`.
 fn decode(content: &[u8], mut entry: impl FnMut(&str) -> Option<()>) -> Result<(), String> {
     let text = std::str::from_utf8(content).map_err(|_| "not UTF-8".to_owned())?;
     if text.is_empty() {

@@ -25,7 +25,7 @@ impl CleanerOffsets {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Replaces the offsets with those read from the file.
+    /// Replaces the in-memory offsets with those read from `cleaner-offset-checkpoint`.
     pub(crate) fn load(&self, offsets: PartitionOffsets) {
         self.held().offsets = offsets;
     }
@@ -35,20 +35,20 @@ impl CleanerOffsets {
         self.held().offsets.get(partition).copied()
     }
 
-    /// Records that the partition was compacted up to `offset`, or restarts there.
+    /// Records `offset` as the point where the partition's next compaction starts.
     pub(crate) fn set(&self, partition: &TopicPartition, offset: Offset) {
         let mut held = self.held();
         held.is_changed |= held.offsets.insert(partition.clone(), offset) != Some(offset);
     }
 
-    /// Lowers the partition's entry after a truncation to `offset`.
+    /// Lowers the partition's compacted-up-to offset after its log was truncated to `offset`.
     pub(crate) fn lower(&self, partition: &TopicPartition, offset: Offset) {
         if self.get(partition).is_some_and(|known| known > offset) {
             self.set(partition, offset);
         }
     }
 
-    /// Removes the entry of a partition that has left this log directory.
+    /// Removes the cleaner checkpoint entry of a partition that has left this log directory.
     pub(crate) fn forget(&self, partition: &TopicPartition) {
         let mut held = self.held();
         held.is_changed |= held.offsets.remove(partition).is_some();

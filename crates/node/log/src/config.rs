@@ -22,21 +22,23 @@ pub struct LogConfig {
     /// Whether rolling a segment requests a flush. If false, only `flush_messages`, `flush_ms` and
     /// a clean shutdown trigger one.
     pub flush_sealed: bool,
-    /// `retention.bytes`: −1 is unlimited.
+    /// `retention.bytes`: the log size above which the oldest segments are deleted. −1 is
+    /// unlimited.
     pub retention_bytes: i64,
-    /// `retention.ms`: −1 is unlimited.
+    /// `retention.ms`: the age after which a segment is deleted. −1 is unlimited.
     pub retention_ms: i64,
     /// `file.delete.delay.ms`: how long a removed segment lingers as `.deleted`.
     pub file_delete_delay_ms: i64,
-    /// `cleanup.policy` contains `delete`.
+    /// Whether `cleanup.policy` contains `delete`.
     pub delete: bool,
-    /// `cleanup.policy` contains `compact`.
+    /// Whether `cleanup.policy` contains `compact`.
     pub compact: bool,
     /// `delete.retention.ms`: how long a tombstone is retained after it is first compacted.
     pub delete_retention_ms: i64,
-    /// `min.compaction.lag.ms`: a segment with a younger record is not compacted.
+    /// `min.compaction.lag.ms`: a segment that has a record younger than this is not compacted.
     pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: an older dirty segment is compacted regardless of the dirty ratio.
+    /// `max.compaction.lag.ms`: an uncompacted segment older than this is compacted regardless of
+    /// the dirty ratio.
     pub max_compaction_lag_ms: i64,
     /// `min.cleanable.dirty.ratio`: fraction of the log (0 to 1) that must be dirty to compact it.
     pub min_cleanable_dirty_ratio: f64,
@@ -61,18 +63,21 @@ pub struct LogConfig {
 pub struct AppendRules {
     /// `compression.type` and its level: the producer's codec or a fixed one.
     pub compression: keld_record::CompressionTarget,
-    /// `message.timestamp.type`.
+    /// `message.timestamp.type`: whether records keep the producer's timestamp or get the broker's
+    /// append time.
     pub timestamp_type: keld_record::TimestampType,
-    /// `message.timestamp.before.max.ms`.
+    /// `message.timestamp.before.max.ms`: how far a record's timestamp may be behind the broker's
+    /// clock.
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`.
+    /// `message.timestamp.after.max.ms`: how far a record's timestamp may be ahead of the broker's
+    /// clock.
     pub timestamp_after_max_ms: i64,
-    /// `max.message.bytes`.
+    /// `max.message.bytes`: the maximum size of a record batch.
     pub max_message_bytes: u32,
 }
 
 impl Default for LogConfig {
-    /// Kafka's defaults.
+    /// Returns Kafka's default settings.
     fn default() -> Self {
         Self {
             segment_bytes: 1 << 30,
@@ -103,7 +108,7 @@ impl Default for LogConfig {
 }
 
 impl Default for AppendRules {
-    /// Kafka's defaults.
+    /// Returns Kafka's default settings.
     fn default() -> Self {
         Self {
             compression: keld_record::CompressionTarget::Producer,

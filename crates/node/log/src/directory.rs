@@ -29,9 +29,11 @@ const VOLUME_SYNC_MIN: usize = 16;
 /// A partition's directory within a log directory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PartitionDirectory {
-    /// The partition. The topic name is truncated if the directory name had to be shortened.
+    /// The partition that the directory holds. The topic name is truncated if the directory name
+    /// had to be shortened.
     pub partition: TopicPartition,
-    /// The role of the directory.
+    /// Whether the directory is the current replica, a future replica, marked for deletion or
+    /// stray.
     pub kind: DirectoryKind,
     /// The path of the directory.
     pub path: PathBuf,
@@ -40,7 +42,7 @@ pub struct PartitionDirectory {
 /// Parameters of [`LogDirectory::open_log`].
 #[derive(Clone, Debug)]
 pub struct OpenLog {
-    /// The partition.
+    /// The partition whose log to open.
     pub partition: TopicPartition,
     /// The kind of partition directory to open, such as the current or the future replica.
     pub kind: DirectoryKind,
@@ -59,11 +61,13 @@ pub struct LogDirectory {
     meta: MetaProperties,
     shutdown: Shutdown,
     previous_broker_epoch: Option<BrokerEpoch>,
-    /// Manifest entries from the last clean shutdown whose logs have not been opened yet.
+    /// The saved state of each log from the last clean shutdown, for the logs that have not been
+    /// opened yet. It lets a log open without reading its files.
     manifest: Mutex<Manifest>,
-    /// Manifest entries of the logs closed during this shutdown.
+    /// The state of each log closed during this shutdown, to be saved in the manifest file for the
+    /// next startup.
     closed: Mutex<Manifest>,
-    /// The file lock, held until drop or `release`.
+    /// The lock on the log directory's `.lock` file, held until drop or `release`.
     lock: Mutex<Option<Box<dyn DirectoryLock>>>,
 }
 
@@ -93,8 +97,8 @@ impl LogDirectory {
         disk.replace_file(&file, meta.encode().as_bytes()).map_err(LogError::io("write", &file))
     }
 
-    /// Locks a formatted directory, loads its checkpoints and manifest, and removes the clean
-    /// shutdown marker.
+    /// Opens a formatted log directory: locks it, loads its checkpoints and its manifest of saved
+    /// log states, and removes the clean shutdown marker.
     pub fn open(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Self, LogError> {
         let lock = match disk.lock(&path.join(file_names::LOCK)) {
             Ok(lock) => lock,
@@ -155,7 +159,7 @@ impl LogDirectory {
         self.previous_broker_epoch
     }
 
-    /// Whether a write or sync has failed.
+    /// Whether the log directory is offline, for example because a write or sync has failed.
     pub fn is_offline(&self) -> bool {
         self.shared.is_offline()
     }
@@ -165,7 +169,7 @@ impl LogDirectory {
         self.shared.go_offline();
     }
 
-    /// The volume's size.
+    /// The total and usable bytes of the volume that holds the log directory.
     pub fn space(&self) -> Result<DiskSpace, LogError> {
         let path = &self.shared.path;
         self.shared.disk.space(path).map_err(LogError::io("stat", path))
@@ -275,8 +279,9 @@ impl LogDirectory {
         self.shared.write_checkpoints()
     }
 
-    /// Closes the log and renames its directory to `kind`: delete, stray, or future to current.
-    /// `unique` distinguishes directories of the same partition.
+    /// Closes the log and renames its directory according to `kind`: marks it for deletion, marks
+    /// it as stray, or turns a future replica into the current one. `unique` is the name suffix
+    /// that distinguishes directories of the same partition.
     pub fn retire(
         &self,
         log: PartitionLog,
@@ -287,7 +292,8 @@ impl LogDirectory {
         retired.into_iter().next().ok_or_else(|| LogError::Offline { path: self.path().to_owned() })
     }
 
-    /// Like [`retire`](Self::retire), for several logs, each with its unique suffix.
+    /// Closes several logs and renames their directories, as [`retire`](Self::retire) does for one.
+    /// Each log comes with the unique suffix for its new directory name.
     pub fn retire_all(
         &self,
         logs: Vec<(PartitionLog, String)>,
@@ -329,15 +335,16 @@ impl LogDirectory {
         }
     }
 
-    /// Releases the file lock at the end of shutdown, even if this value is still referenced. The
-    /// directory goes offline, so no further writes happen.
+    /// Releases the log directory's file lock at the end of shutdown, even if this value is still
+    /// referenced. The directory goes offline, so no further writes happen.
     pub fn release(&self) {
         self.shared.go_offline();
         drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
     }
 
-    /// Closes logs for a clean shutdown and stages their offsets. A few logs are synced one by one,
-    /// many with a single volume sync. Returns the logs that failed, each with its error.
+    /// Closes logs for a clean shutdown and records their offsets for the next checkpoint write. A
+    /// few logs are synced one by one, many with a single volume sync. Returns the logs that
+    /// failed, each with its error.
     pub fn close_logs(
         &self,
         logs: Vec<PartitionLog>,
@@ -391,8 +398,9 @@ impl LogDirectory {
         }
     }
 
-    /// Writes the manifest of the logs closed by [`close_logs`](Self::close_logs) and returns its
-    /// fingerprint. Returns `None` if there are no entries or the disk is full.
+    /// Writes the manifest, a file with the state of the logs closed by
+    /// [`close_logs`](Self::close_logs), and returns its length and checksum. Returns `None` if
+    /// there are no entries or the disk is full.
     fn write_manifest(&self) -> Result<Option<String>, LogError> {
         let closed = std::mem::take(&mut *locked(&self.closed));
         if closed.is_empty() {
@@ -411,8 +419,8 @@ impl LogDirectory {
         }
     }
 
-    /// Writes the checkpoints, the manifest and the clean shutdown marker. Call it after closing
-    /// every log.
+    /// Completes a clean shutdown: writes the checkpoints, the manifest of the closed logs' states
+    /// and the clean shutdown marker. Call it after closing every log.
     pub fn close_cleanly(&self, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         self.write_checkpoints()?;
         let fingerprint = self.write_manifest()?;
@@ -425,8 +433,9 @@ fn locked(manifest: &Mutex<Manifest>) -> MutexGuard<'_, Manifest> {
     manifest.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Loads the manifest if its fingerprint matches the clean shutdown marker, dropping logs whose
-/// directory is missing. Otherwise returns an empty manifest.
+/// Loads the manifest, the log states saved at the last clean shutdown, if its fingerprint matches
+/// the one in the clean shutdown marker `mark`. Drops logs whose directory is missing. Returns an
+/// empty manifest on a mismatch.
 fn trusted_manifest(shared: &DirectoryState, mark: &[u8]) -> Result<Manifest, LogError> {
     let Some(fingerprint) = metadata_files::decode_manifest_fingerprint(mark) else {
         return Ok(Manifest::new());

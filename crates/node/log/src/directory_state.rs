@@ -15,12 +15,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Maximum number of open files of sealed segments per log directory.
+/// Maximum number of cached open files of sealed (no longer active) segments, per log directory.
 const CACHED_FILES_MAX: usize = 256;
-/// Capacity of the file cache while file descriptors are scarce.
+/// Capacity of the cache of open segment files while the process is short of file descriptors.
 const CACHED_FILES_MIN: usize = 16;
 
-/// Maximum number of inaccessible files that are logged. Each is logged once.
+/// Maximum number of inaccessible files for which an error message is logged. Each file is reported
+/// once.
 const LOGGED_FILES_MAX: usize = 1000;
 
 /// State shared by all logs of one log directory.
@@ -31,13 +32,13 @@ pub(crate) struct DirectoryState {
     /// The directory's volume, held open so that it reports every write-back error. `None` if
     /// syncing a whole volume is not supported.
     pub(crate) volume: Option<Arc<dyn Volume>>,
-    /// The files of active segments.
+    /// The cache of open files of the active segments in this log directory.
     pub(crate) open_files: OpenFiles,
     offline: AtomicBool,
     cache: Mutex<VecDeque<(FileKey, Arc<dyn File>)>>,
     next_log: AtomicU64,
     checkpoints: Mutex<Checkpoints>,
-    /// Inaccessible partition files that have already been logged.
+    /// The inaccessible partition files for which an error message has already been logged.
     logged_files: Mutex<BTreeSet<PathBuf>>,
     pub(crate) space: FreeSpace,
     /// The offset up to which each partition has been compacted.
@@ -50,11 +51,12 @@ pub(crate) struct Checkpoints {
     pub(crate) recovery_points: PartitionOffsets,
     pub(crate) log_starts: PartitionOffsets,
     pub(crate) high_watermarks: PartitionOffsets,
-    /// Dirty flags for the three checkpoints, in field order.
+    /// Whether the recovery point, log start offset and high watermark checkpoints, in that order,
+    /// have changed since they were last written.
     pub(crate) changed: [bool; 3],
 }
 
-/// Key of the file cache: the log's ID and the file name.
+/// Key of the cache of open segment files: the log's ID and the file name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct FileKey {
     pub(crate) log: u64,
@@ -117,7 +119,7 @@ impl DirectoryState {
         held.changed.iter_mut().zip(changed).for_each(|(slot, changed)| *slot |= changed);
     }
 
-    /// Removes a partition from all checkpoints.
+    /// Removes a partition's entries from the log directory's offset checkpoints.
     pub(crate) fn forget_offsets(&self, partition: &TopicPartition) {
         self.cleaned.forget(partition);
         let mut held = self.checkpoints();
@@ -159,8 +161,8 @@ impl DirectoryState {
         if is_above { self.write_checkpoints() } else { Ok(()) }
     }
 
-    /// Writes the checkpoints that changed. The lock is held meanwhile, so that an older state
-    /// never overwrites a newer one.
+    /// Writes the offset checkpoint files that changed. The lock on the checkpoints is held during
+    /// the write, so that an older state never overwrites a newer one.
     pub(crate) fn write_checkpoints(&self) -> Result<(), LogError> {
         let mut held = self.checkpoints();
         let files =
@@ -256,9 +258,9 @@ impl DirectoryState {
         Ok(())
     }
 
-    /// Converts an I/O error to a `LogError` and takes the directory offline if it is fatal. A full
-    /// disk, a lack of descriptors and an externally changed file are not fatal, but a failed sync
-    /// is.
+    /// Converts an I/O error to a `LogError`, and takes the log directory offline if the error is
+    /// fatal. A full disk, a lack of descriptors and an externally changed file are not fatal, but
+    /// a failed sync is.
     pub(crate) fn failure(&self, action: &'static str, path: &Path, error: io::Error) -> LogError {
         let error = match action {
             // Fatal even on `ENOSPC`: the kernel drops the pages that it could not write back.
@@ -342,7 +344,7 @@ impl DirectoryState {
         Ok(Some(file))
     }
 
-    /// Closes the cached files of a log whose name satisfies `gone`.
+    /// Closes the cached files of the log with ID `log` for whose file names `gone` returns true.
     pub(crate) fn forget(&self, log: u64, gone: impl Fn(&str) -> bool) {
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         cache.retain(|(key, _)| key.log != log || !gone(&key.name));

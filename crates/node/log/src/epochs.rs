@@ -11,18 +11,19 @@ pub struct EpochEndOffset {
     /// The largest known epoch not above the requested one, or the requested epoch if it is older
     /// than every known epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The offset after its last record.
+    /// The offset after the last record of `leader_epoch`.
     pub end_offset: Offset,
 }
 
-/// Epochs and their start offsets, oldest first.
+/// A log's leader epochs and their start offsets, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LeaderEpochCache {
     entries: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl LeaderEpochCache {
-    /// Builds the cache from checkpoint entries, resolving conflicts as `assign` does.
+    /// Builds the leader epoch cache from checkpoint entries. A later entry replaces earlier ones
+    /// that conflict with it, as in `assign`.
     pub(crate) fn from_entries(entries: &[(LeaderEpoch, Offset)]) -> Self {
         let mut cache = Self::default();
         for (epoch, start) in entries {
@@ -49,7 +50,7 @@ impl LeaderEpochCache {
         before.map(|(known, _)| *known).filter(|known| epoch.get() >= 0 && *known > epoch)
     }
 
-    /// Whether `assign` would change anything.
+    /// Whether recording that `epoch` starts at `start` would change the leader epoch cache.
     pub(crate) fn needs(&self, epoch: LeaderEpoch, start: Offset) -> bool {
         let valid = epoch.get() >= 0 && start.get() >= 0;
         valid && self.latest().is_none_or(|(latest, at)| epoch != latest || start < at)
@@ -76,7 +77,8 @@ impl LeaderEpochCache {
         changed
     }
 
-    /// Removes epochs that end at or before `start`, and makes the containing epoch start there.
+    /// Removes the leader epochs that end at or before `start`, and makes the epoch that contains
+    /// `start` begin there.
     pub(crate) fn truncate_from_start(&mut self, start: Offset) -> bool {
         let gone = self.entries.partition_point(|(_, at)| *at <= start);
         let Some(last) = gone.checked_sub(1) else { return false };

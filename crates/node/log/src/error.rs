@@ -59,7 +59,7 @@ pub enum LogError {
         /// The affected file or directory.
         path: PathBuf,
     },
-    /// The directory went offline earlier.
+    /// The log directory is offline because of an earlier failure.
     #[error("log directory {} is offline after an earlier failure", path.display())]
     Offline {
         /// The log directory.
@@ -76,7 +76,7 @@ pub enum LogError {
     /// A file in the log directory has invalid content.
     #[error("{}: {reason}", path.display())]
     InvalidFile {
-        /// The file.
+        /// The path of the file with invalid content.
         path: PathBuf,
         /// Why the content is invalid.
         reason: String,
@@ -89,15 +89,15 @@ pub enum LogError {
         action: &'static str,
         /// The affected file.
         path: PathBuf,
-        /// The range to load before retrying.
+        /// The byte range of the file to load into the page cache before retrying the read.
         spot: CacheMiss,
     },
     /// A segment has no valid batch at the expected position.
     #[error("{} at byte {position}: {reason}", path.display())]
     Corrupt {
-        /// The segment.
+        /// The path of the corrupt segment file.
         path: PathBuf,
-        /// The byte position in the segment.
+        /// The byte position in the segment file at which no valid batch was found.
         position: u64,
         /// Why the bytes are invalid.
         reason: String,
@@ -106,23 +106,24 @@ pub enum LogError {
     /// appends are rejected until an operator or replication repairs it.
     #[error("{partition} is corrupt from offset {from} to {to}: those records are not served")]
     Damaged {
-        /// The partition.
+        /// The partition whose log is damaged.
         partition: TopicPartition,
-        /// The first offset that cannot be trusted.
+        /// The first offset of the damaged range.
         from: Offset,
-        /// The first good offset after it.
+        /// The first valid offset after the damaged range.
         to: Offset,
     },
     /// The offset is not in the log.
     #[error("offset {offset} of {partition} is out of range: the log has {start} to {end}")]
     OffsetOutOfRange {
-        /// The partition.
+        /// The partition whose log does not contain the offset.
         partition: TopicPartition,
         /// The requested offset.
         offset: Offset,
         /// The log start offset.
         start: Offset,
-        /// The log end offset, or the upper bound that applies to the caller.
+        /// The log end offset, or a lower limit that applies to the request, such as the high
+        /// watermark.
         end: Offset,
     },
     /// A leader epoch would start after records of a newer epoch, so its leader is stale.
@@ -131,29 +132,31 @@ pub enum LogError {
          {newest}"
     )]
     StaleEpoch {
-        /// The partition.
+        /// The partition whose log rejected the leader epoch.
         partition: TopicPartition,
-        /// The rejected epoch.
+        /// The leader epoch that was rejected as stale.
         epoch: LeaderEpoch,
         /// The offset at which the epoch would start.
         start: Offset,
         /// The newest epoch with records before `start`.
         newest: LeaderEpoch,
     },
-    /// The directory holds another topic of this name.
+    /// The partition directory belongs to a different topic with the same name: the topic IDs
+    /// differ.
     #[error("{partition} has topic id {found} on disk, not {expected}")]
     InconsistentTopicId {
-        /// The partition.
+        /// The partition whose directory has the wrong topic ID.
         partition: TopicPartition,
         /// The topic ID in the cluster metadata.
         expected: TopicId,
-        /// The id in `partition.metadata`.
+        /// The topic ID in the directory's `partition.metadata` file.
         found: TopicId,
     },
 }
 
 impl LogError {
-    /// Returns a closure that classifies an I/O error and adds the action and path.
+    /// Returns a closure that converts an I/O error to the matching `LogError` variant, adding the
+    /// failed `action` and `path`.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| {
             if let Some(spot) = CacheMiss::of(&source) {
@@ -190,12 +193,12 @@ impl LogError {
         }
     }
 
-    /// Whether a single file was removed or made inaccessible externally.
+    /// Whether this error means that a single file was removed or made inaccessible externally.
     pub(crate) fn is_unusable(&self) -> bool {
         matches!(self, Self::Unusable { .. })
     }
 
-    /// Whether a file is missing or was replaced by a directory.
+    /// Whether this error means that a file is missing or was replaced by a directory.
     pub(crate) fn is_missing(&self) -> bool {
         let missing = [io::ErrorKind::NotFound, io::ErrorKind::IsADirectory];
         matches!(self, Self::Unusable { source, .. } if missing.contains(&source.kind()))
@@ -226,26 +229,26 @@ pub enum AppendError {
          configured segment size of {segment_bytes}"
     )]
     LargerThanSegment {
-        /// The partition.
+        /// The partition that rejected the append.
         partition: TopicPartition,
         /// Size of the append in bytes.
         size: usize,
-        /// `segment.bytes`.
+        /// The maximum segment size in bytes, from the topic's `segment.bytes`.
         segment_bytes: u64,
     },
-    /// The producer's sequence does not follow the last one.
+    /// The batch's sequence number does not follow the producer's last sequence number.
     #[error(
         "out of order sequence number for producer {producer_id} in {partition}: {found} (incoming \
          seq. number), {last} (current end sequence number)"
     )]
     OutOfOrderSequence {
-        /// The partition.
+        /// The partition that rejected the append.
         partition: TopicPartition,
-        /// The producer.
+        /// The ID of the producer that sent the batch.
         producer_id: keld_types::ProducerId,
-        /// The batch's first sequence.
+        /// The first sequence number of the rejected batch.
         found: i32,
-        /// The last sequence known, −1 for none.
+        /// The producer's last known sequence number, or −1 if there is none.
         last: i32,
     },
     /// The producer's epoch is older than one already seen.
@@ -254,23 +257,23 @@ pub enum AppendError {
          seen epoch {current}"
     )]
     InvalidProducerEpoch {
-        /// The partition.
+        /// The partition that rejected the append.
         partition: TopicPartition,
-        /// The producer.
+        /// The ID of the producer that sent the batch.
         producer_id: keld_types::ProducerId,
-        /// The batch's epoch.
+        /// The producer epoch of the rejected batch.
         found: keld_types::ProducerEpoch,
-        /// The newest epoch seen.
+        /// The producer's newest epoch that the partition has seen.
         current: keld_types::ProducerEpoch,
     },
     /// A transactional producer wrote outside its transaction.
     #[error("invalid transaction state of producer {producer_id} in {partition}: {reason}")]
     InvalidTxnState {
-        /// The partition.
+        /// The partition that rejected the append.
         partition: TopicPartition,
-        /// The producer.
+        /// The ID of the producer that sent the batch.
         producer_id: keld_types::ProducerId,
-        /// The rule that was violated.
+        /// A description of the transaction rule that the producer violated.
         reason: &'static str,
     },
     /// The transaction marker comes from a fenced coordinator.
@@ -279,19 +282,19 @@ pub enum AppendError {
          {current} (current)"
     )]
     TransactionCoordinatorFenced {
-        /// The partition.
+        /// The partition that rejected the transaction marker.
         partition: TopicPartition,
-        /// The producer.
+        /// The ID of the producer whose transaction the marker ends.
         producer_id: keld_types::ProducerId,
-        /// The marker's coordinator epoch.
+        /// The coordinator epoch in the rejected transaction marker.
         found: i32,
-        /// The newest one seen.
+        /// The newest coordinator epoch that the partition has seen for this producer.
         current: i32,
     },
     /// A replicated batch starts below the log end offset, or offsets decrease within the append.
     #[error("unexpected offset {first} in append to {partition}: the next offset is {next}")]
     UnexpectedOffset {
-        /// The partition.
+        /// The partition that rejected the append.
         partition: TopicPartition,
         /// First offset of the append.
         first: Offset,
@@ -301,19 +304,19 @@ pub enum AppendError {
     /// A replicated batch has a bad frame, checksum or epoch.
     #[error("record is corrupt in append to {partition}: {reason}")]
     Corrupt {
-        /// The partition.
+        /// The partition that rejected the append.
         partition: TopicPartition,
         /// Why the batch is invalid.
         reason: String,
     },
-    /// The leader epoch is older than the log's latest.
+    /// The leader epoch of the append is older than the log's latest leader epoch.
     #[error("append to {partition} with leader epoch {found}, the log is at {current}")]
     StaleLeaderEpoch {
-        /// The partition.
+        /// The partition that rejected the append.
         partition: TopicPartition,
-        /// The epoch given.
+        /// The leader epoch of the rejected append.
         found: LeaderEpoch,
-        /// The newest one in the epoch cache.
+        /// The newest leader epoch in the log's epoch cache.
         current: LeaderEpoch,
     },
     /// The log could not be written.

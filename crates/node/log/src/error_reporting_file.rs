@@ -23,7 +23,7 @@ pub(crate) struct ErrorReportingFile {
 /// The location of a file. A segment's path is built only when an error needs it.
 #[derive(Debug)]
 pub(crate) enum FileLocation {
-    /// An arbitrary path.
+    /// A file identified by its full path.
     File(PathBuf),
     /// A segment, identified by partition directory and base offset.
     Segment(Arc<Path>, Offset),

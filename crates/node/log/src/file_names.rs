@@ -12,7 +12,8 @@ const NAME_LENGTH_MAX: usize = 255;
 /// Digits of a base offset in a file name.
 const OFFSET_DIGITS: usize = 20;
 
-/// `.lock`, `meta.properties` and the other files of a log directory.
+/// The name of a log directory's lock file. The constants after it name the directory's other
+/// files.
 pub(crate) const LOCK: &str = ".lock";
 pub(crate) const META_PROPERTIES: &str = "meta.properties";
 pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
@@ -21,18 +22,19 @@ pub(crate) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 pub(crate) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 pub(crate) const LOG_STARTS: &str = "log-start-offset-checkpoint";
 pub(crate) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
-/// Files of a partition's directory.
+/// The name of the file in a partition directory that stores the topic ID.
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 pub(crate) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 
 /// The role of a partition directory, encoded in its name suffix.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum DirectoryKind {
-    /// The replica that is served.
+    /// The directory of the replica that the broker serves.
     Current,
-    /// A copy that will replace the current one (moving between log directories).
+    /// The directory of a future replica, a copy that replaces the current replica when the
+    /// partition moves between log directories.
     Future,
-    /// To be deleted.
+    /// A partition directory that is marked for deletion.
     Delete,
     /// A directory whose topic is not in the metadata. It is never served or deleted automatically.
     Stray,
@@ -49,7 +51,8 @@ impl DirectoryKind {
     }
 }
 
-/// The name of a partition's directory. `unique` is 32 hexadecimal digits, unused for `Current`.
+/// The name of a partition's directory. `unique` is a name suffix of 32 hexadecimal digits, unused
+/// for `DirectoryKind::Current`.
 pub(crate) fn directory_name(
     partition: &TopicPartition,
     kind: DirectoryKind,
@@ -89,15 +92,15 @@ pub(crate) fn parse_directory_name(name: &str) -> Option<(TopicPartition, Direct
 /// The types of file that are named after an offset.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum SegmentFile {
-    /// The batches.
+    /// The `.log` file, which holds the record batches.
     Log,
-    /// Offset to position.
+    /// The `.index` file, which maps offsets to positions in the `.log` file.
     OffsetIndex,
-    /// Timestamp to offset.
+    /// The `.timeindex` file, which maps timestamps to offsets.
     TimeIndex,
-    /// Aborted transactions.
+    /// The `.txnindex` file, which lists aborted transactions.
     TxnIndex,
-    /// Producer state at the offset in the name.
+    /// The `.snapshot` file, which holds the producer state as of the offset in its name.
     Snapshot,
 }
 
@@ -117,12 +120,12 @@ impl SegmentFile {
         }
     }
 
-    /// The file's name in `dir`.
+    /// The path in `dir` of this type of file for the segment at `base_offset`.
     pub(crate) fn path(self, dir: &Path, base_offset: Offset) -> PathBuf {
         dir.join(self.name(base_offset))
     }
 
-    /// The file's name.
+    /// The name of this type of file for the segment at `base_offset`.
     pub(crate) fn name(self, base_offset: Offset) -> String {
         format!("{:0width$}{}", base_offset.get(), self.extension(), width = OFFSET_DIGITS)
     }
@@ -131,13 +134,13 @@ impl SegmentFile {
 /// The suffix that marks a segment file as part of an unfinished operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum FileMark {
-    /// In use.
+    /// No suffix: the segment file is in normal use.
     None,
     /// Compaction output that is not yet committed.
     Cleaned,
     /// Committed compaction output, which replaces the segments it covers.
     Swap,
-    /// To be removed.
+    /// The `.deleted` suffix: the segment file is waiting to be removed.
     Deleted,
 }
 

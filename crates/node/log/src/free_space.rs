@@ -14,10 +14,12 @@ use keld_env::DiskSpace;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-/// Upper limit of the allowance. Space used by other writers goes unnoticed until it runs out.
+/// Maximum bytes that may be appended between two queries of the free disk space. Space that other
+/// writers use goes unnoticed until the next query.
 const ALLOWANCE_MAX: u64 = 64 << 20;
 
-/// The reserve is capped at the volume's size divided by this.
+/// The disk space that appends must leave free is capped at the volume's size divided by this
+/// number.
 const RESERVE_DIVISOR: u64 = 20;
 
 /// Tracks the free space of one log directory.
@@ -25,7 +27,7 @@ const RESERVE_DIVISOR: u64 = 20;
 pub(crate) struct FreeSpace {
     /// Bytes that may be appended before free space is queried again.
     allowance: AtomicI64,
-    /// Whether free space is below the reserve.
+    /// Whether the volume has less free space than appends are required to leave.
     is_full: AtomicBool,
     /// Size of the largest write that failed with `ENOSPC`, or 0 if writes succeed.
     refused_bytes: AtomicU64,
@@ -34,7 +36,7 @@ pub(crate) struct FreeSpace {
 /// The disk space shortfall that caused an append to be rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SpaceShortage {
-    /// Bytes that this process could still fill.
+    /// Free bytes on the volume that are available to this process.
     pub(crate) usable_bytes: u64,
     /// Bytes that must be freed for the append to succeed.
     pub(crate) missing_bytes: u64,
@@ -81,7 +83,8 @@ impl FreeSpace {
         Ok(())
     }
 
-    /// Records a write that failed with `ENOSPC`, logging only the first.
+    /// Records a write that failed with `ENOSPC`. Only the first of a series of such failures is
+    /// logged.
     pub(crate) fn note_full(&self, dir: &Path, missing_bytes: u64) {
         let refused = self.refused_bytes.fetch_max(missing_bytes.max(1), Ordering::Relaxed);
         if refused == 0 && !self.is_full.load(Ordering::Relaxed) {
@@ -92,7 +95,8 @@ impl FreeSpace {
         }
     }
 
-    /// Records a successful write of `bytes` that bypassed the reserve check.
+    /// Records a successful write of `bytes` that was not checked against the free space reserve.
+    /// If it is as large as every write that failed with `ENOSPC`, those failures are cleared.
     pub(crate) fn note_written(&self, dir: &Path, bytes: u64) {
         let refused = self.refused_bytes.load(Ordering::Relaxed);
         if refused > 0 && bytes >= refused {

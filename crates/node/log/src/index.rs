@@ -20,9 +20,9 @@ const WRITE_BYTES: usize = 64 << 10;
 pub(crate) trait IndexEntry: Copy {
     /// Encoded size in bytes.
     const SIZE: usize;
-    /// Reads the entry from exactly `SIZE` bytes; shorter input reads as zero.
+    /// Decodes an index entry from exactly `SIZE` bytes. Shorter input reads as zero.
     fn decode(bytes: &[u8]) -> Self;
-    /// Appends the entry's bytes.
+    /// Appends the encoded index entry to `out`.
     fn encode(&self, out: &mut Vec<u8>);
 }
 
@@ -31,15 +31,17 @@ pub(crate) trait IndexEntry: Copy {
 pub(crate) struct OffsetEntry {
     /// Last offset of the batch, minus the segment's base offset.
     pub(crate) relative_offset: u32,
-    /// Where the batch starts in `.log`.
+    /// The byte position at which the batch starts in the `.log` file.
     pub(crate) position: u32,
 }
 
-/// `.timeindex`: the largest timestamp so far, and the offset that carries it.
+/// A `.timeindex` entry: the largest timestamp in the segment so far, and the offset that carries
+/// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TimeEntry {
     pub(crate) timestamp: i64,
-    /// Last offset of the batch with that timestamp, minus the segment's base offset.
+    /// The last offset of the batch that has this entry's timestamp, minus the segment's base
+    /// offset.
     pub(crate) relative_offset: u32,
 }
 
@@ -79,21 +81,23 @@ impl IndexEntry for TimeEntry {
     }
 }
 
-/// Storage location of an index.
+/// A segment's offset index or time index, which is either held in memory or only on disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Index<E> {
-    /// In memory, oldest entry first.
+    /// The index entries are in memory, oldest first.
     Memory(Vec<E>),
-    /// On disk only.
+    /// The index entries are only in the index file on disk.
     File,
 }
 
-/// Returns the last entry that satisfies `below`, which must hold for a prefix of a valid index.
+/// Returns the last index entry for which `below` returns true. In a valid index, all such entries
+/// must come before all others.
 pub(crate) fn last_where<E: IndexEntry>(entries: &[E], below: impl Fn(&E) -> bool) -> Option<E> {
     entries.partition_point(below).checked_sub(1).and_then(|index| entries.get(index)).copied()
 }
 
-/// Like `last_where`, by binary search in a file. Ignores a trailing partial entry.
+/// Returns the last entry of an index file for which `below` returns true, by binary search.
+/// Ignores a trailing partial entry.
 pub(crate) fn last_where_in_file<E: IndexEntry>(
     file: &dyn File,
     below: impl Fn(&E) -> bool,
@@ -113,7 +117,7 @@ pub(crate) fn last_where_in_file<E: IndexEntry>(
     Ok(found)
 }
 
-/// The first entry after the prefix for which `below` holds.
+/// Returns the first entry of an index file for which `below` returns false, by binary search.
 pub(crate) fn first_not_where_in_file<E: IndexEntry>(
     file: &dyn File,
     below: impl Fn(&E) -> bool,
@@ -149,7 +153,7 @@ fn entry_at<E: IndexEntry>(file: &dyn File, index: u64) -> io::Result<E> {
     Ok(E::decode(bytes))
 }
 
-/// Reads a whole file of entries, at most `entries_max`.
+/// Reads all entries of an index file, but at most `entries_max`.
 pub(crate) fn read_all<E: IndexEntry>(file: &dyn File, entries_max: u64) -> io::Result<Vec<E>> {
     let entries = (file.len()? / E::SIZE as u64).min(entries_max);
     let mut out = Vec::new();

@@ -59,9 +59,9 @@ use std::sync::{Arc, Mutex};
 /// A range of offsets whose bytes were found damaged: `[from, to)`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DamagedRange {
-    /// The first offset that cannot be trusted.
+    /// The first offset of the damaged range.
     pub from: Offset,
-    /// The first good offset after it.
+    /// The first valid offset after the damaged range.
     pub to: Offset,
 }
 
@@ -87,13 +87,14 @@ pub struct PartitionLog {
     dir: Arc<Path>,
     topic_id: Option<TopicId>,
     origin: LoadOrigin,
-    /// The offsets last staged for checkpointing: recovery point, log start, high watermark.
+    /// The recovery point, log start offset and high watermark that were last handed to the log
+    /// directory for its checkpoint files.
     noted: Cell<(Offset, Offset, Offset)>,
     config: LogConfig,
     segments: BTreeMap<Offset, Segment>,
     /// The active segment's `.log` file. Opened lazily, and may be closed to free a descriptor.
     active_file: ActiveFile,
-    /// Whether nothing has been appended since the last idle check.
+    /// Whether nothing has been appended since the last call to `close_idle_file`.
     is_idle: bool,
     log_start: Offset,
     high_watermark: Offset,
@@ -107,11 +108,12 @@ pub struct PartitionLog {
     producers: Producers,
     snapshots: BTreeSet<Offset>,
     damaged: Vec<DamagedRange>,
-    /// File positions of the ranges in `damaged`.
+    /// The segment file positions of the log's corrupt offset ranges, which `damaged` lists.
     damage_locations: Vec<DamageLocation>,
     /// Removed segments and files that are pending deletion.
     removed: Arc<Mutex<PendingDeletions>>,
-    /// Number of truncations. A flush that started before a truncation is invalid after it.
+    /// The number of times the log has been truncated. The result of a flush that started before a
+    /// truncation is invalid after it.
     truncations: u64,
     preallocation: preallocate::Preallocation,
     compacting: compact::CompactionState,
@@ -120,17 +122,18 @@ pub struct PartitionLog {
     no_wait: bool,
     /// The active segment's transaction index, held open while appending an abort marker.
     txn_index: Option<Arc<dyn File>>,
-    /// The most recent file that was missing or inaccessible.
+    /// The log's file that was most recently found missing or inaccessible, if any.
     unusable: Option<missing_segments::UnusableFile>,
 }
 
 impl PartitionLog {
-    /// The offsets last staged for checkpointing.
+    /// The recovery point, log start offset and high watermark that were last handed to the log
+    /// directory for its checkpoint files.
     pub(crate) fn noted_offsets(&self) -> &Cell<(Offset, Offset, Offset)> {
         &self.noted
     }
 
-    /// The partition.
+    /// The partition that this log stores.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
     }
@@ -155,17 +158,17 @@ impl PartitionLog {
         &self.config
     }
 
-    /// Replaces the configuration. It applies from the next operation.
+    /// Replaces the log's configuration. The new one applies from the next operation on the log.
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;
     }
 
-    /// The first offset that is served.
+    /// The first offset that consumers and followers can read.
     pub fn log_start_offset(&self) -> Offset {
         self.log_start
     }
 
-    /// The offset of the next record.
+    /// The offset that the next appended record will get.
     pub fn log_end_offset(&self) -> Offset {
         self.log_end
     }
@@ -293,7 +296,7 @@ impl PartitionLog {
         self.segments.last_key_value().map_or(self.log_end, |(base, _)| *base)
     }
 
-    /// Passes `result` through, marking the log as failed on an unrecoverable error.
+    /// Returns `result` unchanged, and marks the log as failed if it is an unrecoverable error.
     #[inline]
     fn note<T>(&mut self, result: Result<T, LogError>) -> Result<T, LogError> {
         result.map_err(|error| self.note_error(error))

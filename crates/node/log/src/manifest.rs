@@ -32,11 +32,13 @@ use std::collections::BTreeMap;
 
 const MAGIC: &[u8; 8] = b"KELDMAN1";
 const CRC_END: usize = 12;
-/// Size limit for reading a manifest.
+/// Size limit in bytes for reading a manifest, the file that saves the state of a directory's logs
+/// at a clean shutdown.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
-/// A log with more producers is omitted from the manifest and loaded from its files.
+/// Maximum number of producers that a log may have for its state to be saved in the clean shutdown
+/// manifest. A log with more is loaded from its files.
 pub(crate) const PRODUCERS_MAX: usize = 1024;
-/// Encoding of an unknown timestamp.
+/// The value that the manifest file stores for an unknown timestamp.
 const UNKNOWN: i64 = i64::MIN;
 
 /// The state of a segment at a clean shutdown.
@@ -67,12 +69,12 @@ pub(crate) struct LogEntry {
 /// The state of a log directory's logs, by partition.
 pub(crate) type Manifest = BTreeMap<TopicPartition, LogEntry>;
 
-/// Returns the manifest's fingerprint: its length and checksum.
+/// Returns the fingerprint of an encoded manifest file: its length and checksum.
 pub(crate) fn fingerprint(bytes: &[u8]) -> String {
     format!("{:x}-{:08x}", bytes.len(), keld_record::crc32c(bytes))
 }
 
-/// Encodes a manifest.
+/// Encodes a manifest, the state of a directory's logs that is saved at a clean shutdown.
 pub(crate) fn encode(manifest: &Manifest) -> Vec<u8> {
     let mut writer = Writer(Vec::with_capacity(16 + manifest.len() * 192));
     writer.0.extend_from_slice(MAGIC);
@@ -89,7 +91,8 @@ pub(crate) fn encode(manifest: &Manifest) -> Vec<u8> {
     bytes
 }
 
-/// Decodes a manifest. Returns `None` if it is incomplete or corrupt.
+/// Decodes a manifest, the state of a directory's logs that was saved at a clean shutdown. Returns
+/// `None` if it is incomplete or corrupt.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Manifest> {
     let mut reader = Reader(bytes);
     if reader.take::<8>()? != *MAGIC {

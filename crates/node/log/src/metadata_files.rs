@@ -3,7 +3,7 @@
 
 use keld_types::{BrokerEpoch, TopicId, Uuid};
 
-/// Size limit for reading either file.
+/// Size limit in bytes for reading `partition.metadata` or `.kafka_cleanshutdown`.
 pub(crate) const BYTES_MAX: u64 = 64 << 10;
 
 /// Encodes `partition.metadata`.
@@ -39,15 +39,16 @@ pub(crate) fn decode_partition_metadata(content: &[u8]) -> Result<TopicId, Strin
     Ok(TopicId::new(id))
 }
 
-/// Encodes `.kafka_cleanshutdown` with an optional manifest fingerprint, a field that Apache Kafka
-/// ignores.
+/// Encodes `.kafka_cleanshutdown`. `manifest` is the length and checksum of the `.keld-manifest`
+/// file, stored in a field that Apache Kafka ignores.
 pub(crate) fn encode_clean_shutdown(broker_epoch: BrokerEpoch, manifest: Option<&str>) -> String {
     let manifest = manifest.map(|fingerprint| format!(",\"keldManifest\":\"{fingerprint}\""));
     let manifest = manifest.unwrap_or_default();
     format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}{manifest}}}")
 }
 
-/// Returns the manifest fingerprint in `.kafka_cleanshutdown`, if any.
+/// Returns the fingerprint (length and checksum) of the `.keld-manifest` file that
+/// `.kafka_cleanshutdown` records, if any.
 pub(crate) fn decode_manifest_fingerprint(content: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(content).ok()?;
     let (_, rest) = text.split_once("\"keldManifest\":\"")?;

@@ -10,15 +10,16 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
-/// Alignment of the range loaded after a miss. Index lookups go on to read nearby bytes.
+/// Alignment in bytes of the file range that is loaded after a page cache miss, because index
+/// lookups go on to read nearby bytes.
 const BLOCK_BYTES: u64 = 64 << 10;
 
 /// A byte range of a file that is not in the page cache.
 #[derive(Clone, Debug)]
 pub struct CacheMiss {
-    /// The file.
+    /// The file whose bytes are not in the page cache.
     pub file: Arc<dyn File>,
-    /// Start of the range.
+    /// The byte position in the file at which the uncached range starts.
     pub position: u64,
     /// Length of the range in bytes.
     pub length: usize,
@@ -33,7 +34,8 @@ impl fmt::Display for CacheMiss {
 impl std::error::Error for CacheMiss {}
 
 impl CacheMiss {
-    /// Extracts the range from an error returned by [`NonBlockingFile`].
+    /// Returns the uncached file range that an error from [`NonBlockingFile`] carries, or `None`
+    /// for any other error.
     pub(crate) fn of(error: &io::Error) -> Option<&Self> {
         error.get_ref()?.downcast_ref()
     }

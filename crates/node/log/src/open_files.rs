@@ -10,17 +10,19 @@ use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// Minimum cache capacity, regardless of the file descriptor limit.
+/// Minimum capacity of the cache of open active segment files, regardless of the file descriptor
+/// limit.
 const OPEN_MIN: usize = 16;
 
 /// The open files of active segments of one directory.
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
     max: usize,
-    /// A descriptor number at or above this means few are left, because the OS assigns the lowest
-    /// free number.
+    /// The file descriptor number from which descriptors count as scarce. The OS assigns the lowest
+    /// free number, so a high number means that few are left.
     scarce_from: usize,
-    /// The slots that may hold a file, in second-chance (CLOCK) eviction order.
+    /// The cache slots that may hold an open active segment file, in second-chance (CLOCK) eviction
+    /// order.
     queue: Mutex<VecDeque<Weak<Slot>>>,
 }
 
@@ -43,14 +45,15 @@ impl Slot {
 }
 
 impl ActiveFile {
-    /// The file, if it is open.
+    /// The active segment's file, or `None` if it is not open.
     pub(crate) fn get(&self) -> Option<Arc<dyn File>> {
         let file = self.0.file().clone();
         self.0.is_used.store(true, Ordering::Relaxed);
         file
     }
 
-    /// Stores the file, evicting another log's file if the cache is full.
+    /// Stores the active segment's open file. If too many such files are open, closes another log's
+    /// file.
     pub(crate) fn set(&self, open: &OpenFiles, file: Arc<dyn File>) {
         let is_scarce = open.is_scarce(file.as_ref());
         *self.0.file() = Some(file);
@@ -60,7 +63,7 @@ impl ActiveFile {
         }
     }
 
-    /// Stores a file that is never evicted.
+    /// Stores the active segment's open file so that it is never closed to free a descriptor.
     pub(crate) fn set_pinned(&self, file: Arc<dyn File>) {
         *self.0.file() = Some(file);
     }
@@ -95,7 +98,7 @@ impl OpenFiles {
         close_oldest(&mut queue, max);
     }
 
-    /// Closes half of the files. Returns whether there were any.
+    /// Closes half of the cached active segment files. Returns whether any were open.
     pub(crate) fn release_descriptors(&self) -> bool {
         let mut queue = self.queue();
         let before = queue.len();
@@ -103,13 +106,13 @@ impl OpenFiles {
         before > 0
     }
 
-    /// Closes all files.
+    /// Closes all cached active segment files.
     pub(crate) fn close_all(&self) {
         close_oldest(&mut self.queue(), 0);
     }
 }
 
-/// Evicts slots until at most `max` remain.
+/// Closes cached files, in eviction order, until at most `max` entries remain in `queue`.
 fn close_oldest(queue: &mut VecDeque<Weak<Slot>>, max: usize) {
     let mut chances = queue.len();
     while queue.len() > max {

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// The state of a producer, as returned by DescribeProducers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerInfo {
-    /// The producer.
+    /// The producer's ID.
     pub producer_id: ProducerId,
     /// The producer's latest epoch.
     pub producer_epoch: ProducerEpoch,
@@ -36,7 +36,7 @@ pub struct ProducerInfo {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Txn {
     producer_id: ProducerId,
-    /// The marker's offset.
+    /// The offset of the marker that ended the transaction, or `None` while it is open.
     last_offset: Option<Offset>,
 }
 
@@ -80,7 +80,8 @@ impl Producers {
         self.entries.is_empty()
     }
 
-    /// Replaces a producer's recent batches with a longer history that ends with the same batch.
+    /// Replaces a producer's recent batches, which are kept for duplicate detection, with a longer
+    /// history that ends with the same batch.
     pub(crate) fn set_window(
         &mut self,
         id: ProducerId,
@@ -148,7 +149,7 @@ impl Producers {
         self.entries.retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
     }
 
-    /// The earliest time at which a producer expires, if any.
+    /// The earliest time at which the state of an idle producer expires, if any.
     pub(crate) fn next_expiry_ms(&self, expiration_ms: i64) -> Option<i64> {
         let due = |entry: &ProducerEntry| entry.expires_ms(expiration_ms);
         self.entries.values().filter_map(due).min()

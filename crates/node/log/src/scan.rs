@@ -5,7 +5,7 @@ use keld_env::File;
 use keld_record::{BatchError, BatchHeader, HEADER_LENGTH, StoredCrc};
 use std::io;
 
-/// Buffer size in bytes for long scans.
+/// Buffer size in bytes for scanning large parts of a segment file.
 pub(crate) const SCAN_WINDOW: usize = 64 << 10;
 
 /// Allocates a scan buffer for a file of `size` bytes: at least one header, at most `SCAN_WINDOW`.
@@ -32,19 +32,19 @@ pub(crate) struct HeaderScan<'a> {
     position: u64,
     end: u64,
     window: &'a mut [u8],
-    /// The part of the file that `window` holds.
+    /// The byte range of the file that is currently loaded in the `window` buffer.
     held: std::ops::Range<u64>,
 }
 
 impl<'a> HeaderScan<'a> {
-    /// Starts at `position`, which must be a batch's start. `window` has at least the bytes of a
-    /// header.
+    /// Creates a scan of batch headers from the file position `position`, which must be a batch's
+    /// start, up to `end`. The read buffer `window` must be at least as large as a batch header.
     pub(crate) fn new(file: &'a dyn File, position: u64, end: u64, window: &'a mut [u8]) -> Self {
         debug_assert!(window.len() >= HEADER_LENGTH);
         Self { file, position, end, window, held: 0..0 }
     }
 
-    /// Where the next batch starts.
+    /// The file position at which the next batch starts.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
@@ -88,7 +88,7 @@ impl<'a> HeaderScan<'a> {
         Ok(bytes.is_some_and(|bytes| keld_record::stored_crc(bytes) == header.crc))
     }
 
-    /// Reads the window from `position` on.
+    /// Fills the scan's read buffer with the file's bytes from `position` on.
     fn fill(&mut self, position: u64) -> io::Result<()> {
         let left = usize::try_from(self.end - position).unwrap_or(usize::MAX);
         let (window, _) = self.window.split_at_mut(left.min(self.window.len()));
@@ -97,8 +97,8 @@ impl<'a> HeaderScan<'a> {
         Ok(())
     }
 
-    /// Returns the header bytes at the current position, which are truncated at the end of the
-    /// range.
+    /// Returns the bytes of the batch header at the scan's position, or fewer bytes if the scanned
+    /// range ends first.
     fn header(&mut self) -> io::Result<&[u8]> {
         let wanted = (self.end - self.position).min(HEADER_LENGTH as u64);
         if self.position < self.held.start || self.position + wanted > self.held.end {

@@ -9,7 +9,7 @@ use keld_types::Offset;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MaxTimestamp {
     pub(crate) timestamp: i64,
-    /// Last offset of the batch.
+    /// The last offset of the batch that has the segment's largest timestamp.
     pub(crate) offset: Offset,
 }
 
@@ -23,7 +23,7 @@ pub(crate) struct Segment {
     pub(crate) times: Index<TimeEntry>,
     /// Whether this process built the indexes from the batches, so they need no verification.
     pub(crate) is_index_built: bool,
-    /// The largest timestamp, loaded lazily.
+    /// The segment's largest record timestamp, or `None` until it is first needed.
     pub(crate) max_timestamp: Option<MaxTimestamp>,
     /// The first batch's largest timestamp, from which `segment.ms` is measured.
     pub(crate) first_timestamp: Option<i64>,
@@ -36,7 +36,7 @@ pub(crate) struct Segment {
     /// Whether `.index` and `.timeindex` are known not to exist, because they were removed when the
     /// segment was created or the manifest lists none. False if not checked yet.
     pub(crate) has_no_index_files: bool,
-    /// Bytes since the last index entry.
+    /// Bytes appended to the segment since its last index entry was added.
     pub(crate) bytes_since_entry: u64,
     /// Cached position for the next sequential read.
     pub(crate) next_read: Option<NextRead>,
@@ -96,12 +96,14 @@ impl Segment {
         }
     }
 
-    /// Converts to an index-relative offset. Returns `None` if it does not fit in 31 bits.
+    /// Converts `offset` to an offset relative to the segment's base offset, as indexes store it.
+    /// Returns `None` if the result does not fit in 31 bits.
     pub(crate) fn relative(&self, offset: Offset) -> Option<u32> {
         i32::try_from(offset - self.base_offset).ok().and_then(|delta| u32::try_from(delta).ok())
     }
 
-    /// Converts an index-relative offset to an absolute one.
+    /// Converts an offset relative to the segment's base offset, as indexes store it, to an
+    /// absolute offset.
     pub(crate) fn absolute(&self, relative: u32) -> Offset {
         self.base_offset + i64::from(relative)
     }

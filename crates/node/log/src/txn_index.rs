@@ -12,16 +12,16 @@ use keld_env::File;
 use keld_types::{Offset, ProducerId};
 use std::io;
 
-/// Bytes of an entry.
+/// Size in bytes of one `.txnindex` entry.
 pub(crate) const ENTRY_BYTES: u64 = 34;
 const ENTRY_LENGTH: usize = 34;
-/// Entries read at once.
+/// Number of `.txnindex` entries that are read from the file at a time.
 const CHUNK: usize = 64;
 
 /// An aborted transaction, as listed in a Fetch response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AbortedTransaction {
-    /// The producer.
+    /// The ID of the producer whose transaction was aborted.
     pub producer_id: ProducerId,
     /// The first offset of the transaction.
     pub first_offset: Offset,
@@ -71,8 +71,8 @@ impl AbortedTxn {
     }
 }
 
-/// Calls `each` with every whole entry and its position, until it returns false. An entry of an
-/// unknown version is an error of kind `InvalidData`.
+/// Calls `each` with every complete entry of a `.txnindex` file and the entry's position, until
+/// `each` returns false. An entry of an unknown version is an error of kind `InvalidData`.
 pub(crate) fn for_each(
     file: &dyn File,
     mut each: impl FnMut(u64, AbortedTxn) -> bool,
@@ -101,8 +101,9 @@ pub(crate) fn for_each(
     }
 }
 
-/// Adds the aborted transactions that overlap `[fetch, upper)` to `out`. Returns true if all
-/// transactions below `upper` had ended by then, so later segments can be skipped.
+/// Adds to `out` the aborted transactions in a `.txnindex` file that overlap the offsets
+/// `[fetch, upper)`. Returns true if the file shows that all transactions that began below `upper`
+/// have ended, so that later segments can be skipped.
 pub(crate) fn collect(
     file: &dyn File,
     fetch: Offset,
@@ -121,7 +122,8 @@ pub(crate) fn collect(
     Ok(complete)
 }
 
-/// Returns the file length that keeps only the entries whose marker is below `end`.
+/// Returns the length to which a `.txnindex` file must be truncated to keep only the transactions
+/// whose abort marker is below the offset `end`.
 pub(crate) fn length_below(file: &dyn File, end: Offset) -> io::Result<u64> {
     let mut length = 0;
     for_each(file, |position, entry| {

@@ -15,7 +15,7 @@ use keld_types::{BrokerId, LeaderEpoch};
 /// The active controller, as known to this node.
 #[derive(Clone, Debug, Default)]
 pub enum ActiveController {
-    /// The leader or its address is unknown.
+    /// This node does not know the quorum leader or the leader's address.
     #[default]
     Unknown,
     /// This node is the active controller in the given epoch and accepts commands.
@@ -32,7 +32,8 @@ pub enum ActiveController {
 }
 
 impl ActiveController {
-    /// Whether both describe the same controller, so that watchers need no notification.
+    /// Whether `self` and `other` describe the same active controller, so that watchers need no
+    /// notification.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Unknown, Self::Unknown) => true,

@@ -7,7 +7,8 @@ use keld_types::BrokerId;
 use keld_wire::quorum_records::VotersRecord;
 use std::collections::BTreeMap;
 
-/// Placeholder node ID of the first bootstrap server, as in Kafka. Later ones count down.
+/// Placeholder node ID of the first bootstrap server, as in Kafka. Later bootstrap servers get -3,
+/// -4 and so on.
 const FIRST_BOOTSTRAP: i32 = -2;
 
 /// Maximum number of cached addresses, since voters and leaders change over time.
@@ -21,13 +22,15 @@ pub(crate) struct Addresses {
     listener: Option<String>,
     known: BTreeMap<BrokerId, Address>,
     peers: BTreeMap<Address, Peer>,
-    /// Separate connections for controller requests. Their responses wait for a commit, and the
-    /// Raft fetches that the commit needs must not queue behind them.
+    /// Connections for controller requests, separate from those for Raft requests. A controller
+    /// response waits for a commit, and the Raft fetches that the commit needs must not queue
+    /// behind it.
     controllers: BTreeMap<Address, Peer>,
 }
 
 impl Addresses {
-    /// Starts with the static voters and the bootstrap servers, the latter under placeholder IDs.
+    /// Creates the address table with the statically configured voters and the bootstrap servers.
+    /// The bootstrap servers get placeholder node IDs.
     pub(crate) fn new(config: &NodeConfig, env: &Env) -> Self {
         let address = |at: &keld_config::HostPort| Address { host: at.host.clone(), port: at.port };
         let mut known: BTreeMap<BrokerId, Address> =
@@ -47,7 +50,8 @@ impl Addresses {
         }
     }
 
-    /// The placeholder IDs of the bootstrap servers.
+    /// The negative placeholder node IDs that stand for the bootstrap servers, whose real IDs are
+    /// unknown.
     pub(crate) fn bootstrap(&self) -> Vec<BrokerId> {
         self.known.keys().copied().filter(|id| *id < BrokerId::NONE).collect()
     }

@@ -29,7 +29,8 @@ struct EncodedBatch {
 }
 
 impl Core {
-    /// Runs `commands` in order against the uncommitted state and appends the resulting records.
+    /// Runs the controller `commands` in order against the metadata state, including uncommitted
+    /// changes, and appends the resulting records to the metadata log.
     pub(crate) fn decide_all(
         &mut self,
         commands: Vec<(Command, Option<oneshot::Sender<Reply>>)>,
@@ -184,8 +185,8 @@ impl Core {
         Ok(EncodedBatch { bytes, summary, pending: PendingBatch { records: Vec::new(), last } })
     }
 
-    /// The records of `bootstrap.checkpoint`, or the defaults if it is missing. Empty once the
-    /// cluster is bootstrapped.
+    /// The metadata records that initialize a new cluster: those in `bootstrap.checkpoint`, or
+    /// defaults if that file is missing. Empty once the cluster is bootstrapped.
     pub(crate) fn bootstrap_records(&self) -> Result<Vec<VersionedRecord>, QuorumError> {
         if self.image().features.metadata_version.is_some() {
             return Ok(Vec::new());

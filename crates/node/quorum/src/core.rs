@@ -45,16 +45,18 @@ struct HeldReply {
     reply: Reply,
 }
 
-/// The output of one turn of the driver.
+/// The replies, metadata changes and Raft requests produced by one iteration of the quorum driver's
+/// event loop.
 #[derive(Debug, Default)]
 pub(crate) struct TurnOutput {
-    /// Replies to send once `deltas` are published.
+    /// Replies to controller commands, to send once the metadata changes in `deltas` are published.
     pub(crate) released: Vec<(oneshot::Sender<Reply>, Reply)>,
     /// The newly committed metadata changes, in order.
     pub(crate) deltas: Vec<LoadedDelta>,
     /// Raft requests to send to other nodes.
     pub(crate) sends: Vec<Outgoing>,
-    /// According to the leader, this node has everything that was committed as of this time.
+    /// The time as of which, according to the leader, this node has all committed metadata. `None`
+    /// until a leader has confirmed that.
     pub(crate) complete_as_of: Option<Monotonic>,
     pub(crate) is_active_controller: bool,
 }
@@ -63,7 +65,7 @@ pub(crate) struct TurnOutput {
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     pub(crate) to: BrokerId,
-    /// `None` if the node's address is unknown.
+    /// The connection to the target node, or `None` if its address is unknown.
     pub(crate) peer: Option<Peer>,
     pub(crate) request_id: RequestId,
     pub(crate) request: Request,
@@ -99,14 +101,15 @@ pub(crate) struct Core {
     /// Inbound Raft requests that await a response, each with its response size limit.
     pub(crate) asked: BTreeMap<RequestId, (oneshot::Sender<ServedResponse>, usize)>,
     pub(crate) next_request_id: u64,
-    /// The payload of the fetch response that is being processed.
+    /// The record batches or snapshot chunk of the Raft response that is being processed.
     pub(crate) incoming: Incoming,
     pub(crate) partial: Option<PartialSnapshot>,
     pub(crate) voter_change: Option<(Offset, oneshot::Sender<Result<(), ApiError>>)>,
     sends: Vec<Outgoing>,
     pub(crate) deltas: Vec<LoadedDelta>,
     pub(crate) snapshots: SnapshotProgress,
-    /// Time of the last append, including one that failed on a full disk.
+    /// The time of the last append to the metadata log, including an append that failed on a full
+    /// disk.
     pub(crate) appended_at_ms: i64,
     pub(crate) tally: QuorumMetrics,
 }
@@ -200,7 +203,7 @@ impl Core {
         self.loader.image()
     }
 
-    /// Discards the deltas that have not been published.
+    /// Discards the committed metadata changes that have not been published to the node yet.
     pub(crate) fn forget_deltas(&mut self) {
         self.deltas.clear();
     }
@@ -225,8 +228,9 @@ impl Core {
         self.raft.deadline()
     }
 
-    /// Runs one turn: processes events and commands, then appends, syncs, commits and applies.
-    /// Commands are rejected if the disk is full. Any other error leaves the core unusable.
+    /// Runs one iteration of the quorum's event loop: processes events and controller commands,
+    /// then appends, syncs, commits and applies metadata records. Commands are rejected if the disk
+    /// is full. After any other error this value must not be used again.
     pub(crate) fn turn(
         &mut self,
         events: Vec<event::Event>,
@@ -293,8 +297,9 @@ impl Core {
         }
     }
 
-    /// Returns the held replies whose records are committed. A node that is no longer the active
-    /// controller fails the rest with `NOT_CONTROLLER`, because it cannot know their outcome.
+    /// Returns the waiting replies to controller commands whose records are now committed. A node
+    /// that is no longer the active controller fails the remaining replies with `NOT_CONTROLLER`,
+    /// because it cannot know their outcome.
     fn release(&mut self) -> Vec<(oneshot::Sender<Reply>, Reply)> {
         let committed = self.raft.high_watermark().unwrap_or(Offset::ZERO);
         let refusal = self.active.is_none().then(|| self.not_controller());
@@ -333,7 +338,8 @@ impl Core {
         self.settle_voter_change()
     }
 
-    /// Passes to Raft the voter sets that this node has appended since `before`.
+    /// Tells the Raft state machine about the voter sets that this node has appended to the log and
+    /// that the earlier history `before` lacks.
     pub(crate) fn report_voters(
         &mut self,
         before: &VoterHistory,
@@ -380,7 +386,7 @@ impl Core {
         self.execute_effects(effects, now_ms)
     }
 
-    /// Syncs the log and reports the durable offset to Raft.
+    /// Syncs the metadata log and tells the Raft state machine up to which offset it is durable.
     pub(crate) fn flush(&mut self, now_ms: i64) -> Result<(), QuorumError> {
         let durable = match InjectedBug::ControllerCountsUnsynced.is_injected() {
             true => self.log.log_end_offset(),

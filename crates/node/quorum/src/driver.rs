@@ -20,10 +20,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// Maximum commands, and maximum events, per turn. The commands of a turn share one sync.
+/// Maximum number of controller commands, and separately of events, in one iteration of the quorum
+/// driver's loop. The commands of an iteration share one fsync.
 const TURN_INPUTS_MAX: usize = 256;
 
-/// Capacity of the publication queue. The driver waits when it is full.
+/// Capacity of the queue that delivers committed metadata changes to the node. The quorum driver
+/// waits when it is full.
 const PUBLICATIONS_MAX: usize = 256;
 
 /// How long a stopping leader waits for the other voters to acknowledge its resignation.
@@ -34,16 +36,18 @@ const RESIGN_GRACE: Duration = Duration::from_millis(500);
 pub struct Publication {
     /// The metadata changes, in log order.
     pub deltas: Vec<LoadedDelta>,
-    /// With these changes, the node has everything that was committed as of this time.
+    /// The time as of which the node has all committed metadata, once it has applied these changes.
+    /// `None` if that is not known.
     pub complete_as_of: Option<Monotonic>,
-    /// Whether this node is the active controller. With these changes it then has everything that
-    /// earlier leaders committed, although it may never have fetched from one.
+    /// Whether this node is the active controller. If so, applying these changes gives it
+    /// everything that earlier leaders committed, although it may never have fetched from a leader.
     pub is_active_controller: bool,
     released: Vec<(oneshot::Sender<Reply>, Reply)>,
 }
 
 impl Publication {
-    /// Sends the waiting replies. Call this after applying the changes.
+    /// Sends the controller replies that were waiting for these metadata changes. Call this after
+    /// applying the changes.
     pub fn release(self) {
         for (sender, reply) in self.released {
             if sender.send(reply).is_err() {
@@ -53,7 +57,8 @@ impl Publication {
     }
 }
 
-/// The stream of publications, in log order. Ends when the quorum stops.
+/// The channel on which the node receives committed metadata changes, in log order. It closes when
+/// the quorum stops.
 pub type Publications = mpsc::Receiver<Publication>;
 
 /// A quorum whose log is loaded but whose driver has not started.
@@ -98,7 +103,8 @@ impl OpenQuorum {
         self.core.is_alone()
     }
 
-    /// Starts the driver. The node must consume the publications, or the quorum stalls.
+    /// Starts the quorum's driver task and returns the channel of committed metadata changes. The
+    /// node must keep receiving from it, or the quorum stalls.
     pub fn run(self) -> Publications {
         let Self { env, core, handle, inbox } = self;
         handle.shared.stopped.send_replace(false);
@@ -124,7 +130,8 @@ struct Driver {
     inbox: Inbox,
     publications: mpsc::Sender<Publication>,
     identity: Arc<ClientContext>,
-    /// The last `complete_as_of` and `is_active_controller` that were published.
+    /// The `complete_as_of` and `is_active_controller` values of the last `Publication` that was
+    /// sent to the node.
     published_progress: (Option<Monotonic>, bool),
 }
 
@@ -173,8 +180,8 @@ impl Driver {
         }
     }
 
-    /// Waits for an event, a command, a timer or shutdown. Returns the queued events and commands,
-    /// and whether this is the last turn.
+    /// Waits for an event, a controller command, a timer or shutdown. Returns the queued events and
+    /// commands, and whether the driver must stop after processing them.
     async fn next(&mut self) -> (Vec<Event>, Vec<Submission>, bool) {
         let env = &self.env;
         let (wait_ms, deadline) = {
@@ -214,7 +221,8 @@ impl Driver {
         (events, submissions, false)
     }
 
-    /// Runs one turn on a blocking thread. Returns `false` if the quorum has failed.
+    /// Processes `events` and the controller commands in `submissions` on a blocking thread.
+    /// Returns `false` if the quorum has failed.
     async fn turn(&mut self, events: Vec<Event>, submissions: Vec<Submission>) -> bool {
         let (sender, receiver) = oneshot::channel();
         let (core, env) = (Arc::clone(&self.core), self.env.clone());
@@ -261,7 +269,8 @@ impl Driver {
         false
     }
 
-    /// Queues a publication for the node. Returns `false` if the receiver is gone.
+    /// Queues committed metadata changes for the node to apply. Returns `false` if the receiver is
+    /// gone.
     async fn publish(&mut self, publication: Publication) -> bool {
         let progress = (publication.complete_as_of, publication.is_active_controller);
         if publication.released.is_empty() && publication.deltas.is_empty() {

@@ -56,7 +56,7 @@ pub enum QuorumError {
     /// The Raft state machine reported an error.
     #[error(transparent)]
     Raft(#[from] RaftError),
-    /// A snapshot is corrupt and there is no fallback.
+    /// A metadata snapshot is corrupt, and no older snapshot can be used instead.
     #[error("{}: {source}", path.display())]
     Snapshot {
         /// The snapshot's path.
@@ -84,7 +84,7 @@ pub enum QuorumError {
         /// First valid offset after the corruption.
         to: Offset,
     },
-    /// Loading was cancelled because the node is stopping.
+    /// Loading the metadata log was cancelled because the node is stopping.
     #[error("the node stopped while loading its metadata")]
     Stopped,
     /// Neither voters nor other bootstrap servers are known.
@@ -99,7 +99,8 @@ pub enum QuorumError {
 }
 
 impl QuorumError {
-    /// Whether a volume was full: nothing was written, and a later try may go well.
+    /// Whether this error means that the disk was full. Nothing was written, and a retry may
+    /// succeed.
     pub(crate) fn is_no_space(&self) -> bool {
         match self {
             Self::Log(error) | Self::Append(AppendError::Log(error)) => {

@@ -18,7 +18,7 @@ pub(crate) enum Event {
     Responded {
         /// The node that the request was sent to.
         from: BrokerId,
-        /// Raft's ID of the request.
+        /// The ID that the Raft state machine gave the request that was answered.
         request_id: RequestId,
         answer: PeerResponse,
         /// Node addresses included in the response.
@@ -28,7 +28,7 @@ pub(crate) enum Event {
     Failed {
         /// The node that the request was sent to.
         to: BrokerId,
-        /// Raft's ID of the request.
+        /// The ID that the Raft state machine gave the request that failed.
         request_id: RequestId,
         /// The connection was refused, so nothing listens at the node's address.
         is_refused: bool,
@@ -49,7 +49,7 @@ pub(crate) struct InboundRequest {
     pub(crate) bytes_max: usize,
     /// The sender's address, if the request includes it.
     pub(crate) located: Option<(BrokerId, Address)>,
-    /// Receives the response.
+    /// The channel on which the quorum driver sends the response to this request.
     pub(crate) reply: oneshot::Sender<ServedResponse>,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct ServedResponse {
     pub(crate) log_start: Offset,
 }
 
-/// Another node's Raft response. Its records are not parsed yet.
+/// A response from another node to a Raft request. Any record batches in it are not parsed yet.
 #[derive(Debug)]
 pub(crate) enum PeerResponse {
     Vote(VoteReply),
@@ -82,7 +82,7 @@ pub(crate) struct VoterRequest {
     pub(crate) change: VoterEdit,
     /// Whether to reply after the change is committed, rather than after it is appended.
     pub(crate) when_committed: bool,
-    /// Receives the result.
+    /// The channel on which the quorum driver reports whether the voter change succeeded.
     pub(crate) reply: oneshot::Sender<Result<(), keld_controller::ApiError>>,
 }
 

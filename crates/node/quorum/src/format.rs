@@ -82,7 +82,7 @@ pub fn format(
     Ok(())
 }
 
-/// `log.dirs` and the metadata directory, sorted.
+/// All of the node's storage directories, sorted: `log.dirs` and the metadata directory.
 pub fn all_directories(config: &NodeConfig) -> BTreeSet<PathBuf> {
     let mut directories: BTreeSet<PathBuf> = config.log_dirs.iter().cloned().collect();
     directories.insert(config.metadata_log_dir.clone());

@@ -13,7 +13,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-/// Capacity of the command queue. Further commands are rejected immediately.
+/// Capacity of the queue of controller commands. When it is full, further commands are rejected
+/// immediately.
 const SUBMISSIONS_MAX: usize = 4096;
 
 /// Capacity of the queue of Raft requests and responses from other nodes.
@@ -33,14 +34,15 @@ pub(crate) struct Inbox {
     pub(crate) events: mpsc::Receiver<Event>,
 }
 
-/// State shared between the driver and its handles.
+/// State shared between the quorum's driver task and the `QuorumHandle` values.
 #[derive(Debug)]
 pub(crate) struct Shared {
     cluster_id: ClusterId,
     node_id: BrokerId,
     /// Name of the listener that controllers use to reach each other.
     controller_listener: Option<String>,
-    /// Holds the receivers until the driver takes them.
+    /// The receiving ends of the command and event queues, held here until the quorum driver takes
+    /// them.
     inbox: Mutex<Option<Inbox>>,
     pub(crate) status: ArcSwapOption<QuorumStatus>,
     pub(crate) failure: watch::Sender<Option<String>>,
@@ -55,7 +57,8 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Records that a quorum node rejected this node (`Some`) or accepted it (`None`).
+    /// Records that another quorum node rejected a request from this node (`Some`, with the error)
+    /// or accepted one (`None`).
     pub(crate) fn note_refusal(&self, refusal: Option<ApiError>) {
         let known = self.refusal.load();
         if known.as_deref() == refusal.as_ref() {
@@ -97,7 +100,7 @@ impl QuorumHandle {
         Self { sender, events, shared: Arc::new(shared) }
     }
 
-    /// Takes the driver's receivers. Only the first call returns them.
+    /// Takes the receiving ends of the quorum driver's queues. Only the first call returns them.
     pub(crate) fn take_inbox(&self) -> Option<Inbox> {
         self.shared.inbox.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -175,7 +178,8 @@ impl QuorumHandle {
         }
     }
 
-    /// Finishes the queued commands, rejects new ones and closes the metadata log.
+    /// Stops the quorum: finishes the queued controller commands, rejects new ones and closes the
+    /// metadata log.
     pub async fn stop(&self) {
         self.shared.stop.cancel();
         let mut stopped = self.shared.stopped.subscribe();

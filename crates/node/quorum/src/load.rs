@@ -22,11 +22,12 @@ pub(crate) struct LoadedState {
     pub(crate) log: PartitionLog,
     pub(crate) loader: ImageLoader,
     pub(crate) voters: VoterHistory,
-    /// The batches after the snapshot, not yet known to be committed.
+    /// The metadata log's batches after the loaded snapshot, which are not yet known to be
+    /// committed.
     pub(crate) pending: VecDeque<PendingBatch>,
-    /// The snapshot that the image was loaded from.
+    /// The snapshot that the metadata image was loaded from, if any.
     pub(crate) snapshot: Option<SnapshotId>,
-    /// Bytes of the log after that snapshot.
+    /// Bytes of the metadata log after the snapshot that was loaded at startup.
     pub(crate) bytes_since_snapshot: u64,
 }
 

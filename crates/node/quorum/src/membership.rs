@@ -13,7 +13,8 @@ use keld_wire::quorum_records::VotersRecord;
 use keld_wire::quorum_records::voters_record::Voter;
 
 impl Core {
-    /// Appends the voter change if Raft allows it, and replies immediately or after the commit.
+    /// Appends a change of the voter set to the metadata log if Raft allows it. Replies after the
+    /// append or after the commit, as the request specifies.
     pub(crate) fn change_voter(
         &mut self,
         request: VoterRequest,

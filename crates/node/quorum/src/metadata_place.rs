@@ -39,7 +39,7 @@ pub enum MisplacedMetadata {
         named.display(), found.display(), found.display()
     )]
     Elsewhere {
-        /// `metadata.log.dir`.
+        /// The directory that `metadata.log.dir` names.
         named: PathBuf,
         /// The directory that has the metadata log.
         found: PathBuf,
@@ -51,9 +51,10 @@ pub enum MisplacedMetadata {
         first.display(), other.display(), other.display()
     )]
     Several {
-        /// A directory with a metadata log.
+        /// One of several directories that each contain a metadata log.
         first: PathBuf,
-        /// Another directory, whose metadata log reaches at least as far.
+        /// A second directory with a metadata log, whose end offset is at least that of the log in
+        /// `first`.
         other: PathBuf,
     },
     /// There are partitions on disk but no metadata log.
@@ -64,9 +65,9 @@ pub enum MisplacedMetadata {
         partition.display()
     )]
     Missing {
-        /// The directories that were searched.
+        /// The directories that were searched for a metadata log, separated by commas.
         dirs: String,
-        /// One of the partitions.
+        /// The directory of one partition that exists although the metadata log is missing.
         partition: PathBuf,
     },
 }
@@ -119,7 +120,7 @@ pub fn locate(
     }
 }
 
-/// Whether this node would be the only voter if its log were empty.
+/// Whether this node would be the quorum's only voter if its metadata log were empty.
 pub fn begins_alone(disk: &dyn Disk, config: &NodeConfig) -> bool {
     let voters = &config.quorum.voters;
     if !voters.is_empty() {
@@ -135,12 +136,13 @@ pub fn begins_alone(disk: &dyn Disk, config: &NodeConfig) -> bool {
     })
 }
 
-/// Any partition in the log directories. Its presence shows that the node has had metadata before.
+/// The path of an arbitrary partition directory in the node's log directories, if there is one. Its
+/// presence shows that the node has had metadata before.
 pub fn first_partition(disk: &dyn Disk, config: &NodeConfig) -> Option<PathBuf> {
     config.log_dirs.iter().find_map(|dir| partition_in(disk, dir))
 }
 
-/// Any partition in the log directory `dir`.
+/// The path of an arbitrary partition directory in the log directory `dir`, if there is one.
 pub fn partition_in(disk: &dyn Disk, dir: &Path) -> Option<PathBuf> {
     let entries = disk.list(dir).ok()?;
     let names = entries.iter().filter(|entry| entry.kind == FileKind::Directory);

@@ -25,7 +25,7 @@ pub(crate) struct IncomingBatch {
     pub(crate) summary: BatchSummary,
     pub(crate) bytes: Bytes,
     pub(crate) pending: PendingBatch,
-    /// The new voter state, if the batch changes it.
+    /// The quorum's voter set and `kraft.version` after this batch, if the batch changes them.
     pub(crate) voters: Option<KnownVoters>,
 }
 

@@ -22,7 +22,7 @@ use keld_types::Offset;
 const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 
 impl Core {
-    /// Processes one event.
+    /// Processes one quorum event, such as an inbound Raft request, a response or a voter change.
     pub(crate) fn take(&mut self, event: Event, now_ms: i64) -> Result<(), QuorumError> {
         match event {
             Event::InboundRequest(asked) => self.handle_request(asked, now_ms),
@@ -215,7 +215,8 @@ impl Core {
         }
     }
 
-    /// Installs a fully fetched snapshot, replacing the log and the image.
+    /// Installs a fully fetched snapshot, replacing the metadata log and the in-memory metadata
+    /// image.
     pub(crate) fn install(
         &mut self,
         snapshot: OffsetAndEpoch,

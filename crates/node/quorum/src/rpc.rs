@@ -72,10 +72,11 @@ pub(crate) enum RpcError {
     /// The request got no response.
     #[error(transparent)]
     Peer(#[from] PeerError),
-    /// The node belongs to another cluster or cannot serve the request.
+    /// The remote node rejected the request: it belongs to another cluster or cannot serve the
+    /// request.
     #[error("{api} failed with {code}")]
     Refused {
-        /// The API name.
+        /// The name of the Kafka API whose request was rejected.
         api: &'static str,
         /// The error code in the response.
         code: ErrorCode,
@@ -83,7 +84,7 @@ pub(crate) enum RpcError {
     /// The response does not contain exactly one partition.
     #[error("{api} response lacks the metadata partition")]
     Shape {
-        /// The API name.
+        /// The name of the Kafka API whose response was malformed.
         api: &'static str,
     },
 }
@@ -396,7 +397,8 @@ fn located(id: i32, host: &Str, port: u16) -> (BrokerId, Address) {
     (BrokerId::new(id), Address { host: host.as_str().to_owned(), port })
 }
 
-/// Builds the fields common to all Raft responses. A code unknown to Raft becomes an error.
+/// Builds the error code, epoch and leader that all Raft responses carry. Fails if `code` has no
+/// Raft equivalent.
 fn epoch_answer(
     api: &'static str,
     code: ErrorCode,

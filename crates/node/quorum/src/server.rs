@@ -356,8 +356,8 @@ impl QuorumHandle {
         cluster_id.is_none_or(|id| id.as_str() == self.cluster_id().as_str())
     }
 
-    /// Passes a request to the driver. Returns `None` if the driver has stopped or its queue is
-    /// full.
+    /// Passes a Raft request to the quorum driver and awaits the response. Returns `None` if the
+    /// driver has stopped or its queue is full.
     async fn ask_core(
         &self,
         from: BrokerId,

@@ -7,8 +7,8 @@ use keld_raft::Input;
 use std::collections::VecDeque;
 
 impl Core {
-    /// Time until a snapshot may be due by `metadata.log.max.snapshot.interval.ms`, at most one
-    /// minute.
+    /// Milliseconds until `metadata.log.max.snapshot.interval.ms` may require a new metadata
+    /// snapshot, capped at one minute.
     pub(crate) fn snapshot_due_in_ms(&self, now_ms: i64) -> u64 {
         const LONGEST_MS: i64 = 60_000;
         let interval = self.config.metadata_log.max_snapshot_interval_ms;

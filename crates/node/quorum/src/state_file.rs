@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use std::io;
 use std::path::Path;
 
-/// Maximum size of the file.
+/// Size limit in bytes for reading the `quorum-state` file.
 const BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) const FILE_NAME: &str = "quorum-state";
@@ -32,7 +32,8 @@ pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<ElectionState>
         .map_err(|reason| QuorumError::Content { path: path.to_owned(), reason })
 }
 
-/// Replaces the file atomically. The new state is durable when this returns.
+/// Atomically replaces the `quorum-state` file. The new election state is durable when this
+/// returns.
 pub(crate) fn write(
     disk: &dyn Disk,
     path: &Path,
@@ -49,7 +50,8 @@ pub(crate) fn write(
     disk.replace_file(path, content.as_bytes()).map_err(QuorumError::file("write", path))
 }
 
-/// `static_voters` is set for a quorum with `kraft.version` 0.
+/// Encodes the content of the `quorum-state` file. `static_voters` is set for a quorum with
+/// `kraft.version` 0.
 fn encode(election: &ElectionState, static_voters: Option<&VoterSet>) -> String {
     let leader = election.leader.unwrap_or(BrokerId::NONE);
     // Like Kafka, omit the vote once the epoch's leader is known.

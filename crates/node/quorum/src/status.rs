@@ -19,7 +19,8 @@ pub struct QuorumStatus {
     pub log_end: Offset,
     /// This node's ID and the ID of its metadata directory.
     pub local: (BrokerId, DirectoryId),
-    /// `kraft.version`: 1 is a dynamic quorum.
+    /// The `kraft.version` feature level: 0 for a static quorum, and 1 for a dynamic quorum, whose
+    /// voters are stored in the log.
     pub kraft_version: i16,
     /// The voters of a dynamic quorum, with their endpoints.
     pub voters: Option<VotersRecord>,
@@ -40,7 +41,8 @@ pub struct QuorumMetrics {
     pub fetched_bytes: u64,
     /// Batches committed while this node was the active controller.
     pub commits: u64,
-    /// Total append-to-commit latency of those batches in milliseconds.
+    /// The sum of the append-to-commit latencies, in milliseconds, of the batches counted in
+    /// `commits`.
     pub commits_ms: u64,
 }
 

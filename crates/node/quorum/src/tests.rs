@@ -109,7 +109,8 @@ fn round(core: &mut Core, commands: Vec<Command>) -> Vec<Reply> {
     try_round(core, commands, 1_700_000_000_000).expect("the disk works")
 }
 
-/// Runs one turn and returns its replies. A sole voter has them all by the end of the turn.
+/// Runs one iteration of the quorum's event loop and returns the replies to its commands. A sole
+/// voter has all replies by the end of that iteration.
 fn try_round(
     core: &mut Core,
     commands: Vec<Command>,

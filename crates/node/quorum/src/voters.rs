@@ -11,10 +11,11 @@ use keld_wire::Str;
 use keld_wire::quorum_records::VotersRecord;
 use keld_wire::quorum_records::voters_record::{Endpoint, KRaftVersionFeature, Voter};
 
-/// The voter state according to the control records of the log and its snapshots.
+/// The quorum's voter set and `kraft.version`, according to the control records of the metadata log
+/// and its snapshots.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct KnownVoters {
-    /// `kraft.version`.
+    /// The `kraft.version` feature level: 0 for a static quorum and 1 for a dynamic one.
     pub(crate) kraft_version: i16,
     /// The voters of a dynamic quorum.
     pub(crate) record: Option<VotersRecord>,
@@ -22,7 +23,8 @@ pub(crate) struct KnownVoters {
     pub(crate) in_log: bool,
 }
 
-/// The voter state by log offset, so that truncating the log reverts later changes. Never empty.
+/// The history of the quorum's voter set by log offset, so that truncating the log reverts later
+/// changes. It always has at least the initial state.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct VoterHistory {
     before: KnownVoters,
@@ -34,12 +36,12 @@ impl VoterHistory {
         Self { before, in_log: Vec::new() }
     }
 
-    /// The voter state in effect: the last one in the log, committed or not.
+    /// The voter set and `kraft.version` in effect: the last ones in the log, committed or not.
     pub(crate) fn latest(&self) -> &KnownVoters {
         self.in_log.last().map_or(&self.before, |(_, known)| known)
     }
 
-    /// The voter state in effect just before offset `end`.
+    /// The voter set and `kraft.version` that were in effect just before offset `end`.
     pub(crate) fn at(&self, end: Offset) -> &KnownVoters {
         let position = self.in_log.partition_point(|(offset, _)| *offset < end);
         let last = position.checked_sub(1).and_then(|last| self.in_log.get(last));
@@ -51,12 +53,13 @@ impl VoterHistory {
         self.in_log.push((offset, known));
     }
 
-    /// Drops the changes at or after `end`, after the log was truncated.
+    /// Drops the voter changes at or after the offset `end`, after the log was truncated.
     pub(crate) fn truncate(&mut self, end: Offset) {
         self.in_log.retain(|(offset, _)| *offset < end);
     }
 
-    /// Collapses the history before `offset`, which can no longer be truncated.
+    /// Folds the voter changes before `offset` into the initial state, because that part of the log
+    /// can no longer be truncated.
     pub(crate) fn settle(&mut self, offset: Offset) {
         self.before = self.at(offset).clone();
         self.in_log.retain(|(at, _)| *at >= offset);

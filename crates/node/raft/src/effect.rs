@@ -9,74 +9,76 @@ use keld_types::{BrokerId, LeaderEpoch, Offset};
 /// An event that the driver passes to the Raft state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
-    /// Time has passed. Send it at [`crate::RaftNode::deadline`].
+    /// Time has passed. The driver sends this input at the time that [`crate::RaftNode::deadline`]
+    /// returns.
     Tick,
-    /// A request came in.
+    /// A Raft request arrived from another node.
     Request {
         /// The sending node.
         from: BrokerId,
-        /// The ID to use in the reply.
+        /// The ID that identifies this request in the effect that replies to it.
         request_id: RequestId,
-        /// The request.
+        /// The Raft request that arrived.
         request: Request,
     },
     /// A response to an [`Effect::Send`] came in.
     Response {
         /// The responding node.
         from: BrokerId,
-        /// The ID of the request.
+        /// The ID of the request that this response answers.
         request_id: RequestId,
-        /// The response.
+        /// The Raft response that arrived.
         response: Response,
     },
     /// A request could not be sent or was not answered.
     Failed {
-        /// The target node.
+        /// The node that the failed request was sent to.
         to: BrokerId,
-        /// The ID of the request.
+        /// The ID of the request that failed.
         request_id: RequestId,
     },
     /// The connection was refused, which suggests that the peer process is gone. This is only a
     /// hint: it may start an election early and has no other effect.
     Refused {
-        /// The target node.
+        /// The node that refused the connection.
         to: BrokerId,
-        /// The ID of the request.
+        /// The ID of the request that could not be sent.
         request_id: RequestId,
     },
-    /// The driver of a leader appended a batch of its epoch.
+    /// This node is the leader, and its driver appended a batch to the log in the current epoch.
     Appended(BatchSummary),
-    /// Everything before this offset is durable.
+    /// The local log is synced to disk below this offset.
     Flushed(Offset),
     /// The log was trimmed to this offset, because a snapshot covers everything before it.
     LogStartAdvanced(Offset),
     /// The set of snapshots on disk changed.
     Snapshots {
-        /// The earliest snapshot.
+        /// The end offset and epoch of the earliest snapshot on disk.
         earliest: OffsetAndEpoch,
-        /// The latest snapshot.
+        /// The end offset and epoch of the latest snapshot on disk.
         latest: OffsetAndEpoch,
     },
     /// [`Effect::InstallSnapshot`] is complete: the log is empty and starts at the snapshot's end.
     SnapshotInstalled {
-        /// The snapshot ID.
+        /// The end offset and epoch that identify the installed snapshot.
         snapshot: OffsetAndEpoch,
         /// The voters in the snapshot, or `None` for a static quorum.
         voters: Option<VoterSet>,
     },
     /// The fetched snapshot was incomplete or corrupt and has been discarded.
     SnapshotRefused(OffsetAndEpoch),
-    /// A voters record was appended. It takes effect immediately, before it is committed. Send it
-    /// after the input for the record's batch.
+    /// A record with a new voter set was appended to the log. It takes effect immediately, before
+    /// it is committed. The driver sends this input after the one that reports the record's batch.
     Voters {
-        /// The offset of the record.
+        /// The log offset of the record that holds the new voter set.
         offset: Offset,
         /// The new voter set.
         voters: VoterSet,
     },
-    /// The driver knows this node's endpoint, even if it is not a known voter.
+    /// The driver knows the network address of the node with this ID, which need not be a known
+    /// voter.
     Located(BrokerId),
-    /// Give up leadership.
+    /// Asks this node to give up its leadership of the quorum.
     Resign,
 }
 
@@ -84,37 +86,39 @@ pub enum Input {
 /// previous ones are complete.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Write the election state; it must be durable before the next effect.
+    /// The driver must write this election state to disk. It must be durable before the driver
+    /// performs the next effect.
     Persist(ElectionState),
     /// Send a request.
     Send {
-        /// The target node.
+        /// The node to send the request to.
         to: BrokerId,
         /// The ID to pass back in [`Input::Response`], [`Input::Failed`] or [`Input::Refused`].
         request_id: RequestId,
-        /// The request.
+        /// The Raft request to send.
         request: Request,
     },
     /// Answer a request.
     Reply {
         /// The requesting node.
         to: BrokerId,
-        /// The ID of the request.
+        /// The ID of the request being answered.
         request_id: RequestId,
-        /// The response.
+        /// The Raft response to send.
         response: Response,
     },
-    /// Answer a fetch with the batches in `from..end`, as many as fit, filled into `answer`.
+    /// The driver must answer a Fetch request with `answer`, adding as many of the log's batches in
+    /// the offset range `from..end` as fit.
     ReplyRecords {
         /// The requesting node.
         to: BrokerId,
-        /// The ID of the request.
+        /// The ID of the Fetch request being answered.
         request_id: RequestId,
-        /// The response, without its batches.
+        /// The Fetch response, to which the driver adds the record batches.
         answer: FetchReply,
         /// First offset to read.
         from: Offset,
-        /// The offset after the last one to read.
+        /// The exclusive end offset of the records to read.
         end: Offset,
     },
     /// Reply with as much of a snapshot as fits, starting at `position`. Reply with
@@ -122,23 +126,23 @@ pub enum Effect {
     ReplySnapshot {
         /// The requesting node.
         to: BrokerId,
-        /// The ID of the request.
+        /// The ID of the FetchSnapshot request being answered.
         request_id: RequestId,
-        /// The current epoch and leader.
+        /// The error code, current epoch and leader to put in the response.
         answer: EpochReply,
-        /// The snapshot ID.
+        /// The end offset and epoch that identify the requested snapshot.
         snapshot: OffsetAndEpoch,
-        /// The byte position of the chunk.
+        /// The byte position in the snapshot at which the chunk to send starts.
         position: u64,
     },
     /// Write the snapshot chunk from the FetchSnapshot response `request_id`. Position 0 starts a
     /// new file.
     WriteSnapshot {
-        /// The response that brought the bytes.
+        /// The request ID of the FetchSnapshot response that carries the chunk's bytes.
         request_id: RequestId,
-        /// The snapshot ID.
+        /// The end offset and epoch that identify the snapshot being fetched.
         snapshot: OffsetAndEpoch,
-        /// The byte position of the chunk.
+        /// The byte position in the snapshot file at which to write the chunk.
         position: u64,
     },
     /// The snapshot is fully fetched. Verify and sync it, restart the log at its end, and report
@@ -147,17 +151,17 @@ pub enum Effect {
     /// This node leads: append the LeaderChange control batch, report [`Input::Appended`], flush,
     /// and report [`Input::Flushed`].
     AppendLeaderChange {
-        /// The epoch.
+        /// The epoch in which this node became the leader.
         epoch: LeaderEpoch,
         /// The voters of the quorum.
         voters: Vec<ReplicaKey>,
         /// The voters that voted for this node.
         granting: Vec<ReplicaKey>,
     },
-    /// Append these batches of the fetch response `request_id`, flush, and report
-    /// [`Input::Flushed`].
+    /// The driver must append `batches` from the Fetch response with `request_id` to the log, flush
+    /// it, and report [`Input::Flushed`].
     Append {
-        /// The response that brought the bytes.
+        /// The request ID of the Fetch response that carries the batches' bytes.
         request_id: RequestId,
         /// The batches to append, which are a prefix of those in the response.
         batches: Vec<BatchSummary>,
@@ -168,9 +172,9 @@ pub enum Effect {
     HighWatermark(Offset),
     /// The leader or the epoch changed.
     LeaderChanged {
-        /// The leader, if known.
+        /// The leader of the current epoch, if known.
         leader: Option<BrokerId>,
-        /// The epoch.
+        /// The current leader epoch.
         epoch: LeaderEpoch,
     },
 }

@@ -7,7 +7,7 @@ use keld_types::{BrokerId, LeaderEpoch};
 /// most once.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ElectionState {
-    /// The epoch.
+    /// The latest leader epoch that this node knows.
     pub epoch: LeaderEpoch,
     /// The epoch's leader, once known.
     pub leader: Option<BrokerId>,
@@ -16,7 +16,8 @@ pub struct ElectionState {
 }
 
 impl ElectionState {
-    /// The state of an epoch with no known leader and no vote.
+    /// Creates the election state of an epoch in which no leader is known and this node has not
+    /// voted.
     pub const fn unknown(epoch: LeaderEpoch) -> Self {
         Self { epoch, leader: None, voted: None }
     }

@@ -11,7 +11,7 @@ pub enum RaftError {
         "leader {leader} of epoch {epoch} diverges at offset {end}, below the high watermark {high_watermark}"
     )]
     CommittedDivergence {
-        /// The leader that reported the divergence.
+        /// The leader that reported that this node's log diverges from its own.
         leader: BrokerId,
         /// The leader's epoch.
         epoch: LeaderEpoch,
@@ -23,17 +23,17 @@ pub enum RaftError {
     /// Two nodes claim to lead the same epoch.
     #[error("epoch {epoch} has two leaders: {known} and {claimed}")]
     TwoLeaders {
-        /// The epoch.
+        /// The epoch for which two leaders were seen.
         epoch: LeaderEpoch,
-        /// The leader known here.
+        /// The leader that this node already knew for the epoch.
         known: BrokerId,
-        /// The other claimed leader.
+        /// The second node that was reported as the leader of the same epoch.
         claimed: BrokerId,
     },
     /// The driver reported an append or flush that contradicts the known log end.
     #[error("the log reports offset {reported}, but it ends at {end}")]
     LogMismatch {
-        /// The reported offset.
+        /// The offset that the driver reported for an append or flush.
         reported: Offset,
         /// The log end offset known to the state machine.
         end: Offset,

@@ -40,8 +40,8 @@ pub struct BatchSummary {
 pub(crate) enum FetchValidation {
     /// The follower's log is a prefix of the leader's.
     Valid,
-    /// The logs diverge. Holds the leader's largest epoch not above the follower's, and its end
-    /// offset.
+    /// The follower's log diverges from the leader's. Holds the largest epoch in the leader's log
+    /// that is not above the follower's last epoch, and that epoch's end offset.
     Diverging(OffsetAndEpoch),
     /// The follower needs records that now exist only in this snapshot.
     Snapshot(OffsetAndEpoch),
@@ -71,8 +71,9 @@ impl LogView {
         }
     }
 
-    /// The view of a log loaded at startup, which the driver must have flushed. `epochs` are the
-    /// epoch cache entries, preceded by the epoch of a covering snapshot.
+    /// Creates the view of a log loaded at startup, which the driver must have flushed. `epochs`
+    /// lists the leader epochs with their start offsets. If the log starts at a snapshot's end, the
+    /// snapshot's epoch comes first.
     pub fn recovered(
         log_start: Offset,
         end: Offset,
@@ -110,7 +111,7 @@ impl LogView {
         OffsetAndEpoch { offset: self.end, epoch: self.last_epoch() }
     }
 
-    /// The durable end, with the epoch of the last durable record.
+    /// The offset below which the log is synced to disk, with the epoch of the last synced record.
     pub fn flushed_and_epoch(&self) -> OffsetAndEpoch {
         let epoch = self
             .epochs
@@ -121,7 +122,8 @@ impl LogView {
         OffsetAndEpoch { offset: self.flushed, epoch }
     }
 
-    /// The largest epoch not above `epoch` that has records here, and where it ends.
+    /// The largest epoch not above `epoch` that has records in this log, with that epoch's end
+    /// offset.
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> OffsetAndEpoch {
         let position = self.epochs.partition_point(|(known, _)| *known <= epoch);
         let offset = self.epochs.get(position).map_or(self.end, |(_, start)| *start);
@@ -148,7 +150,7 @@ impl LogView {
         self
     }
 
-    /// The latest snapshot.
+    /// The end offset and epoch of the latest snapshot, if there is one.
     pub const fn latest_snapshot(&self) -> Option<OffsetAndEpoch> {
         match self.snapshots {
             Some((_, latest)) => Some(latest),
@@ -156,8 +158,9 @@ impl LogView {
         }
     }
 
-    /// Compares a follower's log that ends at `end` with this one. An empty log gets the snapshot
-    /// if there is one, which is never more data than the whole log.
+    /// Checks whether a follower's log that ends at `end` is a prefix of this log, diverges from it
+    /// or needs a snapshot. A follower with an empty log gets the latest snapshot if there is one,
+    /// which is never more data than the whole log.
     pub(crate) fn validate_fetch(&self, end: OffsetAndEpoch) -> FetchValidation {
         let origin = OffsetAndEpoch { offset: Offset::ZERO, epoch: LeaderEpoch::new(0) };
         if end.offset == Offset::ZERO

@@ -30,19 +30,19 @@ pub enum RaftCode {
 /// A request to another node of the quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
-    /// A request for a vote, or with `pre_vote` for a pre-vote.
+    /// A request for a vote in a leader election, or for a pre-vote if its `pre_vote` field is set.
     Vote(Vote),
     /// A new leader announces itself to a voter.
     BeginQuorumEpoch(BeginQuorumEpoch),
     /// A leader tells a voter that it resigns.
     EndQuorumEpoch(EndQuorumEpoch),
-    /// A replica pulls the log.
+    /// A replica fetches records from the leader's log.
     Fetch(Fetch),
     /// A replica fetches a chunk of a snapshot.
     FetchSnapshot(FetchSnapshot),
 }
 
-/// Vote request.
+/// A Raft Vote request, with which a candidate asks a voter for its vote or pre-vote.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Vote {
     /// The candidate's epoch. For a pre-vote it is not yet incremented.
@@ -51,16 +51,17 @@ pub struct Vote {
     pub candidate: ReplicaKey,
     /// The replica whose vote is requested.
     pub voter: ReplicaKey,
-    /// The durable end of the candidate's log.
+    /// The offset below which the candidate's log is synced to disk, with the epoch of the last
+    /// synced record.
     pub last: OffsetAndEpoch,
     /// Whether this is a pre-vote, which asks only if the vote would be granted.
     pub pre_vote: bool,
 }
 
-/// BeginQuorumEpoch request.
+/// A BeginQuorumEpoch request, with which a newly elected leader announces itself to a voter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BeginQuorumEpoch {
-    /// The leader.
+    /// The node ID of the newly elected leader.
     pub leader: BrokerId,
     /// The leader's epoch.
     pub epoch: LeaderEpoch,
@@ -68,25 +69,26 @@ pub struct BeginQuorumEpoch {
     pub voter: ReplicaKey,
 }
 
-/// EndQuorumEpoch request.
+/// An EndQuorumEpoch request, with which a leader tells a voter that it resigns.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndQuorumEpoch {
     /// The leader that resigns.
     pub leader: BrokerId,
-    /// The epoch that ends.
+    /// The epoch of the resigning leader.
     pub epoch: LeaderEpoch,
     /// The other voters, most up-to-date first.
     pub preferred_successors: Vec<ReplicaKey>,
 }
 
-/// Fetch request. Its offset says that everything before it is durable at the sender.
+/// A Raft Fetch request. Its fetch offset also tells the leader that the sender has synced all
+/// earlier records to disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fetch {
     /// The fetching replica.
     pub replica: ReplicaKey,
     /// The epoch the sender knows.
     pub epoch: LeaderEpoch,
-    /// The sender's durable end.
+    /// The offset to fetch from. The sender has synced all earlier records to disk.
     pub offset: Offset,
     /// Epoch of the sender's last record.
     pub last_epoch: LeaderEpoch,
@@ -96,31 +98,31 @@ pub struct Fetch {
     pub wait_max_ms: u64,
 }
 
-/// FetchSnapshot request.
+/// A FetchSnapshot request, with which a replica asks the leader for one chunk of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchSnapshot {
     /// The fetching replica.
     pub replica: ReplicaKey,
     /// The epoch the sender knows.
     pub epoch: LeaderEpoch,
-    /// The snapshot ID.
+    /// The end offset and epoch that identify the snapshot to fetch.
     pub snapshot: OffsetAndEpoch,
     /// The number of snapshot bytes that the sender already has.
     pub position: u64,
 }
 
-/// A response to one of the requests.
+/// A response to a Raft request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Response {
-    /// To [`Request::Vote`].
+    /// The response to [`Request::Vote`].
     Vote(VoteReply),
-    /// To [`Request::BeginQuorumEpoch`].
+    /// The response to [`Request::BeginQuorumEpoch`].
     BeginQuorumEpoch(EpochReply),
-    /// To [`Request::EndQuorumEpoch`].
+    /// The response to [`Request::EndQuorumEpoch`].
     EndQuorumEpoch(EpochReply),
-    /// To [`Request::Fetch`].
+    /// The response to [`Request::Fetch`].
     Fetch(FetchReply),
-    /// To [`Request::FetchSnapshot`].
+    /// The response to [`Request::FetchSnapshot`].
     FetchSnapshot(FetchSnapshotReply),
 }
 
@@ -135,38 +137,39 @@ pub struct EpochReply {
     pub leader: Option<BrokerId>,
 }
 
-/// Vote response.
+/// The response to a Raft Vote request, which says whether the vote was granted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoteReply {
-    /// The error code, epoch and leader.
+    /// The error code, and the epoch and leader that the responder knows.
     pub answer: EpochReply,
     /// Whether the vote was granted.
     pub granted: bool,
 }
 
-/// Fetch response.
+/// The response to a Raft Fetch request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchReply {
-    /// The error code, epoch and leader.
+    /// The error code, and the epoch and leader that the responder knows.
     pub answer: EpochReply,
     /// The leader's high watermark.
     pub high_watermark: Option<Offset>,
-    /// The records, or a diverging epoch or snapshot instead.
+    /// The fetched batches or, instead of them, the point at which the follower's log diverges or a
+    /// snapshot that the follower must fetch.
     pub outcome: FetchOutcome,
 }
 
 /// FetchSnapshot response. The driver passes the chunk's bytes separately.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FetchSnapshotReply {
-    /// The error code, epoch and leader.
+    /// The error code, and the epoch and leader that the responder knows.
     pub answer: EpochReply,
-    /// The snapshot ID.
+    /// The end offset and epoch that identify the snapshot.
     pub snapshot: OffsetAndEpoch,
     /// The total size of the snapshot in bytes.
     pub size: u64,
-    /// The byte position of the chunk.
+    /// The byte position in the snapshot at which the returned chunk starts.
     pub position: u64,
-    /// The length of the chunk in bytes.
+    /// The length in bytes of the returned snapshot chunk.
     pub length: u64,
 }
 
@@ -175,8 +178,8 @@ pub struct FetchSnapshotReply {
 pub enum FetchOutcome {
     /// Batches from the fetch offset on, possibly none. The driver passes their bytes separately.
     Records(Vec<BatchSummary>),
-    /// The logs diverge. Holds the leader's largest epoch not above the follower's, and its end
-    /// offset.
+    /// The follower's log diverges from the leader's. Holds the largest epoch in the leader's log
+    /// that is not above the follower's last epoch, and that epoch's end offset.
     Diverging(OffsetAndEpoch),
     /// The follower must fetch this snapshot first.
     Snapshot(OffsetAndEpoch),

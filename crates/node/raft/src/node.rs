@@ -23,30 +23,36 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The identity, voters and timeouts of a Raft node. All times are in milliseconds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RaftConfig {
-    /// This node.
+    /// The node ID and metadata directory ID of the local node.
     pub local: ReplicaKey,
-    /// The initial voters. If `local` is not among them, it is an observer.
+    /// The initial voters. If the local node is not among them, it is an observer.
     pub voters: VoterSet,
-    /// The voters records in the log, in order, each with its offset.
+    /// The voter sets recorded in the log, in order, each with the offset of its record.
     pub voters_in_log: Vec<(Offset, VoterSet)>,
     /// Bootstrap servers that may know the leader. Their real IDs are unknown, so they have
     /// placeholder IDs below [`BrokerId::NONE`].
     pub bootstrap: Vec<BrokerId>,
-    /// `controller.quorum.election.timeout.ms`.
+    /// `controller.quorum.election.timeout.ms`: how long a voter waits for an election to produce a
+    /// leader before it starts another.
     pub election_timeout_ms: u64,
-    /// `controller.quorum.fetch.timeout.ms`.
+    /// `controller.quorum.fetch.timeout.ms`: how long a follower goes without a successful fetch
+    /// before it gives up on its leader.
     pub fetch_timeout_ms: u64,
-    /// `controller.quorum.election.backoff.max.ms`.
+    /// `controller.quorum.election.backoff.max.ms`: the longest that a voter waits before it starts
+    /// an election after the leader resigned.
     pub election_backoff_max_ms: u64,
-    /// `controller.quorum.request.timeout.ms`.
+    /// `controller.quorum.request.timeout.ms`: how long a node waits for the response to a Raft
+    /// request.
     pub request_timeout_ms: u64,
-    /// `controller.quorum.retry.backoff.ms`.
+    /// `controller.quorum.retry.backoff.ms`: how long a node waits before it retries a failed Raft
+    /// request.
     pub retry_backoff_ms: u64,
     /// How long the leader may hold this node's fetch if there is no new data. Kafka uses 500.
     pub fetch_wait_max_ms: u64,
-    /// Whether this node has lost its log. A static quorum cannot tell it from the original voter,
-    /// so it neither votes nor stands for election until it has records again. Otherwise a majority
-    /// of such nodes could start an empty log and truncate the others.
+    /// Whether this node has lost its log. A static quorum cannot distinguish such a node from the
+    /// original voter, so the node neither votes nor stands for election until it has records
+    /// again. Otherwise a majority of such nodes could start an empty log and truncate the other
+    /// nodes' logs.
     pub has_lost_log: bool,
 }
 
@@ -95,13 +101,14 @@ pub struct RaftNode {
     next_request_id: u64,
     seed: u64,
     announced: Option<(Option<BrokerId>, LeaderEpoch)>,
-    /// The voters before the first voters record in the log. `config.voters` is the latest set.
+    /// The voter set that applied before the log's first voters record. `config.voters` holds the
+    /// latest set.
     voters_before: VoterSet,
     voters_in_log: Vec<(Offset, VoterSet)>,
-    /// Nodes with a known endpoint that may not be known voters.
+    /// The nodes whose network address the driver knows. They need not be known voters.
     located: BTreeSet<BrokerId>,
-    /// The send time of a fetch and the leader's high watermark in its response, until it is
-    /// reached here.
+    /// The time at which a fetch was sent and the leader's high watermark from its response. Kept
+    /// until the local high watermark reaches that offset.
     pending_high_watermark: Option<(Millis, Offset)>,
     complete_as_of: Option<Millis>,
 }
@@ -269,7 +276,7 @@ impl RaftNode {
         connections.chain([role]).min().unwrap_or(Millis::NEVER)
     }
 
-    /// This node's role.
+    /// This node's current Raft role, such as leader, follower or candidate.
     pub const fn role(&self) -> RoleName {
         match &self.role {
             Role::Unattached(_) => RoleName::Unattached,
@@ -296,9 +303,10 @@ impl RaftNode {
         self.high_watermark
     }
 
-    /// A time such that everything committed by then is below the local high watermark, according
-    /// to this node's leader. `None` until a leader has confirmed that. A deposed leader that has
-    /// not noticed yet can wrongly confirm it for at most 1.5 fetch timeouts.
+    /// The latest time as of which this node is known to be up to date: according to its leader,
+    /// everything committed by then is below the local high watermark. `None` until a leader has
+    /// confirmed that. A deposed leader that still believes it leads can wrongly confirm it for at
+    /// most 1.5 fetch timeouts.
     pub const fn complete_as_of(&self) -> Option<Millis> {
         self.complete_as_of
     }
@@ -454,7 +462,8 @@ impl RaftNode {
         }
     }
 
-    /// Handles a peer's report of the leader of an epoch that is at least the current one.
+    /// Handles a peer's report that `leader` leads `epoch`, which is at least this node's current
+    /// epoch.
     fn learn(
         &mut self,
         now: Millis,
@@ -503,7 +512,8 @@ impl RaftNode {
         }
     }
 
-    /// Polls the current role. Returns whether the role changed.
+    /// Handles the timeouts and due requests of this node's current Raft role, such as follower or
+    /// candidate. Returns whether the role changed.
     fn poll_role(&mut self, now: Millis, effects: &mut Vec<Effect>) -> bool {
         match &self.role {
             Role::Unattached(role) => {
@@ -751,7 +761,8 @@ impl RaftNode {
         self.config.fetch_timeout_ms + self.config.fetch_timeout_ms / 2
     }
 
-    /// SplitMix64, used only for jitter.
+    /// Returns a pseudo-random number below `bound` from a SplitMix64 generator. Used only for
+    /// timeout jitter.
     fn random_below(&mut self, bound: u64) -> u64 {
         self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.seed;

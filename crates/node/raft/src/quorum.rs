@@ -11,12 +11,12 @@ impl Millis {
     /// A time that never comes.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// Wraps a reading of the clock.
+    /// Creates a time from a reading of the driver's monotonic clock, in milliseconds.
     pub const fn new(millis: u64) -> Self {
         Self(millis)
     }
 
-    /// The plain number.
+    /// The time in milliseconds on the driver's monotonic clock.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -27,17 +27,17 @@ impl Millis {
     }
 }
 
-/// Ties a response to its request; unique within one node's run.
+/// Matches a Raft response to its request. Unique within one node until that node restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId(u64);
 
 impl RequestId {
-    /// Wraps a number, for instance a connection's correlation id.
+    /// Creates a request ID from a number, for instance a connection's correlation ID.
     pub const fn new(id: u64) -> Self {
         Self(id)
     }
 
-    /// The plain number.
+    /// The request ID as an integer.
     pub const fn get(self) -> u64 {
         self.0
     }
@@ -48,14 +48,14 @@ impl RequestId {
 /// directory, because static quorums do not know them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReplicaKey {
-    /// The node.
+    /// The node ID of the replica.
     pub id: BrokerId,
-    /// The directory that holds its metadata log.
+    /// The ID of the directory that holds the replica's metadata log.
     pub directory_id: DirectoryId,
 }
 
 impl ReplicaKey {
-    /// Pairs a node and a directory.
+    /// Creates a replica key from a node ID and the ID of its metadata directory.
     pub const fn new(id: BrokerId, directory_id: DirectoryId) -> Self {
         Self { id, directory_id }
     }
@@ -94,7 +94,7 @@ impl VoterSet {
         self.0.is_empty()
     }
 
-    /// The voter of that node id.
+    /// The voter with node ID `id`, if there is one.
     pub fn get(&self, id: BrokerId) -> Option<ReplicaKey> {
         self.0.get(&id).map(|directory| ReplicaKey::new(id, *directory))
     }

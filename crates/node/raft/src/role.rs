@@ -26,20 +26,20 @@ pub(crate) enum Role {
     Resigned(Resigned),
 }
 
-/// The name of a role, for logs and DescribeQuorum.
+/// The name of a node's Raft role, for log messages and DescribeQuorum.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RoleName {
-    /// Knows no leader.
+    /// The node knows no leader for the current epoch.
     Unattached,
-    /// Requests pre-votes.
+    /// The node is asking the voters for pre-votes before it starts an election.
     Prospective,
-    /// Asks for votes.
+    /// The node has started an election and is asking the voters for their votes.
     Candidate,
-    /// Leads the epoch.
+    /// The node is the leader of the current epoch.
     Leader,
-    /// Follows the epoch's leader.
+    /// The node replicates the log from the current epoch's leader.
     Follower,
-    /// Was the epoch's leader and has resigned.
+    /// The node was the leader of the current epoch and has resigned.
     Resigned,
 }
 
@@ -116,8 +116,8 @@ pub(crate) struct WaitingFetch {
 
 #[derive(Debug)]
 pub(crate) struct Leader {
-    /// The log end offset at the start of the epoch. The high watermark advances only once a
-    /// majority is past it.
+    /// The log end offset when this node became the leader. The high watermark advances only once a
+    /// majority has replicated past this offset.
     pub(crate) epoch_start: Offset,
     pub(crate) progress: BTreeMap<ReplicaKey, Progress>,
     pub(crate) fetched: BTreeSet<BrokerId>,
@@ -141,7 +141,7 @@ pub(crate) struct Follower {
 pub(crate) struct SnapshotFetch {
     pub(crate) id: OffsetAndEpoch,
     pub(crate) position: u64,
-    /// Whether the download is complete and the driver is installing it.
+    /// Whether the snapshot is fully downloaded and the driver is installing it.
     pub(crate) is_complete: bool,
 }
 

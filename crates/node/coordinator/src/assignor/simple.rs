@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type PartitionKey = (TopicId, PartitionIndex);
 
-/// Assigns `partitions` and returns one assignment per subscriber, in order.
+/// Assigns `partitions` to the members of a share group. Returns one assignment per member, in the
+/// order in which the members are given.
 pub(crate) fn assign_shared(
     readers: &[Subscriber<'_>],
     partitions: &BTreeMap<TopicId, &BTreeSet<PartitionIndex>>,
@@ -35,7 +36,8 @@ pub(crate) fn assign_shared(
     assigned
 }
 
-/// Assigns the same number of `takers` to each of `places`.
+/// Spreads the partitions in `places` evenly over the members in `takers`, which are indexes into
+/// `readers`. Every partition gets the same number of members.
 fn distribute(
     readers: &[Subscriber<'_>],
     takers: &[usize],

@@ -14,7 +14,8 @@ fn sizes(sizes: &[i32]) -> BTreeMap<TopicId, i32> {
     (0..).map(topic).zip(sizes.iter().copied()).collect()
 }
 
-/// Builds subscribers from their topics and previous assignments.
+/// Builds the assignor's input for each group member, from its subscribed `topics` and its previous
+/// assignment in `before`.
 fn readers<'a>(topics: &[Vec<u64>], before: &'a [Assignment]) -> Vec<Subscriber<'a>> {
     let readers = topics.iter().zip(before).map(|(topics, before)| Subscriber {
         topics: Arc::new(topics.iter().copied().map(topic).collect()),

@@ -6,8 +6,9 @@ use super::{Assignment, Subscriber};
 use keld_types::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum balancing passes over the topics. A move can unbalance a topic that was already visited.
-/// Members with identical subscriptions are balanced after two passes.
+/// Maximum number of passes that the uniform assignor makes over the topics. Moving a partition can
+/// unbalance a topic that was already visited. Members with identical subscriptions are balanced
+/// after two passes.
 const ROUNDS_MAX: usize = 16;
 
 /// A topic's subscribers and the owner of each partition, as indexes into the subscriber list.
@@ -97,7 +98,8 @@ impl TopicOwners {
         }
     }
 
-    /// Moves one partition if that improves the balance. Returns whether it did.
+    /// Moves one of the topic's partitions to another member if that improves the balance. `loads`
+    /// holds each member's partition count. Returns whether a partition moved.
     fn move_one(&mut self, loads: &mut [usize]) -> bool {
         let Some(taker) = self.readers.iter().copied().min_by_key(|place| loads[*place]) else {
             return false;

@@ -7,9 +7,9 @@ use keld_types::{ErrorCode, Generation, MemberId};
 /// The time from which the retention of an offset without an explicit expiry is measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ExpiryBase {
-    /// The offset's commit time.
+    /// Retention is measured from the time at which the offset was committed.
     Commit,
-    /// This time, at which the group became empty.
+    /// Retention is measured from this time in Unix milliseconds, at which the group became empty.
     Since(i64),
     /// The offset is in use and does not expire.
     Never,
@@ -72,8 +72,8 @@ impl ClassicGroup {
         if by.generation == self.generation { Ok(()) } else { Err(ErrorCode::ILLEGAL_GENERATION) }
     }
 
-    /// Validates OffsetDelete. A group with members allows it only if it uses the consumer protocol
-    /// type.
+    /// Validates an OffsetDelete request. A group that has members allows the request only if its
+    /// protocol type is `consumer`.
     pub(crate) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
             State::Dead => Err(ErrorCode::GROUP_ID_NOT_FOUND),
@@ -94,8 +94,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Offsets never expire during a rebalance, since members are about to fetch them
-    /// (KAFKA-13636).
+    /// Returns the time from which the retention of the group's offsets is measured. Offsets never
+    /// expire during a rebalance, since members are about to fetch them (KAFKA-13636).
     pub(crate) fn expiry_base(&self) -> ExpiryBase {
         if self.protocol_type.is_none() {
             return ExpiryBase::Commit;

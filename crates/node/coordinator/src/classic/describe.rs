@@ -16,8 +16,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the rebalance is waiting for `member`'s JoinGroup or, from the leader, its
-    /// assignment.
+    /// Whether the rebalance is waiting for `member`: for its JoinGroup request or, if it is the
+    /// group leader, for its assignment.
     fn awaits(&self, member: &Member) -> bool {
         match self.state {
             State::PreparingRebalance => member.awaiting_join.is_none(),

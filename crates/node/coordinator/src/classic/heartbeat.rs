@@ -46,7 +46,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes a member whose session timed out, unless it is waiting in a parked request.
+    /// Removes a member whose session timed out, unless the member is waiting for a JoinGroup or
+    /// SyncGroup response.
     pub(crate) fn expire_session(&mut self, ctx: &mut ShardContext<'_>, id: &MemberId) {
         if self.pending_joins.contains(id) {
             self.remove(id);
@@ -75,14 +76,15 @@ impl ClassicGroup {
         self.members.keys().for_each(|id| self.refresh_session(ctx, id));
     }
 
-    /// Starts the rebalance of a group that was just downgraded from a consumer group.
+    /// Starts the session timers and a rebalance of a classic group that was just converted from a
+    /// consumer protocol (KIP-848) group.
     pub(crate) fn rebalance_loaded(&mut self, ctx: &mut ShardContext<'_>) {
         self.refresh_sessions(ctx);
         self.prepare_rebalance(ctx);
     }
 
-    /// Before an upgrade to a consumer group, fails all parked requests so that their members
-    /// rejoin.
+    /// Before a classic group is converted to the consumer protocol (KIP-848), fails all waiting
+    /// JoinGroup and SyncGroup requests so that their members rejoin.
     pub(crate) fn prepare_upgrade(&mut self, ctx: &mut ShardContext<'_>) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
@@ -92,7 +94,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Marks the group dead when the shard unloads. Parked requests fail with `NOT_COORDINATOR`.
+    /// Marks the group dead when this broker stops being its coordinator. Waiting JoinGroup and
+    /// SyncGroup requests fail with `NOT_COORDINATOR`.
     pub(crate) fn give_up(&mut self, ctx: &mut ShardContext<'_>) {
         self.transition(State::Dead, ctx.now.wall_ms);
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();

@@ -49,7 +49,8 @@ pub(super) fn protocols_of(request: &[JoinGroupRequestProtocol]) -> Vec<(Arc<str
 }
 
 impl ClassicGroup {
-    /// Handles a JoinGroup, replying immediately or parking it.
+    /// Handles a JoinGroup request. Replies immediately, or holds the request until the join phase
+    /// completes.
     pub(crate) fn join(&mut self, ctx: &mut ShardContext<'_>, joining: JoinCall<'_>) {
         let JoinCall { request, token, .. } = joining;
         let id = MemberId::new(&*request.member_id);
@@ -67,8 +68,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether `group.max.size` admits the member. During `PreparingRebalance` only rejoined
-    /// members count, so a group above a lowered limit drops those that rejoin last.
+    /// Whether the member `id` may join without exceeding `group.max.size`. During
+    /// `PreparingRebalance` only members that have rejoined count, so after the limit is lowered,
+    /// the group drops the members that rejoin last.
     fn accepts(&self, id: &MemberId, group_size_max: usize) -> bool {
         match self.state {
             State::Empty | State::Dead => true,
@@ -155,7 +157,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Builds the JoinGroup response for the current generation. The leader's lists all members.
+    /// Builds member `id`'s JoinGroup response for the current generation. The response for the
+    /// group leader also lists all members.
     pub(super) fn join_response(&self, id: &MemberId) -> JoinGroupResponse {
         let members = if self.is_leader(id) { self.response_members() } else { Vec::new() };
         JoinGroupResponse {
@@ -205,7 +208,8 @@ impl ClassicGroup {
         self.rebalance_or_complete_join(ctx);
     }
 
-    /// Updates a member from its JoinGroup and parks the request.
+    /// Updates a member from its JoinGroup request, and holds the request until the join phase
+    /// completes.
     pub(super) fn update_member(
         &mut self,
         ctx: &mut ShardContext<'_>,
@@ -246,7 +250,7 @@ impl ClassicGroup {
         self.members.insert(id.clone(), member);
     }
 
-    /// Completes a member's parked JoinGroup. Returns whether there was one.
+    /// Answers a member's waiting JoinGroup request. Returns whether there was one.
     pub(super) fn answer_join(
         &mut self,
         ctx: &mut ShardContext<'_>,
@@ -262,7 +266,7 @@ impl ClassicGroup {
         true
     }
 
-    /// Fails all parked JoinGroup requests with `error`.
+    /// Fails all waiting JoinGroup requests with `error`.
     pub(crate) fn refuse_joins(&mut self, ctx: &mut ShardContext<'_>, error: ErrorCode) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {

@@ -11,7 +11,7 @@ use keld_wire::messages::leave_group_request::MemberIdentity;
 use keld_wire::messages::leave_group_response::MemberResponse;
 
 impl ClassicGroup {
-    /// Removes the members one by one, then rebalances once.
+    /// Handles LeaveGroup: removes the listed members one by one, then rebalances the group once.
     pub(crate) fn leave(
         &mut self,
         ctx: &mut ShardContext<'_>,

@@ -22,11 +22,12 @@ pub(crate) struct Member {
     /// The supported protocols with their metadata, in the member's order of preference.
     pub(crate) protocols: Vec<(Arc<str>, Bytes)>,
     pub(crate) assignment: Bytes,
-    /// The parked JoinGroup.
+    /// The reply token of the member's JoinGroup request that is waiting for a response, if any.
     pub(crate) awaiting_join: Option<ReplyToken>,
-    /// The parked SyncGroup.
+    /// The reply token of the member's SyncGroup request that is waiting for a response, if any.
     pub(crate) awaiting_sync: Option<ReplyToken>,
-    /// The member is in its first join phase, so its session can expire even while it is parked.
+    /// Whether the member is joining for the first time. If so, its session can expire even while
+    /// its JoinGroup request waits for a response.
     pub(crate) is_new: bool,
 }
 
@@ -73,7 +74,8 @@ impl Member {
         self.protocols.iter().map(|(name, _)| name).collect()
     }
 
-    /// Whether a parked request exempts the member from heartbeats. New members are not exempt.
+    /// Whether the member need not send heartbeats because it is waiting for a JoinGroup or
+    /// SyncGroup response. Members that join for the first time are not exempt.
     pub(super) fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }

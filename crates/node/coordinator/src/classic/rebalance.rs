@@ -56,8 +56,8 @@ impl ClassicGroup {
         ctx.schedule(self.join_key(), TimerAction::Expire, timeout);
     }
 
-    /// Completes the join phase if all members have joined. A group's first one waits for its
-    /// timer.
+    /// Completes the join phase if all members have joined. The first join phase of a group instead
+    /// waits for the initial rebalance delay.
     pub(super) fn maybe_complete_join(&mut self, ctx: &mut ShardContext<'_>) {
         if self.state == State::PreparingRebalance
             && self.previous_state != State::Empty
@@ -141,15 +141,15 @@ impl ClassicGroup {
         ctx.schedule(key, TimerAction::Expire, EMPTY_GROUP_RETRY);
     }
 
-    /// Retries the append if the group is still empty.
+    /// Retries appending the record that says that the group is empty, if the group still is.
     pub(crate) fn rewrite_empty(&mut self, ctx: &mut ShardContext<'_>) {
         if self.is_unwritten && self.state == State::Empty {
             self.write_empty(ctx);
         }
     }
 
-    /// Keeps the leader if it has rejoined, or picks a member that has. Returns `false` if none
-    /// has.
+    /// Keeps the group leader if it has rejoined in this rebalance, or else makes a rejoined member
+    /// the leader. Returns `false` if no member has rejoined.
     fn elect_joined_leader(&mut self) -> bool {
         let joined = |id: &MemberId| {
             self.members.get(id).is_some_and(|member| member.awaiting_join.is_some())
@@ -174,8 +174,8 @@ impl ClassicGroup {
         self.is_assigning = false;
     }
 
-    /// Selects, among the protocols that all members support, the one that most prefer. Kafka
-    /// breaks ties arbitrarily. Here the leader's preference decides.
+    /// Selects the group protocol that the most members prefer, among those that all members
+    /// support. Kafka breaks ties arbitrarily. Here the group leader's preference decides.
     pub(super) fn select_protocol(&self) -> Option<Arc<str>> {
         let offered_by_all =
             |name: &Arc<str>| self.protocols.get(name) == Some(&self.members.len());

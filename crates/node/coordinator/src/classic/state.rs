@@ -18,7 +18,7 @@ pub(crate) enum State {
     CompletingRebalance,
     /// Every member has been given an assignment.
     Stable,
-    /// The shard no longer serves the group.
+    /// The group has been unloaded from this coordinator, which no longer serves it.
     Dead,
 }
 
@@ -35,7 +35,7 @@ impl State {
         }
     }
 
-    /// The name in ListGroups and DescribeGroups.
+    /// The state's name as reported by ListGroups and DescribeGroups.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",

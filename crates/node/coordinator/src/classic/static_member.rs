@@ -95,7 +95,8 @@ impl ClassicGroup {
         self.members.insert(new.clone(), member);
     }
 
-    /// Completes the rejoin once the new ID is committed. The member keeps its assignment.
+    /// Completes a static member's rejoin once the record with its new member ID is committed. The
+    /// member keeps its assignment.
     pub(crate) fn finish_static_member(
         &mut self,
         ctx: &mut ShardContext<'_>,
@@ -117,7 +118,8 @@ impl ClassicGroup {
         self.answer_join(ctx, id, Reply::JoinGroup(response));
     }
 
-    /// Fails the rejoin because the new ID is not known to be committed. The member must retry.
+    /// Fails a static member's rejoin because the record with its new member ID is not known to be
+    /// committed. The member must retry.
     pub(crate) fn refuse_static_member(
         &mut self,
         ctx: &mut ShardContext<'_>,
@@ -135,7 +137,8 @@ impl ClassicGroup {
         self.answer_join(ctx, &change.new_member, refusal);
     }
 
-    /// Restores the old member after the append of the new ID failed.
+    /// Restores a static member's old member ID and settings after the record with its new ID could
+    /// not be appended.
     pub(crate) fn undo_static_member(
         &mut self,
         ctx: &mut ShardContext<'_>,

@@ -14,7 +14,8 @@ pub(crate) fn sync_error(error_code: ErrorCode) -> Reply {
 }
 
 impl ClassicGroup {
-    /// Handles a SyncGroup, replying immediately or parking it.
+    /// Handles a SyncGroup request. Replies immediately, or holds the request until the group
+    /// leader's assignment is committed.
     pub(crate) fn sync(
         &mut self,
         ctx: &mut ShardContext<'_>,
@@ -152,7 +153,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Clears the assignments and fails all parked SyncGroup requests.
+    /// Clears the members' assignments and fails all waiting SyncGroup requests with `error`.
     pub(super) fn reset_assignments(&mut self, ctx: &mut ShardContext<'_>, error: ErrorCode) {
         let ids: Vec<MemberId> = self.members.keys().cloned().collect();
         for id in ids {
@@ -163,8 +164,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Completes a member's parked SyncGroup, if any, and restarts its session timer, whose expiry
-    /// was ignored while it was parked.
+    /// Answers a member's waiting SyncGroup request, if any. Also restarts the member's session
+    /// timer, whose expiry was ignored while the request waited.
     pub(super) fn answer_sync(&mut self, ctx: &mut ShardContext<'_>, id: &MemberId, reply: Reply) {
         let Some(member) = self.members.get_mut(id) else { return };
         let Some(token) = member.awaiting_sync.take() else { return };

@@ -16,8 +16,8 @@ use keld_wire::messages::{
 };
 use std::sync::Arc;
 
-/// The error code for a classic-protocol member, and the time within which it must rejoin, if it
-/// must.
+/// The result of a heartbeat from a classic-protocol member of a consumer group: the error code
+/// and, if the member must rejoin, the time it has to do so.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ClassicStatus {
     pub(crate) code: ErrorCode,
@@ -31,7 +31,8 @@ impl From<ErrorCode> for ClassicStatus {
 }
 
 impl GroupContext<'_> {
-    /// Handles a JoinGroup that needs no `MEMBER_ID_REQUIRED` round trip.
+    /// Handles a classic JoinGroup request to a consumer group, from a member that does not first
+    /// need to be given an ID with `MEMBER_ID_REQUIRED`.
     pub(crate) fn join_classic(
         &self,
         request: &JoinGroupRequest,

@@ -11,7 +11,7 @@ use keld_wire::messages::consumer_group_describe_response::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Protocol values of `MemberType`.
+/// The `MemberType` value in ConsumerGroupDescribe for a member that uses the classic protocol.
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl GroupContext<'_> {
-    /// Builds the records that remove members and bump the group epoch, so that the next heartbeat
-    /// reassigns their partitions. Downgrades the group, if allowed, when only classic-protocol
-    /// members remain.
+    /// Builds the records that remove the members `ids` and bump the group epoch, so that the next
+    /// heartbeat reassigns their partitions. If only classic-protocol members remain, converts the
+    /// group to a classic group where that is allowed.
     pub(crate) fn fence(&self, ids: &[MemberId]) -> Vec<CoordinatorRecord> {
         let group = self.group;
         if !ids.iter().any(|id| group.has_member(id)) {

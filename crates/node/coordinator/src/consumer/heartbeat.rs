@@ -12,7 +12,8 @@ use keld_wire::messages::ConsumerGroupHeartbeatRequest;
 use std::borrow::Cow;
 
 impl GroupContext<'_> {
-    /// Handles a join (epoch 0) or a regular heartbeat. New records are appended after `records`.
+    /// Handles a ConsumerGroupHeartbeat that joins the group (member epoch 0) or is a regular
+    /// heartbeat. The resulting log records are added after those already in `records`.
     pub(crate) fn heartbeat(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -73,8 +74,9 @@ impl GroupContext<'_> {
         }
     }
 
-    /// Handles a static member's join, as a new member or in place of its previous process. That
-    /// process must have left, unless either of them uses the classic protocol.
+    /// Handles a static member's join, either as a new member or as the replacement of the member
+    /// with the same instance ID. The replaced member must have left, unless the old or the new
+    /// member uses the classic protocol.
     pub(super) fn joining_static_member<'a>(
         &'a self,
         id: MemberId,
@@ -148,7 +150,8 @@ impl GroupContext<'_> {
         Err(GroupError::new(ErrorCode::FENCED_INSTANCE_ID, message))
     }
 
-    /// Handles a leave: permanent (epoch -1), or temporary for a static member (epoch -2).
+    /// Handles a heartbeat with which a member leaves the group: permanently (epoch -1), or
+    /// temporarily for a static member (epoch -2).
     pub(crate) fn leave(
         &self,
         request: &ConsumerGroupHeartbeatRequest,

@@ -14,7 +14,7 @@ pub(super) struct Index {
     pub(super) topics: BTreeMap<TopicName, usize>,
     /// Number of members that subscribe with each regex.
     pub(super) patterns: BTreeMap<Arc<str>, usize>,
-    /// Number of members that own or are revoking each partition. Should always be one.
+    /// The number of members that own or are revoking each partition. Every count should be one.
     pub(super) held: BTreeMap<(TopicId, PartitionIndex), usize>,
     /// The member ID of each static instance ID.
     pub(super) instances: BTreeMap<Arc<str>, MemberId>,

@@ -12,7 +12,8 @@ use std::sync::Arc;
 /// A member's partitions, each with the epoch in which it was assigned. No topic has an empty map.
 pub(crate) type OwnedPartitions = BTreeMap<TopicId, BTreeMap<PartitionIndex, i32>>;
 
-/// A member's metadata and current assignment, each from its own record. At least one is set.
+/// A consumer group member: its metadata and its current assignment, which are stored in separate
+/// log records. At least one of the two is set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
     pub(crate) info: Option<MemberInfo>,
@@ -45,10 +46,10 @@ pub(crate) struct MemberInfo {
     pub(crate) client_host: Arc<str>,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) topics: BTreeSet<TopicName>,
-    /// The subscribed topic regex, or empty.
+    /// The regex with which the member subscribes to topics, or an empty string if it has none.
     pub(crate) pattern: Arc<str>,
     pub(crate) assignor: Option<Arc<str>>,
-    /// Set if the member uses the classic protocol.
+    /// The member's JoinGroup metadata if it uses the classic protocol, or else `None`.
     pub(crate) classic: Option<ClassicMember>,
 }
 
@@ -84,8 +85,8 @@ impl Default for MemberInfo {
 }
 
 impl MemberInfo {
-    /// Returns the metadata updated from a heartbeat, or `None` if nothing changed. Omitted fields
-    /// keep their values.
+    /// Returns the member's metadata as updated by a heartbeat request, or `None` if nothing
+    /// changed. Fields that the request omits keep their values.
     pub(super) fn updated_from(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -150,7 +151,7 @@ pub(crate) enum MemberState {
     UnrevokedPartitions,
     /// The member waits for partitions that others have not revoked yet.
     UnreleasedPartitions,
-    /// A state written by a newer version.
+    /// A member state that this version does not know, because a newer version wrote it.
     Unknown,
 }
 
@@ -158,7 +159,8 @@ pub(crate) enum MemberState {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
-    /// The previous epoch, still accepted in case the response with the new one was lost.
+    /// The member's previous epoch, which is still accepted in case the response with the new epoch
+    /// was lost.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     /// The partitions that the member may consume.
@@ -192,7 +194,7 @@ impl CurrentAssignment {
     }
 }
 
-/// Whether all of `owned` is in `holding`.
+/// Whether every partition in `owned` is also in `holding`.
 pub(super) fn is_within(owned: &Assignment, holding: &OwnedPartitions) -> bool {
     owned.iter().all(|(topic, partitions)| {
         let held = holding.get(topic);

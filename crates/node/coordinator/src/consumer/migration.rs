@@ -19,13 +19,16 @@ use keld_wire::coordinator_records::group_metadata_value::MemberMetadata;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The reason given when a group's subscriptions cannot be parsed.
+/// The end of the error message for a classic group that cannot be converted to a consumer group
+/// because its subscriptions cannot be parsed.
 const MALFORMED: &str = "because the embedded consumer protocol is malformed.";
-/// The reason given when a group's assignments cannot be carried over.
+/// The end of the error message for a classic group that cannot be converted to a consumer group
+/// because its assignments come from a custom assignor.
 const CUSTOM: &str = "because an unsupported custom assignor is in use. Please refer to the \
                       documentation or switch to a default assignor before re-attempting the upgrade.";
 
-/// Builds the records that upgrade a non-empty classic group, or returns why it cannot be upgraded.
+/// Builds the records that convert a non-empty classic group to a consumer group, or returns why it
+/// cannot be converted.
 pub(crate) fn upgraded(
     id: &GroupId,
     classic: &ClassicGroup,
@@ -90,8 +93,9 @@ fn upgraded_member(
 }
 
 impl GroupContext<'_> {
-    /// Builds the records that downgrade this group after `records`, with which a static classic
-    /// member has replaced another member.
+    /// Builds the records that convert this consumer group to a classic group, based on the group's
+    /// state after `records`. In `records`, a static classic-protocol member has replaced another
+    /// member.
     pub(super) fn downgrade_after(
         &self,
         records: &[CoordinatorRecord],
@@ -106,8 +110,9 @@ impl GroupContext<'_> {
         GroupContext { group: &group, ..*self }.downgrade(&[])
     }
 
-    /// Builds the records that downgrade this group once the members `without` are gone. `None`
-    /// unless all others use the classic protocol and the policy allows it.
+    /// Builds the records that convert this consumer group to a classic group that lacks the
+    /// members in `without`. Returns `None` unless all other members use the classic protocol and
+    /// `group.consumer.migration.policy` allows the downgrade.
     pub(super) fn downgrade(&self, without: &[MemberId]) -> Option<Vec<CoordinatorRecord>> {
         let staying = self.group.members.iter().filter(|(id, _)| !without.contains(id));
         let members: Vec<(&MemberId, &MemberInfo, &ClassicMember)> = staying

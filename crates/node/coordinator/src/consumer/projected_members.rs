@@ -7,14 +7,17 @@ use keld_types::{MemberId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A group's members with some removed and at most one added or updated.
+/// A view of a consumer group's members as they will be after a pending change, which removes some
+/// members and adds or updates at most one.
 #[derive(Debug)]
 pub(super) struct ProjectedMembers<'a> {
     group: &'a ConsumerGroup,
-    /// Removed members, and the old version of the updated one.
+    /// The IDs of the members whose stored metadata is ignored: those being removed and the one
+    /// being updated.
     gone: BTreeSet<&'a MemberId>,
     come: Option<(&'a MemberId, &'a MemberInfo)>,
-    /// Newly resolved regexes. `None` marks one that is no longer used.
+    /// The newly resolved topics of regex subscriptions, by regex. `None` marks a regex that is no
+    /// longer used.
     patterns: &'a BTreeMap<Arc<str>, Option<Pattern>>,
 }
 
@@ -29,14 +32,15 @@ impl<'a> ProjectedMembers<'a> {
         Self { group, gone: gone.into_iter().chain(changed).collect(), come, patterns }
     }
 
-    /// All members that have metadata.
+    /// The ID and metadata of every member that the group will have after the pending change.
+    /// Members without metadata are skipped.
     pub(super) fn members(&self) -> Vec<(&'a MemberId, &'a MemberInfo)> {
         let staying = self.group.members.iter().filter(|(id, _)| !self.gone.contains(id));
         let staying = staying.filter_map(|(id, member)| Some((id, member.info.as_ref()?)));
         staying.chain(self.come).collect()
     }
 
-    /// The resolved topics of a regex.
+    /// The topics that the subscription regex `pattern` matches, if it has been resolved.
     pub(super) fn matched(&self, pattern: &str) -> Option<&'a Pattern> {
         match self.patterns.get(pattern) {
             Some(news) => news.as_ref(),

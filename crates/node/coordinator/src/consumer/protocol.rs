@@ -24,12 +24,12 @@ pub(super) fn read_subscription(bytes: &Bytes) -> Result<ConsumerProtocolSubscri
     read(bytes)
 }
 
-/// Assignors whose assignment user data can be dropped safely. librdkafka only echoes the member's
-/// own data there.
+/// The client-side assignors whose assignments' user data can be dropped safely. With these
+/// assignors, librdkafka only echoes the member's own user data in the assignment.
 const BUILT_IN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
-/// Parses an assignment, keeping the topics that exist. Fails if it has user data from a custom
-/// assignor.
+/// Parses a classic consumer protocol assignment, keeping only the topics that exist. Fails if the
+/// assignment has user data from a custom assignor.
 pub(super) fn read_assignment(
     bytes: &Bytes,
     assignor: &str,
@@ -62,7 +62,8 @@ pub(super) fn by_id<'a>(
     found
 }
 
-/// Encodes an assignment in the version of the member's subscription.
+/// Encodes an assignment for a classic-protocol member, in the same consumer protocol version as
+/// the member's subscription.
 pub(super) fn write_assignment(
     subscription: &Bytes,
     holding: &OwnedPartitions,

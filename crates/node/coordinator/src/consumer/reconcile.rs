@@ -12,7 +12,8 @@ pub(super) struct Reconciliation<'a> {
     pub(super) current: &'a CurrentAssignment,
     pub(super) target_epoch: i32,
     pub(super) target: &'a Assignment,
-    /// The member's current subscription. The target may predate it.
+    /// The IDs of the topics that the member subscribes to now. Its target assignment may be based
+    /// on an older subscription.
     pub(super) subscribed: &'a BTreeSet<TopicId>,
     pub(super) has_subscription_changed: bool,
     /// The partitions that the member reports owning, if it reports them.
@@ -22,7 +23,8 @@ pub(super) struct Reconciliation<'a> {
 }
 
 impl Reconciliation<'_> {
-    /// The member's next state, which is unchanged if it cannot advance yet.
+    /// The member's next epoch and assignment on the way to its target assignment. They are
+    /// unchanged if the member cannot advance yet.
     pub(super) fn next(&self) -> Result<CurrentAssignment, GroupError> {
         let current = self.current;
         let waits = match current.state {
@@ -47,7 +49,8 @@ impl Reconciliation<'_> {
         Ok(self.toward_target(current.epoch))
     }
 
-    /// Whether the member may still own any of `holding`. Assumed if it reported nothing.
+    /// Whether the member may still own any partition in `holding`. True if its heartbeat did not
+    /// report the owned partitions.
     fn owns(&self, holding: &OwnedPartitions) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, partitions)| {
@@ -78,7 +81,8 @@ impl Reconciliation<'_> {
         next
     }
 
-    /// Advances the member one step from `epoch` toward the target.
+    /// Computes the member's next assignment, one reconciliation step from its epoch `epoch` toward
+    /// its target assignment.
     fn toward_target(&self, epoch: i32) -> CurrentAssignment {
         let (mut assigned, mut revoking) = (OwnedPartitions::new(), OwnedPartitions::new());
         for (topic, partitions) in &self.current.assigned {

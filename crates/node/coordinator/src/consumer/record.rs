@@ -32,7 +32,8 @@ use keld_wire::coordinator_records::{
 use keld_wire::{Decode, Str};
 use std::sync::Arc;
 
-/// A parsed consumer group record. `None` and `false` are tombstones.
+/// A parsed `__consumer_offsets` record of a consumer group. A variant that holds `None` or `false`
+/// is a tombstone.
 #[derive(Clone, Debug)]
 pub(crate) enum ConsumerRecord {
     Group(Option<GroupEpoch>),
@@ -186,8 +187,8 @@ fn read_current(value: ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssi
     }
 }
 
-/// Records before Kafka 4.3 have no per-partition assignment epochs. The member epoch is used
-/// instead.
+/// Reads a member's partitions from a record, each with the epoch in which it was assigned. Records
+/// from before Kafka 4.3 have no per-partition epochs, so `member_epoch` is used instead.
 fn read_holding(topics: &[TopicPartitions], member_epoch: i32) -> OwnedPartitions {
     let topics = topics.iter().filter(|topic| !topic.partitions.is_empty());
     topics
@@ -385,7 +386,7 @@ fn pattern_key(group: &GroupId, pattern: &str) -> Bytes {
     encode(kind::CONSUMER_REGULAR_EXPRESSION, &key, 0)
 }
 
-/// Builds the record of a regex's matching topics.
+/// Builds the log record that stores the topics that the subscription regex `pattern` matches.
 pub(super) fn pattern(group: &GroupId, pattern: &str, found: &Pattern) -> CoordinatorRecord {
     let value = ConsumerGroupRegularExpressionValue {
         topics: found.topics.iter().map(|topic| text(topic.as_str())).collect(),

@@ -16,17 +16,20 @@ use std::collections::BTreeSet;
 /// Size limit of a compiled regex. Typical ones need a few kilobytes.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
 
-/// Size of the lazy DFA's state cache, which is cleared when full.
+/// Size in bytes of the state cache of a subscription regex's lazy DFA. The cache is cleared when
+/// it is full.
 const STATES_BYTES_MAX: usize = 1 << 20;
 
-/// A DFA that refills its cache while matching fewer bytes per state than this is abandoned.
+/// Matching a subscription regex is abandoned as too expensive if its lazy DFA refills its state
+/// cache while it matches fewer than this many bytes per state.
 const BYTES_PER_STATE_MIN: usize = 100;
 
 /// The topics that a regex subscription matches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Pattern {
     pub(crate) topics: BTreeSet<TopicName>,
-    /// The topics version that the regex was resolved against.
+    /// The version of the topic metadata (`Cluster::topics_version`) against which the regex was
+    /// resolved.
     pub(crate) version: i64,
     pub(crate) matched_at_ms: i64,
 }
@@ -89,7 +92,8 @@ impl NameRegex {
         compile_as(pattern, &[true])
     }
 
-    /// Whether `name` matches. Always `false` once matching has been abandoned.
+    /// Whether the regex matches the whole of `name`. Always `false` once matching has been
+    /// abandoned as too expensive.
     pub fn matches(&mut self, name: &str) -> bool {
         if self.is_given_up {
             return false;
@@ -106,7 +110,8 @@ impl NameRegex {
     }
 }
 
-/// Resolves all `expressions` in one pass over the topics. An abandoned one yields `None`.
+/// Finds the matching topics of every regex in `expressions`, in one pass over the cluster's
+/// topics. A regex that is too expensive to match yields `None`.
 pub(super) fn match_topics(
     mut expressions: Vec<NameRegex>,
     cluster: &dyn Cluster,
@@ -148,7 +153,8 @@ mod tests {
         }
     }
 
-    /// This regex needs a DFA state for nearly every suffix of a name.
+    /// The regex under test needs a DFA state for nearly every suffix of a name, so matching must
+    /// be abandoned.
     #[test]
     fn what_would_take_minutes_is_given_up() {
         let mut expression = compile("(?:.*a.{200}|b)+").expect("it compiles");

@@ -21,8 +21,8 @@ pub(super) fn preferred(offered: &[Assignor], members: &[&MemberInfo]) -> Assign
 }
 
 impl GroupContext<'_> {
-    /// Whether the assignment interval allows a new assignment. It batches members that join
-    /// together.
+    /// Whether the minimum interval since the group's last assignment has passed. The interval lets
+    /// members that join together share one new assignment.
     pub(super) fn may_assign(&self) -> bool {
         let made = self.group.assignment.map(|known| known.made_at_ms);
         let interval_ms = self.settings.assignment_interval_ms;
@@ -32,8 +32,8 @@ impl GroupContext<'_> {
         })
     }
 
-    /// Computes the target assignment for `epoch` and pushes records for the changes. `replaced`
-    /// holds a static member's old and new ID.
+    /// Computes the group's target assignment for `epoch` and adds log records for the changes.
+    /// `replaced` holds the old and new member ID of a restarted static member.
     pub(super) fn assign(
         &self,
         projected: &ProjectedMembers<'_>,

@@ -41,18 +41,20 @@ pub(crate) struct Outcome {
     pub(crate) assigned: OwnedPartitions,
     /// Whether the response must include the assignment.
     pub(crate) is_reassigned: bool,
-    /// Records to append atomically.
+    /// The `__consumer_offsets` records that result from the heartbeat, to be appended atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// The metadata versions that have now been checked.
+    /// The versions of the topic metadata against which the group has now been checked.
     pub(crate) seen: super::CheckedVersions,
-    /// A change to the member's revocation timer, if any.
+    /// Starts or cancels the timer within which the member must revoke partitions. `None` leaves
+    /// the timer as it is.
     pub(crate) revocation: Option<Revocation>,
 }
 
 /// Starts or cancels the timer within which a member must revoke partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Revocation {
-    /// The member must advance past `epoch` within `timeout_ms`.
+    /// Start the revocation timer: the member must revoke its partitions and advance past `epoch`
+    /// within `timeout_ms`.
     Begins { epoch: i32, timeout_ms: i32 },
     /// The member has nothing to revoke.
     Ends,
@@ -61,21 +63,26 @@ pub(crate) enum Revocation {
 /// Changes to the group's resolved regexes.
 #[derive(Default)]
 pub(super) struct RegexUpdates {
-    /// The new resolutions. `None` marks a regex that is no longer used.
+    /// The newly resolved topics of regex subscriptions, by regex. `None` marks a regex that is no
+    /// longer used.
     pub(super) news: BTreeMap<Arc<str>, Option<Pattern>>,
     /// Whether any regex now matches different topics.
     has_changed: bool,
-    /// The new value for the `patterns` of [`super::CheckedVersions`].
+    /// The topic metadata version and the time of the last regex resolution whose result is in the
+    /// log. It becomes `patterns` in [`super::CheckedVersions`].
     seen: Option<(i64, i64)>,
-    /// The new value for its `changed_patterns`.
+    /// The topic metadata version and the time of this regex resolution, if it changed the matched
+    /// topics. It becomes `CheckedVersions::changed_patterns`.
     changed: Option<(i64, i64)>,
-    /// The topics have changed, but it is too early to resolve the regexes again.
+    /// Whether the cluster's topics have changed but it is too early to resolve the regex
+    /// subscriptions again.
     is_pending: bool,
 }
 
 impl GroupContext<'_> {
-    /// Processes a member's heartbeat. `updated` is its new metadata, if changed, and `owned` its
-    /// reported partitions, if any. New records are appended after `records`.
+    /// Processes a member's heartbeat. `updated` is the member's new metadata, if changed, and
+    /// `owned` the partitions that it reports owning, if any. The resulting log records are added
+    /// after those already in `records`.
     pub(super) fn process_heartbeat(
         &self,
         sender: HeartbeatMember<'_>,
@@ -185,13 +192,14 @@ impl GroupContext<'_> {
         preferred(offered, &members) != self.group.assignor(offered)
     }
 
-    /// The metadata hash of those `topics` that exist.
+    /// The combined hash of the assignment-relevant metadata of `topics`. Topics that do not exist
+    /// are skipped.
     pub(super) fn metadata_hash(&self, topics: &BTreeSet<&TopicName>) -> i64 {
         topics_hash(topics.iter().filter_map(|topic| self.cluster.topic_hash(topic.as_str())))
     }
 
-    /// Resolves the regexes that are new or due for a refresh. As in Kafka, they match only topics
-    /// that the sender may describe.
+    /// Resolves the regex subscriptions that are new or due for a refresh. As in Kafka, a regex
+    /// matches only topics that the sender of the heartbeat is authorized to describe.
     fn match_patterns(
         &self,
         before: &MemberInfo,

@@ -7,13 +7,14 @@ use crate::request::STRING_LENGTH_MAX;
 use keld_types::ErrorCode;
 use keld_wire::messages::ConsumerGroupHeartbeatRequest;
 
-/// First request version in which clients generate their member IDs.
+/// First ConsumerGroupHeartbeat version in which clients generate their own member IDs.
 const OWN_ID_VERSION: i16 = 1;
 
 /// The member epoch of a request that leaves the group permanently.
 const LEAVE_EPOCH: i32 = -1;
 
-/// Validates a request, with Kafka's checks and messages in Kafka's order.
+/// Validates a ConsumerGroupHeartbeat request, with the same checks and error messages as Kafka, in
+/// the same order.
 pub(crate) fn validate(
     request: &ConsumerGroupHeartbeatRequest,
     api_version: i16,

@@ -63,8 +63,9 @@ impl GroupShard {
         }
     }
 
-    /// Applies a classic group's record while serving. The group was already updated when the
-    /// record was built, unless the record downgrades a consumer group.
+    /// Applies a classic group's metadata record that was appended after loading finished. The
+    /// in-memory group was already updated when the record was built, unless the record converts a
+    /// consumer group to a classic group.
     fn confirm_classic(&mut self, id: GroupId, value: &GroupMetadataValue) {
         let group = self.classic.get_mut(&id);
         match group.filter(|group| value.members.is_empty() || group.members().next().is_some()) {
@@ -124,7 +125,8 @@ impl GroupShard {
         }
     }
 
-    /// Creates a simple classic group for offsets that have no group.
+    /// Creates an empty classic group named `id` if no group of any type has that name, so that
+    /// committed offsets always belong to a group.
     pub(super) fn ensure_known(&mut self, id: GroupId) {
         let is_newer = self.streams.contains_key(&id) || self.consumer.contains_key(&id);
         if !is_newer && !self.share.contains_key(&id) {

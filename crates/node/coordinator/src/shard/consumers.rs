@@ -128,8 +128,8 @@ impl GroupShard {
         GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// Builds the group that a first member joins, with the records that create it. It is new or an
-    /// upgraded classic group.
+    /// Builds the consumer group that its first member joins, with the log records that create it.
+    /// The group is either new or converted from a classic group.
     fn new_or_upgraded_group(
         &self,
         id: &GroupId,
@@ -165,7 +165,8 @@ impl GroupShard {
         Ok((group, records))
     }
 
-    /// Queues a heartbeat's records and sets the member's timers.
+    /// Queues the log records that a heartbeat produced for appending, and sets the member's
+    /// timers.
     fn take(&mut self, id: &GroupId, outcome: Outcome, session_timeout_ms: i32, now: Now) {
         let Outcome { member, records, seen, revocation, .. } = outcome;
         self.out.records.extend(records);
@@ -178,7 +179,8 @@ impl GroupShard {
         }
     }
 
-    /// Starts one of a member's timeouts.
+    /// Starts the timeout of type `kind` for a group member, which is removed unless it acts within
+    /// `within_ms` milliseconds.
     fn expect(
         &mut self,
         id: &GroupId,
@@ -208,7 +210,8 @@ impl GroupShard {
         }
     }
 
-    /// Starts the timers of all loaded members, as if each had just sent a heartbeat.
+    /// After the log is replayed, starts the timers of all consumer group members, as if each had
+    /// just sent a heartbeat.
     pub(super) fn start_loaded_timers(&mut self, now: Now) {
         let cluster = Arc::clone(&self.cluster);
         let loaded: Vec<_> = self
@@ -253,7 +256,8 @@ impl GroupShard {
         }
     }
 
-    /// Schedules a retry after a member's removal could not be appended.
+    /// Schedules a retry after the records that remove a consumer group member could not be
+    /// appended.
     pub(super) fn retry_removal(&mut self, id: GroupId, member: MemberId, now: Now) {
         self.schedule(TimerKey::Consumer(id, member, MemberTimeout::Heartbeat), REMOVAL_RETRY, now);
     }

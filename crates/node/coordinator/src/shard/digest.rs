@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 impl GroupShard {
-    /// Prints the groups, then the offsets. The live state of an `unsettled` group no longer
-    /// matches its last record, so only its offsets are included.
+    /// Formats the groups and then their offsets as text, for comparison with a replay of the log.
+    /// The in-memory state of a group named in `unsettled` no longer matches its last record, so
+    /// only its offsets are included.
     ///
-    /// A simple group without offsets is omitted. As in Kafka, it stays in memory only until the
-    /// next expiry check.
+    /// A group that never had members and has no offsets is omitted. As in Kafka, it stays in
+    /// memory only until the next expiry check.
     pub(crate) fn digest(&self, unsettled: &[String]) -> String {
         let mut groups = BTreeMap::new();
         for (id, group) in &self.classic {
@@ -54,7 +55,8 @@ impl GroupShard {
         self.streams.values().flat_map(StreamsGroup::shared_tasks).collect()
     }
 
-    /// Classic groups that are rebalancing, or that are empty but could not yet record that.
+    /// The names of the classic groups that are rebalancing, or that are empty but have not yet
+    /// been able to write that to the log.
     pub(crate) fn unsettled(&self) -> Vec<String> {
         let in_rebalance =
             |state| matches!(state, State::PreparingRebalance | State::CompletingRebalance);

@@ -39,7 +39,8 @@ impl Filter<'_> {
 }
 
 impl GroupShard {
-    /// Handles JoinGroup. The reply is in this step or, if the request is parked, in a later one.
+    /// Handles JoinGroup. The reply is in the returned `Step` or, if the request must wait for the
+    /// rebalance, in a later one.
     pub fn join_group(
         &mut self,
         request: &JoinGroupRequest,
@@ -123,7 +124,8 @@ impl GroupShard {
         }
     }
 
-    /// Handles SyncGroup. The reply is in this step or, if the request is parked, in a later one.
+    /// Handles SyncGroup. The reply is in the returned `Step` or, if the request must wait for the
+    /// assignment, in a later one.
     pub fn sync_group(&mut self, request: &SyncGroupRequest, token: ReplyToken, now: Now) -> Step {
         self.assert_may_act();
         let id = GroupId::new(&*request.group_id);
@@ -181,7 +183,7 @@ impl GroupShard {
         self.streams.values().for_each(|group| see("streams", group.state()));
     }
 
-    /// Handles ListGroups for this shard.
+    /// Handles ListGroups for the groups of this `__consumer_offsets` partition.
     pub fn list_groups(&self, states: &[Str], types: &[Str]) -> Vec<ListedGroup> {
         let filter = Filter { states, types };
         let share = self.share.iter().map(|(id, group)| ListedGroup {
@@ -239,7 +241,7 @@ impl GroupShard {
         described
     }
 
-    /// Handles DeleteGroups for this shard's groups.
+    /// Handles DeleteGroups for the groups of this `__consumer_offsets` partition.
     pub fn delete_groups(&mut self, group_ids: &[Str], token: ReplyToken, now: Now) -> Step {
         self.assert_may_act();
         let results = group_ids

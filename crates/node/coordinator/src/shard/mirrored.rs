@@ -16,18 +16,19 @@ use keld_wire::messages::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A committed offset with its origin.
+/// A group's committed offset, with whether a client or a cluster link committed it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoredOffset {
     /// The next offset to read.
     pub offset: Offset,
     /// The leader epoch of the last record read, or −1.
     pub leader_epoch: LeaderEpoch,
-    /// The client's metadata.
+    /// The metadata string that the client committed with the offset.
     pub metadata: Arc<str>,
-    /// Milliseconds since 1970. Retention counts from here.
+    /// When the offset was committed, in Unix milliseconds. Offset retention is measured from this
+    /// time.
     pub commit_timestamp_ms: i64,
-    /// Whether a client or a link wrote it.
+    /// Whether a client or a cluster link committed the offset.
     pub origin: OffsetOrigin,
 }
 
@@ -68,9 +69,10 @@ impl GroupShard {
             || self.offsets.unstable_of_group(group.as_str()).any(|(name, _)| name == topic)
     }
 
-    /// Writes all of `offsets` or none, and replies [`Reply::Done`] once they are committed. With no
-    /// offsets, the reply waits for earlier writes. A new group becomes a simple group, which members
-    /// of the classic, consumer and streams protocols can all join.
+    /// Commits all of `offsets` for a group or none of them, and replies [`Reply::Done`] once their
+    /// records are committed. With no offsets, the reply waits for earlier writes. A missing group
+    /// is created without members, and members of the classic, consumer and streams protocols can
+    /// all join it.
     pub fn store_offsets(
         &mut self,
         group: &GroupId,
@@ -117,9 +119,10 @@ impl GroupShard {
         self.share.get(group).map(crate::share::ShareGroup::group_epoch)
     }
 
-    /// Like [`alter_share_offsets`](Self::alter_share_offsets), but a member that joins before the
-    /// share coordinator has responded waits for these offsets. Otherwise it would initialize the
-    /// partitions again, from `share.auto.offset.reset`.
+    /// Sets a share group's start offsets like [`alter_share_offsets`](Self::alter_share_offsets),
+    /// but a member that joins before the share coordinator has responded waits for these offsets.
+    /// Otherwise the member's heartbeat would initialize the partitions again, from
+    /// `share.auto.offset.reset`.
     pub fn copy_share_offsets(
         &mut self,
         request: &AlterShareGroupOffsetsRequest,

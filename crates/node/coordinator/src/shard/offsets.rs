@@ -104,7 +104,8 @@ impl GroupShard {
         }
     }
 
-    /// The length is counted in UTF-16 code units, as in Java.
+    /// Whether an offset's `metadata` string exceeds `offset.metadata.max.bytes`. The length is
+    /// counted in UTF-16 code units, as in Java.
     pub(super) fn is_metadata_too_long(&self, metadata: &str) -> bool {
         let max = self.config.offset_metadata_length_max;
         metadata.len() > max && metadata.encode_utf16().count() > max
@@ -209,7 +210,8 @@ impl GroupShard {
         self.step(now)
     }
 
-    /// Validates the requesting member and returns whether the group exists.
+    /// Validates the member ID and epoch in an OffsetFetch request, and returns whether the group
+    /// exists.
     fn validate_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<bool, ErrorCode> {
         if let Some(group) = self.consumer.get(&*request.group_id) {
             let member = request.member_id.as_deref();

@@ -32,8 +32,8 @@ use std::time::Duration;
 /// Backoff before retrying a member's removal after a failed append.
 const REMOVAL_RETRY: Duration = Duration::from_millis(500);
 
-/// A response that is valid once the step's reply arrives, and a request to then send to the share
-/// coordinator.
+/// The result of a share group request: a client response that is valid once the reply for the
+/// accompanying `Step` arrives, and a request to send to the share coordinator at that point.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShareGroupResponse<R, Q> {
     /// The response for the client, if nothing fails.
@@ -42,7 +42,8 @@ pub struct ShareGroupResponse<R, Q> {
     pub request: Option<Q>,
 }
 
-/// The DeleteShareGroupOffsets response, with the request that deletes the topics' state.
+/// The DeleteShareGroupOffsets response, with the share coordinator request that deletes the
+/// group's state for the topics.
 pub type ShareOffsetDeletion =
     ShareGroupResponse<DeleteShareGroupOffsetsResponse, DeleteShareGroupStateRequest>;
 
@@ -158,7 +159,7 @@ impl GroupShard {
         Some(decide(self.share_context(id, group, cluster, now)))
     }
 
-    /// Whether a group of another type has this ID.
+    /// Whether `id` already names a group that is not a share group.
     fn is_taken(&self, id: &GroupId) -> bool {
         self.classic.contains_key(id)
             || self.consumer.contains_key(id)
@@ -174,7 +175,8 @@ impl GroupShard {
         GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// Starts the session timers of all loaded members, as if each had just sent a heartbeat.
+    /// After the log is replayed, starts the session timers of all share group members, as if each
+    /// had just sent a heartbeat.
     pub(super) fn start_loaded_share_timers(&mut self, now: Now) {
         let cluster = Arc::clone(&self.cluster);
         let loaded = self.share.iter().flat_map(|(id, group)| {
@@ -200,14 +202,15 @@ impl GroupShard {
         }
     }
 
-    /// Schedules a retry after a member's removal could not be appended.
+    /// Schedules a retry after the records that remove a share group member could not be appended.
     pub(super) fn retry_share_removal(&mut self, id: GroupId, member: MemberId, now: Now) {
         self.schedule(TimerKey::Share(id, member), REMOVAL_RETRY, now);
     }
 
-    /// Reports the result of a state initialization requested by a heartbeat or by
-    /// [`alter_share_offsets`](Self::alter_share_offsets). Fails with `GROUP_ID_NOT_FOUND` if the
-    /// group was deleted, in which case the state is not needed.
+    /// Reports the share coordinator's result of initializing share partitions, as requested by a
+    /// heartbeat or by [`alter_share_offsets`](Self::alter_share_offsets). Fails with
+    /// `GROUP_ID_NOT_FOUND` if the group was deleted, in which case the partitions' state is not
+    /// needed.
     pub fn share_states_initialized(
         &mut self,
         group_id: &str,
@@ -320,8 +323,9 @@ impl GroupShard {
         })
     }
 
-    /// The first phase of DeleteGroups for a share group: deletes its state. No request is returned
-    /// if there is no state or the response has an error.
+    /// Runs the first phase of DeleteGroups for a share group, which deletes the group's state in
+    /// the share coordinator. The result has no share coordinator request if there is no state or
+    /// the response has an error.
     pub fn delete_share_group_state(
         &mut self,
         group_id: &str,

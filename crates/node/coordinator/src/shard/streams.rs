@@ -108,8 +108,8 @@ impl GroupShard {
         GroupError::new(ErrorCode::GROUP_ID_NOT_FOUND, message)
     }
 
-    /// Checks that a new streams group can take `id`, and returns the tombstone of an empty classic
-    /// group that has it.
+    /// Checks that a new streams group may use the group ID `id`. If an empty classic group has
+    /// that ID, returns the tombstone that deletes it.
     fn claim_id_for_streams(&self, id: &GroupId) -> Result<Vec<CoordinatorRecord>, GroupError> {
         if self.consumer.contains_key(id) || self.share.contains_key(id) {
             return Err(self.no_streams_group(id, "Group"));
@@ -123,7 +123,8 @@ impl GroupShard {
         }
     }
 
-    /// Queues a heartbeat's records and sets the timers.
+    /// Queues the log records that a streams group heartbeat produced for appending, and sets the
+    /// member's and the group's timers.
     fn take_streams(
         &mut self,
         id: &GroupId,
@@ -175,7 +176,8 @@ impl GroupShard {
         }
     }
 
-    /// Starts the timers of all loaded members, as if each had just sent a heartbeat.
+    /// After the log is replayed, starts the timers of all streams group members, as if each had
+    /// just sent a heartbeat.
     pub(super) fn start_loaded_streams_timers(&mut self, now: Now) {
         let cluster = Arc::clone(&self.cluster);
         let loaded: Vec<_> = self

@@ -30,7 +30,7 @@ const TOPIC_ID_VERSION: i16 = 6;
 /// The validated records of a TxnOffsetCommit, and the response to send once they are committed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct StagedOffsets {
-    /// Records to append atomically. Empty if every offset was rejected.
+    /// The offset commit records to append atomically. Empty if every offset was rejected.
     pub records: Vec<CoordinatorRecord>,
     response: TxnOffsetCommitResponse,
 }
@@ -91,8 +91,8 @@ impl GroupShard {
         Ok(StagedOffsets { records, response })
     }
 
-    /// Fences the request by group membership (KIP-447), unless it has no member identity, as from
-    /// older clients.
+    /// Checks that a TxnOffsetCommit comes from a current member of the group (KIP-447). The check
+    /// is skipped if the request has no member identity, as from older clients.
     fn validate_staging(
         &self,
         id: &GroupId,
@@ -137,7 +137,8 @@ impl GroupShard {
         }
     }
 
-    /// Reports that the staged records were appended at `base_offset` in `producer`'s transaction.
+    /// Reports that the offset commit records of a TxnOffsetCommit were appended at `base_offset`,
+    /// as part of `producer`'s transaction.
     pub fn staged(
         &mut self,
         staged: StagedOffsets,

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl GroupContext<'_> {
-    /// Whether the assignment interval allows a new assignment. It batches members that join
-    /// together.
+    /// Whether the minimum interval since the group's last assignment has passed. The interval lets
+    /// members that join together share one new assignment.
     pub(super) fn may_assign(&self) -> bool {
         let made = self.group.assignment.map(|known| known.made_at_ms);
         let interval_ms = self.settings.assignment_interval_ms;
@@ -22,7 +22,8 @@ impl GroupContext<'_> {
         })
     }
 
-    /// Whether a subscribed topic's assigned partitions differ from its initialized ones.
+    /// Whether, for any subscribed topic, the partitions assigned to members differ from those
+    /// initialized in the share coordinator.
     pub(super) fn has_unassigned(&self) -> bool {
         let Some(state) = self.group.state().filter(|_| !self.group.is_empty()) else {
             return false;
@@ -39,8 +40,9 @@ impl GroupContext<'_> {
         })
     }
 
-    /// Assigns the initialized partitions for `epoch` and pushes records for the changes. `info` is
-    /// the current metadata of `member`.
+    /// Computes the share group's target assignment for `epoch` from the partitions initialized in
+    /// the share coordinator, and adds log records for the changes. `info` is the current metadata
+    /// of `member`.
     pub(super) fn assign(
         &self,
         member: &MemberId,

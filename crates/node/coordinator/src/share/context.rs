@@ -17,7 +17,8 @@ pub(crate) struct GroupContext<'a> {
     pub(crate) config: &'a CoordinatorConfig,
     pub(crate) settings: GroupSettings,
     pub(crate) cluster: &'a dyn Cluster,
-    /// When each topic's outstanding state initialization was requested.
+    /// For each topic, when the unanswered request to initialize its share partition state was
+    /// sent, in Unix milliseconds.
     pub(crate) asked: &'a BTreeMap<TopicId, i64>,
     pub(crate) now: Now,
 }
@@ -39,7 +40,8 @@ impl GroupContext<'_> {
         Err(GroupError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
     }
 
-    /// All subscribed topics once `member` has the metadata `info`, or has left if that is `None`.
+    /// The topics that the share group subscribes to after `member`'s metadata changes to `info`,
+    /// or after `member` leaves if `info` is `None`.
     pub(super) fn topics_read<'b>(
         &'b self,
         member: &MemberId,
@@ -50,7 +52,8 @@ impl GroupContext<'_> {
         others.chain(info).flat_map(|info| &info.topics).collect()
     }
 
-    /// The metadata hash of those `topics` that exist.
+    /// The combined hash of the assignment-relevant metadata of `topics`. Topics that do not exist
+    /// are skipped.
     pub(super) fn metadata_hash(&self, topics: &BTreeSet<&TopicName>) -> i64 {
         topics_hash(topics.iter().filter_map(|topic| self.cluster.topic_hash(topic.as_str())))
     }

@@ -26,15 +26,17 @@ pub(crate) struct Outcome {
     pub(crate) epoch: i32,
     /// The member's assignment, if the response must include it.
     pub(crate) assigned: Option<Assignment>,
-    /// Records to append atomically.
+    /// The `__consumer_offsets` records that result from the heartbeat, to be appended atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// The new value for `ShareGroup::settled`.
+    /// The offset of the group's latest record and the topic metadata version, if the heartbeat
+    /// found nothing to update. It becomes `ShareGroup::settled`.
     pub(crate) settled: Option<(Option<Offset>, i64)>,
     /// The request to send to the share coordinator once the records are committed.
     pub(crate) initialize: Option<InitializeShareGroupStateRequest>,
 }
 
-/// Validates a request, with Kafka's checks and messages in Kafka's order.
+/// Validates a ShareGroupHeartbeat request, with the same checks and error messages as Kafka, in
+/// the same order.
 pub(crate) fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
     let refuse = |message: &str| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
     let is_blank = |text: &str| text.trim().is_empty();
@@ -66,7 +68,8 @@ pub(crate) fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Group
 }
 
 impl GroupContext<'_> {
-    /// Handles a join (epoch 0) or a regular heartbeat.
+    /// Handles a ShareGroupHeartbeat that joins the group (member epoch 0) or is a regular
+    /// heartbeat.
     pub(crate) fn heartbeat(
         &self,
         request: &ShareGroupHeartbeatRequest,
@@ -181,8 +184,8 @@ impl GroupContext<'_> {
         records
     }
 
-    /// Restricts an assignment to the member's subscribed topics. The target may predate the
-    /// subscription.
+    /// Restricts `assigned` to the topics that the member subscribes to, because its target
+    /// assignment may be based on an older subscription.
     fn only_read(&self, assigned: &Assignment, info: &About) -> Assignment {
         let is_read = |id: TopicId| {
             self.cluster.topic_by_id(id).is_some_and(|topic| info.topics.contains(&topic.name))
@@ -249,7 +252,7 @@ impl GroupContext<'_> {
         news
     }
 
-    /// Whether an initialization requested at `asked_at_ms` has timed out.
+    /// Whether a request to initialize share partition state, sent at `asked_at_ms`, has timed out.
     fn has_timed_out(&self, asked_at_ms: i64) -> bool {
         let passed_ms = self.now.wall_ms.saturating_sub(asked_at_ms);
         passed_ms < 0 || passed_ms >= self.config.share_initialize_retry_ms

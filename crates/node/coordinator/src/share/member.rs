@@ -7,7 +7,8 @@ use keld_wire::messages::ShareGroupHeartbeatRequest;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A member's metadata and current assignment, each from its own record. At least one is set.
+/// A share group member: its metadata and its current assignment, which are stored in separate log
+/// records. At least one of the two is set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
     pub(super) info: Option<About>,
@@ -38,8 +39,8 @@ impl Default for About {
 }
 
 impl About {
-    /// Returns the metadata updated from a heartbeat, or `None` if nothing changed. Omitted fields
-    /// keep their values.
+    /// Returns the member's metadata as updated by a heartbeat request, or `None` if nothing
+    /// changed. Fields that the request omits keep their values.
     pub(super) fn updated_from(
         &self,
         request: &ShareGroupHeartbeatRequest,
@@ -62,7 +63,8 @@ impl About {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Current {
     pub(super) epoch: i32,
-    /// The previous epoch, still accepted in case the response with the new one was lost.
+    /// The member's previous epoch, which is still accepted in case the response with the new epoch
+    /// was lost.
     pub(super) previous_epoch: i32,
     pub(super) assigned: Assignment,
 }

@@ -24,21 +24,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 
-/// The plan for an AlterShareGroupOffsets request.
+/// The log records, response entries and share coordinator request that carry out an
+/// AlterShareGroupOffsets request.
 #[derive(Debug, Default)]
 pub(crate) struct OffsetAlteration {
-    /// Records to append atomically.
+    /// The `__consumer_offsets` records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
-    /// The response entries if the share coordinator succeeds.
+    /// The per-topic entries of the AlterShareGroupOffsets response, valid if the share coordinator
+    /// succeeds.
     pub(crate) topics: Vec<AlterShareGroupOffsetsResponseTopic>,
     /// The request to send to the share coordinator once the records are committed.
     pub(crate) request: InitializeShareGroupStateRequest,
 }
 
-/// The plan for deleting a share group's state of some topics.
+/// The log records and share coordinator request that delete a share group's state for some topics.
 #[derive(Debug, Default)]
 pub(crate) struct Deletion {
-    /// Records to append atomically.
+    /// The `__consumer_offsets` records to append atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
     /// Error entries for topics that have nothing to delete.
     pub(crate) refused: Vec<DeleteShareGroupOffsetsResponseTopic>,
@@ -49,7 +51,8 @@ pub(crate) struct Deletion {
 }
 
 impl GroupContext<'_> {
-    /// AlterShareGroupOffsets.
+    /// Builds the log records, response entries and share coordinator request for an
+    /// AlterShareGroupOffsets request.
     pub(crate) fn alter(
         &self,
         topics: &[AlterShareGroupOffsetsRequestTopic],
@@ -106,7 +109,8 @@ impl GroupContext<'_> {
         Ok(altered)
     }
 
-    /// Builds the record for the result of a state initialization, if it changes anything.
+    /// Builds the log record that marks the share partitions in `done` as initialized and those in
+    /// `failed` as no longer initializing. Returns `None` if that changes nothing.
     pub(crate) fn begun(
         &self,
         done: &[TopicIdPartition],
@@ -119,7 +123,8 @@ impl GroupContext<'_> {
         (state != *known).then(|| record::state(self.id, &state))
     }
 
-    /// Plans DeleteShareGroupOffsets for all partitions of `topics`.
+    /// Builds the log records and share coordinator request for a DeleteShareGroupOffsets request,
+    /// which covers all partitions of `topics`.
     pub(crate) fn delete_offsets(&self, topics: &[Str]) -> Result<Deletion, GroupError> {
         self.check_empty()?;
         let state = self.group.state().cloned().unwrap_or_default();
@@ -156,7 +161,8 @@ impl GroupContext<'_> {
         self.delete(deletion, &deleted, &state)
     }
 
-    /// Plans the deletion of all of the group's state, for DeleteGroups.
+    /// Builds the log records and share coordinator request that delete all of a share group's
+    /// partition state, for DeleteGroups.
     pub(crate) fn delete_all(&self) -> Result<Deletion, GroupError> {
         self.check_empty()?;
         let state = self.group.state().cloned().unwrap_or_default();

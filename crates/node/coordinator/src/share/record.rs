@@ -32,7 +32,8 @@ use keld_wire::coordinator_records::{
 use keld_wire::{Decode, Str};
 use std::sync::Arc;
 
-/// A parsed share group record. `None` is a tombstone.
+/// A parsed `__consumer_offsets` record of a share group. A variant that holds `None` is a
+/// tombstone.
 #[derive(Clone, Debug)]
 pub(crate) enum ShareRecord {
     Group(Option<GroupEpoch>),

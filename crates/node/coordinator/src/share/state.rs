@@ -22,11 +22,12 @@ pub(crate) type ByTopic = BTreeMap<TopicId, Partitions>;
 /// An initialized partition is also initializing while its offset is being reset.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct StatePartitions {
-    /// Partitions whose initialization was requested.
+    /// The partitions whose state the share coordinator has been asked to initialize.
     pub(crate) initializing: ByTopic,
-    /// Partitions that are initialized and can be assigned.
+    /// The partitions whose state is initialized in the share coordinator, so that they can be
+    /// assigned to members.
     pub(crate) initialized: ByTopic,
-    /// Topics whose state deletion was requested.
+    /// The topics whose state the share coordinator has been asked to delete.
     pub(crate) deleting: BTreeMap<TopicId, TopicName>,
 }
 
@@ -52,7 +53,7 @@ impl StatePartitions {
         self.initializing.retain(|_, known| !known.partitions.is_empty());
     }
 
-    /// Returns the state without `topics`.
+    /// Returns a copy of the share group's partition sets that omits `topics`.
     pub(super) fn without(&self, topics: &BTreeSet<TopicId>) -> Self {
         let mut rest = self.clone();
         rest.initializing.retain(|topic, _| !topics.contains(topic));
@@ -62,7 +63,7 @@ impl StatePartitions {
     }
 }
 
-/// Merges `news` into `to`.
+/// Adds the partitions in `news` to those in `to`.
 pub(super) fn add(to: &mut ByTopic, news: &ByTopic) {
     for (topic, Partitions { name, partitions }) in news {
         if partitions.is_empty() {

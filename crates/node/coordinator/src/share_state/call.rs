@@ -30,9 +30,10 @@ pub struct StateBatch {
     pub first_offset: Offset,
     /// The last offset of the range, inclusive.
     pub last_offset: Offset,
-    /// The delivery state ID, as defined by the partition leader.
+    /// The delivery state of the records, such as available or acknowledged, as a number that the
+    /// partition leader defines.
     pub delivery_state: i8,
-    /// The delivery count.
+    /// How many times the records in the range have been delivered to consumers.
     pub delivery_count: i16,
 }
 
@@ -41,32 +42,36 @@ pub struct StateBatch {
 pub enum ShareStateOperation {
     /// InitializeShareGroupState: creates or resets the state.
     Initialize {
-        /// The group epoch, which becomes the state epoch.
+        /// The share group's epoch, which becomes the share partition's state epoch.
         state_epoch: i32,
         /// The start offset, or -1 to let the partition leader choose it.
         start_offset: Offset,
     },
-    /// ReadShareGroupState, sent by the partition leader. Fences earlier leaders.
+    /// ReadShareGroupState: the partition leader reads the share partition's state, which fences
+    /// earlier leaders.
     Read {
         /// The partition's leader epoch.
         leader_epoch: i32,
     },
-    /// ReadShareGroupStateSummary, which fences nothing.
+    /// ReadShareGroupStateSummary: reads a summary of the share partition's state without fencing
+    /// any partition leader.
     ReadSummary,
-    /// WriteShareGroupState, sent by the leader that has read the state.
+    /// WriteShareGroupState: the partition leader that has read the share partition's state updates
+    /// it.
     Write {
-        /// The state epoch that the leader read.
+        /// The share partition's state epoch, as the partition leader last read it.
         state_epoch: i32,
         /// The partition's leader epoch.
         leader_epoch: i32,
-        /// The start offset. All earlier records are finished.
+        /// The share partition's start offset. Delivery of all earlier records is complete.
         start_offset: Offset,
-        /// The number of finished records from `start_offset` on, or -1 if unknown.
+        /// The number of records from `start_offset` on whose delivery is complete, or -1 if
+        /// unknown.
         delivery_complete_count: i32,
-        /// The ranges that changed since the last write.
+        /// The offset ranges whose delivery state changed since the last write.
         batches: Vec<StateBatch>,
     },
-    /// DeleteShareGroupState.
+    /// DeleteShareGroupState: deletes the share partition's state.
     Delete,
 }
 
@@ -77,13 +82,13 @@ pub struct ShareStateResult {
     pub error_code: ErrorCode,
     /// The error message, if the operation failed.
     pub error_message: Option<Str>,
-    /// The group epoch in which the state was initialized.
+    /// The share group's epoch at the time the share partition's state was initialized.
     pub state_epoch: i32,
-    /// The epoch of the last leader that read the state.
+    /// The epoch of the last partition leader that read the share partition's state.
     pub leader_epoch: i32,
     /// The share partition start offset, or -1 if unknown.
     pub start_offset: Offset,
-    /// The number of finished records from `start_offset` on, or -1 if unknown.
+    /// The number of records from `start_offset` on whose delivery is complete, or -1 if unknown.
     pub delivery_complete_count: i32,
     /// The state of the delivered records from `start_offset` on.
     pub batches: Vec<StateBatch>,

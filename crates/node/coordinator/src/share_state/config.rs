@@ -5,12 +5,14 @@ use std::time::Duration;
 /// The broker configuration that a [`crate::ShareStateShard`] uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareStateConfig {
-    /// `share.coordinator.snapshot.update.records.per.snapshot`.
+    /// `share.coordinator.snapshot.update.records.per.snapshot`: the number of update records
+    /// written for a share partition between two snapshots.
     pub updates_per_snapshot: i32,
     /// `share.coordinator.write.timeout.ms`: how long a request waits for its records to be
     /// committed.
     pub write_timeout: Duration,
-    /// `share.coordinator.cold.partition.snapshot.interval.ms`.
+    /// `share.coordinator.cold.partition.snapshot.interval.ms`: the age at which an idle share
+    /// partition's snapshot is rewritten, so that older log records can be deleted.
     pub cold_snapshot_interval: Duration,
 }
 

@@ -4,15 +4,16 @@ use super::config::ShareStateConfig;
 use crate::now::Now;
 use std::time::Duration;
 
-/// Backoff before retrying a deletion after a failed append.
+/// Backoff before the share coordinator retries deleting the state of deleted topics after a failed
+/// append.
 const DELETION_RETRY: Duration = Duration::from_secs(10);
 
-/// When each background task is next due.
+/// When each of the share coordinator's background tasks is next due, in monotonic time.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
-    /// The next snapshot of cold (unchanged) share partitions.
+    /// When new snapshots of idle share partitions are next written.
     pub(super) cold: Duration,
-    /// The next removal of deleted topics' state.
+    /// When the share partition state of deleted topics is next removed.
     pub(super) deletion: Duration,
 }
 
@@ -21,7 +22,7 @@ impl Deadlines {
         self.cold = now.monotonic.saturating_add(config.cold_snapshot_interval);
     }
 
-    /// Postpones the tasks that are due.
+    /// Postpones the share coordinator's background tasks that are due at `now`.
     pub(super) fn postpone(&mut self, config: &ShareStateConfig, now: Now) {
         if self.cold <= now.monotonic {
             self.begin(config, now);

@@ -8,7 +8,8 @@ use super::deliveries::Deliveries;
 use super::state::{ShareState, Snapshot, Update};
 use keld_types::{ErrorCode, Offset};
 
-/// The record to write for a request.
+/// The record that the share coordinator writes for a request: a snapshot, an update or a
+/// tombstone.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Decision {
     Snapshot(Snapshot),
@@ -16,7 +17,8 @@ pub(super) enum Decision {
     Delete,
 }
 
-/// A result, and the record that must be committed before it is returned.
+/// The result of an operation on a share partition, and the record, if any, that must be committed
+/// before the result is returned.
 pub(super) type Decided = (ShareStateResult, Option<Decision>);
 
 /// The share partition's state and the settings that a request is evaluated against.
@@ -136,7 +138,8 @@ impl PartitionContext<'_> {
         Ok((ShareStateResult::done(), Some(self.next_record(known, update))))
     }
 
-    /// Returns an update record, or a snapshot once enough updates have accumulated.
+    /// Returns `update` as an update record, or as a full snapshot of the share partition once
+    /// enough updates have accumulated since the last snapshot.
     fn next_record(self, known: &ShareState, update: Update) -> Decision {
         if known.updates < self.updates_per_snapshot {
             return Decision::Update(update);

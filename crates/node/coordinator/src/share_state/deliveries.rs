@@ -4,8 +4,8 @@ use super::call::StateBatch;
 use keld_types::Offset;
 use std::collections::BTreeMap;
 
-/// A record's delivery count and state. The greater of two is the more recent: the count only
-/// grows, and so does the state for a given count.
+/// A record's delivery count and delivery state. Of two values, the greater is the more recent: the
+/// count only grows, and so does the state's number for a given count.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Delivery {
     count: i16,
@@ -19,7 +19,8 @@ struct Delivery {
 pub(super) struct Deliveries(BTreeMap<i64, (i64, Delivery)>);
 
 impl Deliveries {
-    /// Builds the ranges from state batches. Fails on an invalid offset range.
+    /// Builds the delivery state of each offset range from a list of state batches. Fails on an
+    /// invalid offset range.
     pub(super) fn of(
         batches: impl IntoIterator<Item = StateBatch>,
         start_offset: Offset,
@@ -36,7 +37,8 @@ impl Deliveries {
         Ok(deliveries)
     }
 
-    /// Merges in more recent deliveries.
+    /// Merges in the delivery states of the offset ranges in `later`, which come from a more recent
+    /// write.
     pub(super) fn merge(&mut self, later: &Self) {
         for (first, (end, delivery)) in &later.0 {
             self.put(*first, *end, *delivery);
@@ -69,7 +71,7 @@ impl Deliveries {
         self.0.extend(pieces.into_iter().map(|(first, end, delivery)| (first, (end, delivery))));
     }
 
-    /// Drops all state below `start_offset`.
+    /// Drops the delivery state of all offsets below `start_offset`.
     pub(super) fn forget_before(&mut self, start_offset: Offset) {
         let start = start_offset.get();
         while let Some(first) = self.0.first_entry().filter(|first| *first.key() < start) {

@@ -24,7 +24,7 @@ use tracing::warn;
 pub enum ShareStateReply {
     /// One result per requested partition, in request order.
     Answers(Vec<(TopicIdPartition, ShareStateResult)>),
-    /// All records before this offset are redundant and can be deleted.
+    /// All `__share_group_state` records before this offset are superseded and can be deleted.
     Redundant(Offset),
     /// The whole request failed.
     Error(ErrorCode),
@@ -56,7 +56,7 @@ pub struct ShareStateShard {
     /// Deleted topics whose state has not been fully removed yet.
     pub(super) deleted_topics: BTreeSet<TopicId>,
     is_loading: bool,
-    /// The offset of the newest record.
+    /// The offset of the newest record in this `__share_group_state` partition.
     last_offset: Option<Offset>,
     pub(super) writing: PendingWrite,
     replies: Vec<(ReplyToken, ShareStateReply)>,
@@ -66,7 +66,8 @@ pub struct ShareStateShard {
     skipped_records: u64,
 }
 
-/// The current step's records, and the replies that wait for them.
+/// The records that the current call will append, and the replies that wait for those records to be
+/// committed.
 #[derive(Debug, Default)]
 pub(super) struct PendingWrite {
     pub(super) records: Vec<CoordinatorRecord>,
@@ -77,7 +78,8 @@ pub(super) struct PendingWrite {
 struct Uncommitted {
     last_offset: Offset,
     held: Vec<(ReplyToken, ShareStateReply)>,
-    /// When the wait times out.
+    /// The monotonic time at which the waiting requests fail if their records are still not
+    /// committed.
     deadline: Duration,
 }
 
@@ -88,7 +90,7 @@ impl CoordinatorMachine for ShareStateShard {
         self.apply(record, offset);
     }
 
-    /// This topic has no transactional records.
+    /// Does nothing, because `__share_group_state` has no transactional records.
     fn replay_marker(&mut self, _: ProducerId, _: bool) {}
 
     fn finish_loading(&mut self, now: Now) -> ShareStateStep {
@@ -170,7 +172,8 @@ impl CoordinatorMachine for ShareStateShard {
 }
 
 impl ShareStateShard {
-    /// Creates an empty shard, ready to replay its log.
+    /// Creates an empty share coordinator state for one `__share_group_state` partition, ready to
+    /// replay that partition's log.
     pub fn new(config: ShareStateConfig) -> Self {
         Self {
             config,
@@ -187,8 +190,8 @@ impl ShareStateShard {
         }
     }
 
-    /// Handles a request for partitions of one group. `exists` tells which topic partitions exist.
-    /// The resulting records are appended atomically.
+    /// Handles a share coordinator request for partitions of one share group. `exists` tells which
+    /// topic partitions exist. The resulting records are appended atomically.
     pub fn ask(
         &mut self,
         group: &GroupId,
@@ -217,7 +220,8 @@ impl ShareStateShard {
         self.step()
     }
 
-    /// Requests the offset before which all records are redundant.
+    /// Replies with the offset before which all records of this `__share_group_state` partition are
+    /// superseded and can be deleted.
     pub fn redundant(&mut self, token: ReplyToken, now: Now) -> ShareStateStep {
         self.assert_may_act();
         let oldest = self.states.values().map(|state| state.snapshot_at).min();
@@ -248,7 +252,8 @@ impl ShareStateShard {
         answer
     }
 
-    /// Sends a reply once all records appended so far, including this step's, are committed.
+    /// Holds back `reply` until all records appended so far, including those of the current call,
+    /// are committed.
     fn hold(&mut self, token: ReplyToken, reply: ShareStateReply, now: Now) {
         if !self.writing.records.is_empty() {
             self.writing.held.push((token, reply));
@@ -269,8 +274,8 @@ impl ShareStateShard {
         self.uncommitted.push_back(Uncommitted { last_offset, held, deadline });
     }
 
-    /// Fails requests whose records were not committed in time. The records stay applied. Returns
-    /// whether any request failed.
+    /// Fails the requests whose records were not committed in time. Those records stay applied to
+    /// the in-memory state. Returns whether any request failed.
     fn fail_timed_out(&mut self, now: Now) -> bool {
         let refused = coordinator_error(ErrorCode::REQUEST_TIMED_OUT);
         let before = self.replies.len();
@@ -290,7 +295,8 @@ impl ShareStateShard {
         assert!(!self.is_loading, "the shard is still loading");
     }
 
-    /// Returns the step that the current call has built.
+    /// Takes the records and replies that the current call has collected, and returns them for the
+    /// driver.
     fn step(&mut self) -> ShareStateStep {
         let writing = std::mem::take(&mut self.writing);
         let records = writing.records.clone();

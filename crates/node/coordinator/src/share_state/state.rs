@@ -14,19 +14,21 @@ pub(super) struct Snapshot {
     pub(super) start_offset: Offset,
     pub(super) delivery_complete_count: i32,
     pub(super) created_ms: i64,
-    /// Differs from `created_ms` if the snapshot only rewrites an idle share partition.
+    /// When the snapshot was written, in Unix milliseconds. It differs from `created_ms` if the
+    /// snapshot only rewrites the state of an idle share partition.
     pub(super) written_ms: i64,
     pub(super) deliveries: Deliveries,
 }
 
-/// The changes since the previous record.
+/// The changes to a share partition's state since its previous record, as stored in an update
+/// record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Update {
     /// The epoch of the snapshot that this update applies to.
     pub(super) snapshot_epoch: i32,
-    /// -1 leaves the leader epoch unchanged.
+    /// The partition's new leader epoch, or -1 to leave it unchanged.
     pub(super) leader_epoch: i32,
-    /// -1 leaves the start offset unchanged.
+    /// The share partition's new start offset, or -1 to leave it unchanged.
     pub(super) start_offset: Offset,
     pub(super) delivery_complete_count: i32,
     pub(super) deliveries: Deliveries,
@@ -36,7 +38,7 @@ pub(super) struct Update {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ShareState {
     pub(super) now: Snapshot,
-    /// The number of updates since the snapshot.
+    /// The number of update records since the share partition's latest snapshot.
     pub(super) updates: i32,
     /// The snapshot's log offset. All older records of this share partition are redundant.
     pub(super) snapshot_at: Offset,

@@ -7,12 +7,13 @@ use super::state::Snapshot;
 use crate::now::Now;
 use crate::record::CoordinatorRecord;
 
-/// Maximum bytes of records per step, well below any likely batch size limit. The next step
-/// continues with the rest.
+/// Maximum bytes of records that a background task appends at once, well below any likely batch
+/// size limit. The task continues with the rest in its next run.
 const RECORDS_LENGTH_MAX: usize = 256 * 1024;
 
 impl ShareStateShard {
-    /// Runs one due task. Returns whether any was due.
+    /// Runs one due background task: removing the state of deleted topics, or snapshotting idle
+    /// share partitions. Returns whether any task was due.
     pub(super) fn sweep(&mut self, now: Now) -> bool {
         if !self.deleted_topics.is_empty() && self.deadlines.deletion <= now.monotonic {
             self.remove_deleted_topics();
@@ -27,7 +28,8 @@ impl ShareStateShard {
         false
     }
 
-    /// Writes as many tombstones as fit in one step. A later step finds that none are left.
+    /// Writes tombstones for the share partitions of deleted topics, as many as fit in one append.
+    /// The list of deleted topics is cleared when a later call finds no such partitions left.
     fn remove_deleted_topics(&mut self) {
         let deleted = &self.deleted_topics;
         let gone = self.states.keys().filter(|of| deleted.contains(&of.partition.topic_id));
@@ -43,7 +45,8 @@ impl ShareStateShard {
         self.writing.records.extend(records);
     }
 
-    /// Snapshots idle share partitions again. Returns `false` if more remain.
+    /// Writes new snapshots of idle share partitions, so that their older records can be deleted.
+    /// Returns `false` if more remain than fit in one append.
     fn snapshot_cold_states(&mut self, now: Now) -> bool {
         let is_repeated = |it: &Snapshot| it.created_ms != it.written_ms;
         if self.states.values().all(|state| is_repeated(&state.now)) {

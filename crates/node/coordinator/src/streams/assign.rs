@@ -12,21 +12,22 @@ use keld_types::MemberId;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// The member that the current request changes: its ID, metadata, current assignment and replaced
-/// ID.
+/// The group member that the current request changes: its ID, metadata and current assignment, and
+/// its previous member ID if it is a restarted static member.
 pub(super) type Changed<'a> =
     (&'a MemberId, &'a MemberInfo, &'a CurrentAssignment, Option<&'a MemberId>);
 
 impl GroupContext<'_> {
-    /// Whether the assignment interval allows a new assignment. It batches members that join
-    /// together.
+    /// Whether the minimum interval since the group's last assignment has passed. The interval lets
+    /// members that join together share one new assignment.
     pub(super) fn may_assign(&self) -> bool {
         let made_at_ms = self.group.assignment.map_or(0, |known| known.made_at_ms);
         let interval_ms = self.settings.assignment_interval_ms;
         made_at_ms == 0 || is_due_again(self.now, made_at_ms, interval_ms, self.group.targets.len())
     }
 
-    /// Computes the target assignment for `epoch` and pushes records for the changes.
+    /// Computes the streams group's target assignment for `epoch` and adds log records for the
+    /// changes.
     pub(super) fn assign(
         &self,
         changed: Option<Changed<'_>>,

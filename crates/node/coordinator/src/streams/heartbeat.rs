@@ -21,7 +21,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Status codes of the heartbeat response. `topics::TopicProblem` defines the others.
+/// The status code in a StreamsGroupHeartbeat response for a member whose topology is outdated. The
+/// constants after it and `topics::TopicProblem` define the other codes.
 const STALE_TOPOLOGY: i8 = 0;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
@@ -37,14 +38,15 @@ pub(crate) struct Outcome {
     pub(crate) response: StreamsGroupHeartbeatResponse,
     /// Internal topics to create.
     pub(crate) topics: Vec<CreatableTopic>,
-    /// Records to append atomically.
+    /// The `__consumer_offsets` records that result from the heartbeat, to be appended atomically.
     pub(crate) records: Vec<CoordinatorRecord>,
     /// The group's updated in-memory state.
     pub(crate) soft_state: SoftState,
     /// Whether to start the initial rebalance delay, because the group was empty.
     pub(crate) begins_delay: bool,
-    /// A change to the revocation timer: `Some(Some((epoch, timeout_ms)))` starts it and
-    /// `Some(None)` cancels it.
+    /// A change to the timer within which the member must revoke tasks:
+    /// `Some(Some((epoch, timeout_ms)))` starts it, `Some(None)` cancels it, and `None` leaves it
+    /// as it is.
     pub(crate) revocation: Option<Option<(i32, i32)>>,
 }
 
@@ -69,7 +71,8 @@ impl<'a> HeartbeatMember<'a> {
 }
 
 impl GroupContext<'_> {
-    /// Handles a join (epoch 0) or a regular heartbeat. New records are appended after `records`.
+    /// Handles a StreamsGroupHeartbeat that joins the group (member epoch 0) or is a regular
+    /// heartbeat. The resulting log records are added after those already in `records`.
     pub(crate) fn heartbeat(
         &self,
         request: &StreamsGroupHeartbeatRequest,
@@ -351,7 +354,8 @@ impl GroupContext<'_> {
         Err(GroupError::new(ErrorCode::FENCED_INSTANCE_ID, message))
     }
 
-    /// Handles a leave: permanent (epoch -1), or temporary for a static member (epoch -2).
+    /// Handles a heartbeat with which a member leaves the group: permanently (epoch -1), or
+    /// temporarily for a static member (epoch -2).
     pub(crate) fn leave(
         &self,
         request: &StreamsGroupHeartbeatRequest,
@@ -446,7 +450,8 @@ fn check_epoch(
     Err(GroupError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
 }
 
-/// The tasks that a member reports owning, if it reports all three kinds.
+/// The tasks that a member reports owning, if its heartbeat lists active, standby and warm-up
+/// tasks.
 fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     let set = |groups: &Option<Vec<request::TaskIds>>| -> Option<TaskSet> {
         let tasks = groups.as_ref()?.iter().flat_map(|group| {
@@ -463,7 +468,7 @@ fn owned(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     })
 }
 
-/// Rejects owned tasks that are not in the topology.
+/// Rejects a heartbeat that reports owning tasks that are not in the group's topology.
 fn check_tasks(found: &ResolvedTopology, owned: Option<&Tasks>) -> Result<(), GroupError> {
     let refuse = |message| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
     for task in owned.into_iter().flat_map(Tasks::all) {

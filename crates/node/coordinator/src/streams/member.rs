@@ -7,7 +7,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A member's metadata and current assignment, each from its own record. At least one is set.
+/// A streams group member: its metadata and its current assignment, which are stored in separate
+/// log records. At least one of the two is set.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
     pub(crate) info: Option<MemberInfo>,
@@ -40,9 +41,9 @@ pub(crate) struct MemberInfo {
     pub(crate) client_host: Arc<str>,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) topology_epoch: i32,
-    /// The application process that this member is a thread of.
+    /// The ID of the Kafka Streams process in which this member runs as a thread.
     pub(crate) process_id: Arc<str>,
-    /// The interactive query endpoint.
+    /// The host and port at which the member serves Kafka Streams interactive queries.
     pub(crate) endpoint: Option<(Arc<str>, u16)>,
     pub(crate) tags: BTreeMap<Arc<str>, Arc<str>>,
 }
@@ -64,8 +65,8 @@ impl Default for MemberInfo {
 }
 
 impl MemberInfo {
-    /// Returns the metadata updated from a heartbeat. Omitted fields keep their values, except that
-    /// a join always replaces the endpoint.
+    /// Returns the member's metadata as updated by a heartbeat request. Fields that the request
+    /// omits keep their values, except that a join always replaces the interactive query endpoint.
     pub(super) fn updated_from(
         &self,
         request: &StreamsGroupHeartbeatRequest,
@@ -101,8 +102,8 @@ impl MemberInfo {
         }
     }
 
-    /// Whether the change from `before` requires a new assignment. A static member that rejoins
-    /// unchanged does not.
+    /// Whether the change of a member's metadata from `before` to `self` requires a new assignment.
+    /// A static member that rejoins with unchanged metadata needs none.
     pub(super) fn needs_reassignment(&self, before: &Self) -> bool {
         if self.instance_id.is_none() {
             return self != before;
@@ -129,7 +130,7 @@ pub(crate) enum MemberState {
     UnrevokedTasks,
     /// The member waits for tasks that others have not revoked yet.
     UnreleasedTasks,
-    /// A state written by a newer version.
+    /// A member state that this version does not know, because a newer version wrote it.
     Unknown,
 }
 
@@ -137,7 +138,8 @@ pub(crate) enum MemberState {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
-    /// The previous epoch, still accepted in case the response with the new one was lost.
+    /// The member's previous epoch, which is still accepted in case the response with the new epoch
+    /// was lost.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
     /// The tasks assigned to the member.

@@ -10,7 +10,7 @@ use keld_types::ErrorCode;
 /// The inputs for computing a member's next assignment.
 pub(super) struct Reconciliation<'a> {
     pub(super) current: &'a CurrentAssignment,
-    /// The process that the member is a thread of.
+    /// The ID of the Kafka Streams process in which the member runs as a thread.
     pub(super) process: &'a str,
     pub(super) target_epoch: i32,
     pub(super) target: &'a Tasks,
@@ -20,7 +20,8 @@ pub(super) struct Reconciliation<'a> {
 }
 
 impl Reconciliation<'_> {
-    /// The member's next state, which is unchanged if it cannot advance yet.
+    /// The member's next epoch and tasks on the way to its target assignment. They are unchanged if
+    /// the member cannot advance yet.
     pub(super) fn next(&self) -> Result<CurrentAssignment, GroupError> {
         let current = self.current;
         Ok(match current.state {
@@ -39,12 +40,14 @@ impl Reconciliation<'_> {
         })
     }
 
-    /// Whether the member may still own any of `held`. Assumed if it reported nothing.
+    /// Whether the member may still own any task in `held`. True if its heartbeat did not report
+    /// the owned tasks.
     fn owns(&self, held: &HeldTasks) -> bool {
         self.owned.is_none_or(|owned| owned.overlaps(held))
     }
 
-    /// Advances the member one step from `epoch` toward the target.
+    /// Computes the member's next assignment, one reconciliation step from its epoch `epoch` toward
+    /// its target assignment.
     fn toward_target(&self, epoch: i32) -> CurrentAssignment {
         let (held, target) = (&self.current.assigned, self.target);
         let mut kept = HeldTasks::default();
@@ -108,7 +111,8 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Whether the task is active on any member, or another thread of this process holds its state.
+    /// Whether `task` is active on any member, or another thread of this member's Kafka Streams
+    /// process holds the task's state.
     fn is_active_taken(&self, task: &Task) -> bool {
         self.holders.runner(task).is_some()
             || self.is_standby_elsewhere(task)
@@ -128,7 +132,7 @@ impl Reconciliation<'_> {
             || self.holders.has_warmup(task, self.process)
     }
 
-    /// Whether another thread of this process has the task as a standby.
+    /// Whether another thread of this member's Kafka Streams process has `task` as a standby task.
     fn is_standby_elsewhere(&self, task: &Task) -> bool {
         let own = &self.current.assigned.standby;
         self.holders.has_standby(task, self.process) && !own.contains(task)

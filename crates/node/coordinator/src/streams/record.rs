@@ -30,7 +30,8 @@ use keld_wire::{Decode, Encode, Str};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A parsed streams group record. `None` is a tombstone.
+/// A parsed `__consumer_offsets` record of a streams group. A variant that holds `None` is a
+/// tombstone.
 #[derive(Clone, Debug)]
 pub(crate) enum StreamsRecord {
     Group(Option<GroupEpoch>),
@@ -46,11 +47,13 @@ pub(crate) enum StreamsRecord {
 pub(crate) struct GroupEpoch {
     pub(crate) epoch: i32,
     pub(crate) metadata_hash: i64,
-    /// The epoch of the topology whose topics are all in place, or -1.
+    /// The epoch of the group's topology once all topics that it needs exist and are valid, or -1
+    /// otherwise.
     pub(crate) validated_topology: i32,
-    /// The configs that the last assignment used.
+    /// The names and values of the group configs that the last task assignment used.
     pub(crate) configs: BTreeMap<Arc<str>, Arc<str>>,
-    /// The stored and failed topology description epochs, which Kafka's plugins maintain.
+    /// The epochs of the topology descriptions that Kafka's topology description plugin last stored
+    /// and last failed to store, in that order. Each is -1 if there is none.
     pub(crate) descriptions: (i32, i32),
 }
 
@@ -70,7 +73,8 @@ impl Default for GroupEpoch {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct AssignmentEpoch {
     pub(crate) epoch: i32,
-    /// 0 exempts the next assignment from the assignment interval.
+    /// When the target assignment was computed, in Unix milliseconds. 0 lets the next assignment
+    /// skip the minimum interval between assignments.
     pub(crate) made_at_ms: i64,
 }
 
@@ -201,7 +205,8 @@ fn read_set(groups: &[current_value::TaskIds]) -> TaskSet {
     groups.iter().flat_map(|group| tasks(&group.subtopology_id, &group.partitions)).collect()
 }
 
-/// Reads active tasks. Without per-task assignment epochs, the member epoch is used.
+/// Reads a member's active tasks from a record, each with the epoch in which it was assigned. If
+/// the record has no per-task epochs, `member_epoch` is used.
 fn read_holding(groups: &[current_value::TaskIds], member_epoch: i32) -> ActiveTasks {
     let held = groups.iter().flat_map(|group| {
         let epochs = group.assignment_epochs.as_deref().unwrap_or_default();

@@ -44,7 +44,8 @@ fn tasks_of(
     tasks.collect()
 }
 
-/// The maximum number of tasks per member, recomputed as members reach it.
+/// The tasks and members that remain to be balanced, which give the maximum number of tasks per
+/// member. The maximum is recomputed whenever a member reaches it.
 #[derive(Debug)]
 struct Quota {
     tasks: usize,
@@ -56,7 +57,8 @@ impl Quota {
         if self.members == 0 { 0 } else { self.tasks.div_ceil(self.members) }
     }
 
-    /// Records that a member now has `count` tasks.
+    /// Records that a member now has `count` tasks. If that is the maximum per member, the member
+    /// and its tasks are left out when the maximum is recomputed.
     fn filled(&mut self, count: usize) {
         if count == self.each() {
             self.members = self.members.saturating_sub(1);
@@ -69,19 +71,20 @@ impl Quota {
 struct Process {
     workers: Vec<usize>,
     tasks: BTreeSet<Task>,
-    /// The total number of tasks on the process's members.
+    /// The total number of tasks assigned to the members of this Kafka Streams process.
     load: usize,
 }
 
 impl Process {
-    /// Compares processes by tasks per member.
+    /// Orders Kafka Streams processes by their number of tasks per member.
     fn compare(&self, other: &Self) -> Ordering {
         (self.load * other.workers.len()).cmp(&(other.load * self.workers.len()))
     }
 }
 
-/// Sort key of a copy of a task's state, lowest is best: whether it is not an assigned standby, its
-/// offset (reversed), and the member's index.
+/// Sort key that ranks the members that have a local copy of a task's state, lowest is best.
+/// Members with the task as a standby come first, then those with a higher task offset, then those
+/// with a lower member index.
 type Ranked = (bool, Reverse<i64>, usize);
 
 struct AssignmentBuilder<'a> {
@@ -92,7 +95,8 @@ struct AssignmentBuilder<'a> {
     active: Quota,
     all: Quota,
     runners: BTreeMap<&'a Task, usize>,
-    /// The members that have a copy of each task's state, best first.
+    /// For each task, the indexes of the members that have a local copy of its state: standbys
+    /// first, then by descending task offset.
     copies: BTreeMap<&'a Task, Vec<usize>>,
 }
 
@@ -157,8 +161,8 @@ impl<'a> AssignmentBuilder<'a> {
         process.is_some_and(|process| process.tasks.contains(task))
     }
 
-    /// A lightly loaded member that has a copy of the task's state. `apart` excludes processes that
-    /// already have the task.
+    /// Returns the index of a lightly loaded member that has a local copy of `task`'s state. If
+    /// `apart` is set, skips members whose process is already assigned the task.
     fn best_copy(&self, task: &Task, apart: bool) -> Option<usize> {
         let mut best: Option<usize> = None;
         for index in self.copies.get(task)?.iter().copied() {
@@ -180,8 +184,8 @@ impl<'a> AssignmentBuilder<'a> {
         best
     }
 
-    /// The least loaded member of the least loaded process. `apart` excludes processes that already
-    /// have the task.
+    /// Returns the index of the least loaded member of the least loaded process. If `apart` is set,
+    /// skips processes that are already assigned `task`.
     fn least(&self, task: &Task, apart: bool) -> Option<usize> {
         let free = self.processes.values().filter(|it| !apart || !it.tasks.contains(task));
         let process = free.min_by(|one, other| one.compare(other))?;
@@ -253,8 +257,8 @@ mod tests {
         BTreeMap::from([(Arc::from("0"), Subtopology { tasks, is_stateful })])
     }
 
-    /// Assigns repeatedly as members join, with `joins` giving the member count of each round.
-    /// Returns each member's active and standby partitions.
+    /// Runs the task assignor repeatedly as members join, with `joins` giving the member count of
+    /// each round. Returns the partition numbers of each member's active and standby tasks.
     fn rounds(processes: &[&str], joins: &[usize], standbys: usize) -> Vec<(Vec<i32>, Vec<i32>)> {
         let mut held: Vec<Tasks> = Vec::new();
         for count in joins {

@@ -11,13 +11,14 @@ pub(crate) struct Task {
     pub(crate) partition: i32,
 }
 
-/// A set of tasks with the same role.
+/// A set of streams tasks that are all active, all standby or all warm-up tasks.
 pub(crate) type TaskSet = BTreeSet<Task>;
 
 /// Active tasks, each with the epoch in which it was assigned to the member.
 pub(crate) type ActiveTasks = BTreeMap<Task, i32>;
 
-/// A member's tasks by role, as targeted or as reported.
+/// A member's active, standby and warm-up tasks, either in its target assignment or as it reported
+/// them in a heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Tasks {
     pub(crate) active: TaskSet,
@@ -26,7 +27,8 @@ pub(crate) struct Tasks {
     pub(crate) warmup: TaskSet,
 }
 
-/// A member's current tasks by role, with the assignment epochs of the active ones.
+/// A member's current active, standby and warm-up tasks, with the epoch in which each active task
+/// was assigned.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct HeldTasks {
     pub(crate) active: ActiveTasks,
@@ -39,14 +41,16 @@ impl Tasks {
         self.active.is_empty() && self.standby.is_empty() && self.warmup.is_empty()
     }
 
-    /// Whether any of these tasks is in `held` with the same role.
+    /// Whether any of these tasks is also in `held` as the same kind of task: active, standby or
+    /// warm-up.
     pub(super) fn overlaps(&self, held: &HeldTasks) -> bool {
         self.active.iter().any(|task| held.active.contains_key(task))
             || !self.standby.is_disjoint(&held.standby)
             || !self.warmup.is_disjoint(&held.warmup)
     }
 
-    /// Whether all of these tasks are in `held` with the same role.
+    /// Whether each of these tasks is also in `held` as the same kind of task: active, standby or
+    /// warm-up.
     pub(super) fn is_within(&self, held: &HeldTasks) -> bool {
         self.active.iter().all(|task| held.active.contains_key(task))
             && self.standby.is_subset(&held.standby)
@@ -75,7 +79,8 @@ pub(super) fn by_subtopology<'a>(
     found
 }
 
-/// The processes that own each task. A process holds a task at most once across its threads.
+/// The Kafka Streams processes that own each task. A process holds a task at most once across its
+/// threads.
 #[derive(Debug, Default)]
 pub(super) struct TaskOwners<'a> {
     active: BTreeMap<&'a Task, &'a str>,
@@ -84,7 +89,8 @@ pub(super) struct TaskOwners<'a> {
 }
 
 impl<'a> TaskOwners<'a> {
-    /// Records the tasks of one member of `process`.
+    /// Records that the Kafka Streams process `process` owns `held`, the tasks of one of its
+    /// members.
     pub(super) fn note(&mut self, process: &'a str, held: &'a HeldTasks) {
         self.active.extend(held.active.keys().map(|task| (task, process)));
         self.standby.extend(held.standby.iter().map(|task| (task, process)));

@@ -15,10 +15,11 @@ use keld_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicC
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Maximum topic names listed in a message.
+/// Maximum number of topic names that a status message about a topology lists.
 const SHOWN: usize = 3;
 
-/// A subtopology whose source topics exist.
+/// The task count of a Kafka Streams subtopology whose source topics exist, and whether it is
+/// stateful.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Subtopology {
     pub(super) tasks: i32,
@@ -56,7 +57,8 @@ pub(super) struct ResolvedTopology {
 }
 
 impl ResolvedTopology {
-    /// Whether tasks can be assigned.
+    /// Whether the topology's topics all exist and are correctly partitioned, so that tasks can be
+    /// assigned.
     pub(super) fn is_ready(&self) -> bool {
         self.problem.is_none()
     }
@@ -165,8 +167,9 @@ impl<'a> Resolver<'a> {
         Ok(found)
     }
 
-    /// Partition counts of repartition topics: as the application set them, or else the maximum
-    /// over the writer's inputs.
+    /// Determines the partition count of each repartition topic: the count that the application
+    /// set, or else the largest partition count among the input topics of the subtopology that
+    /// writes to it.
     fn repartition_counts(&self) -> Result<Counts<'a>, ResolveError> {
         let subtopologies = &self.topology.subtopologies;
         let repartition = || subtopologies.iter().flat_map(|it| &it.repartition_source_topics);

@@ -8,11 +8,12 @@ use keld_wire::messages::streams_group_heartbeat_request as told;
 use std::collections::BTreeSet;
 pub(super) use stored::Subtopology;
 
-/// A stored topology, with its subtopologies sorted by ID.
+/// A Kafka Streams topology in the form in which it is stored in the log, with its subtopologies
+/// sorted by ID.
 pub(crate) type Topology = StreamsGroupTopologyValue;
 
-/// Limits on a topology's subtopologies and total topics, because partition counts are resolved
-/// iteratively.
+/// Maximum number of subtopologies in a Kafka Streams topology. This and `TOPICS_MAX` bound the
+/// work of resolving partition counts, which is iterative.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 const TOPICS_MAX: usize = 10_000;
 

@@ -6,7 +6,8 @@ use crate::request::STRING_LENGTH_MAX;
 use keld_types::ErrorCode;
 use keld_wire::messages::StreamsGroupHeartbeatRequest;
 
-/// Validates a request, with Kafka's checks and messages in Kafka's order.
+/// Validates a StreamsGroupHeartbeat request, with the same checks and error messages as Kafka, in
+/// the same order.
 pub(crate) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
     let refuse = |message: &str| Err(GroupError::new(ErrorCode::INVALID_REQUEST, message));
     let is_blank = |text: Option<&str>| text.is_some_and(|text| text.trim().is_empty());

@@ -4,7 +4,8 @@ use super::world::Entry;
 use keld_types::{Offset, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Whether tombstones and transaction markers are past their delete horizon.
+/// Whether a simulated compaction treats tombstones, and transaction markers, as old enough to
+/// remove.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Horizon {
     pub(super) tombstones: bool,
@@ -49,7 +50,8 @@ pub(super) fn compact(log: &[Entry], prefix: usize, horizon: Horizon) -> Vec<Ent
     cleaned
 }
 
-/// Whether any record remains of the transaction that ends after `before`.
+/// Whether the log entries in `before` still contain a record that `producer` wrote after its
+/// previous transaction marker.
 fn has_data(before: &[Entry], producer: ProducerId) -> bool {
     before
         .iter()

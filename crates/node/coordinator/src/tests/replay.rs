@@ -40,7 +40,8 @@ const GROUPS: [&str; 3] = ["a", "b", "c"];
 const TOPICS: [&str; 2] = ["t", "u"];
 const INSTANCES: [&str; 2] = ["i", "j"];
 
-/// A random event. Its numbers index into whatever exists at the time, so every history is valid.
+/// A randomly generated test event. Its numbers are indexes into the groups, members and so on that
+/// exist when it runs, so every sequence of events is valid.
 #[derive(Clone, Debug)]
 enum Event {
     Join { group: usize, member: usize, version: i16, instance: Option<usize>, offers: u8 },
@@ -122,7 +123,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// A running history: the test harness and the clients' state.
+/// The state of a randomized test run: the simulated coordinator and its clients.
 struct History {
     world: World,
     /// The member IDs that each group issued, with the last generation each member saw.
@@ -185,7 +186,7 @@ impl History {
         assert!(shared.is_empty(), "tasks that two members run: {shared:?}");
     }
 
-    /// Runs an event without consuming the replies.
+    /// Runs a test event without consuming the coordinator's replies.
     fn happen_quietly(&mut self, event: &Event) {
         let now = self.world.now;
         match event.clone() {

@@ -49,7 +49,8 @@ fn scenarios_come_out_as_written() {
 struct Runner {
     world: World,
     out: String,
-    /// The generated member IDs, in order.
+    /// The member IDs that the coordinator generated, in order. Scenarios refer to them by aliases
+    /// such as `m2`.
     aliases: Vec<String>,
     logged: usize,
 }
@@ -63,7 +64,8 @@ fn group<'a>(command: &Given<'a>) -> &'a str {
 }
 
 impl Script for Runner {
-    /// Distinguishes options from partition offsets such as `t-0=5`.
+    /// Whether `name` in a scenario command's `name=value` argument is an option, rather than a
+    /// partition as in `t-0=5`.
     fn is_option(name: &str) -> bool {
         !name.contains('-')
     }
@@ -160,7 +162,8 @@ impl Runner {
         writeln!(self.out, "{line}").expect("a string grows");
     }
 
-    /// Resolves an alias such as `m2`. Other names are returned unchanged.
+    /// Resolves a scenario's alias such as `m2` to the generated member ID. Other names are
+    /// returned unchanged.
     fn member(&self, name: Option<&str>) -> Str {
         let name = name.unwrap_or_default();
         let index = name.strip_prefix('m').and_then(|number| number.parse::<usize>().ok());
@@ -284,7 +287,8 @@ impl Runner {
         self.world.drive(step);
     }
 
-    /// `topic-partition=offset`, or with metadata `topic-partition=offset:metadata`.
+    /// Runs the scenario command that commits offsets. Each is given as `topic-partition=offset`,
+    /// or with metadata as `topic-partition=offset:metadata`.
     fn commit(&mut self, command: &Given<'_>) {
         let topics = command.words[1..].iter().map(|word| {
             let (place, value) = word.split_once('=').expect("topic-partition=offset");
@@ -468,7 +472,8 @@ impl Runner {
         self.world.foreign(record, Some(producer));
     }
 
-    /// `stage PRODUCER GROUP t-0=5 member=M gen=G v=V`: TxnOffsetCommit.
+    /// Runs the scenario command `stage PRODUCER GROUP t-0=5 member=M gen=G v=V`, which sends a
+    /// TxnOffsetCommit request.
     fn stage(&mut self, command: &Given<'_>) {
         let producer = ProducerId::new(command.words[0].parse().expect("a producer id"));
         let topics = command.words[2..].iter().map(|place| {
@@ -713,8 +718,8 @@ impl Runner {
     }
 }
 
-/// Parses `name:topic+topic`. A `!` before the topics gives raw metadata instead of a subscription.
-/// `owns` adds the member's owned partitions.
+/// Parses a JoinGroup protocol from scenario text of the form `name:topic+topic`. A `!` before the
+/// topics gives raw metadata instead of a subscription. `owns` adds the member's owned partitions.
 fn protocol(text: &str, owns: Option<&str>) -> JoinGroupRequestProtocol {
     let (name, topics) = text.split_once(':').unwrap_or((text, "t"));
     let names: Vec<&str> = topics.split('+').collect();

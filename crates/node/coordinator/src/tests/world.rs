@@ -57,7 +57,7 @@ impl World {
         world
     }
 
-    /// Passes the current topics to the shard.
+    /// Passes the test's current topic metadata to the group coordinator.
     pub(super) fn know_topics(&mut self) {
         self.shard.know(Arc::new(self.topics.clone()));
     }
@@ -78,7 +78,8 @@ impl World {
         }
     }
 
-    /// Executes a step as the broker's driver does.
+    /// Sends the replies and appends the records of `step`, as the broker does for a real
+    /// coordinator.
     pub(super) fn drive(&mut self, mut step: Step) {
         loop {
             self.replies.append(&mut step.replies);
@@ -103,7 +104,7 @@ impl World {
         }
     }
 
-    /// Lets the high watermark catch up.
+    /// Advances the simulated log's high watermark, so that the records held back are committed.
     pub(super) fn release(&mut self) {
         self.holds_commits = false;
         self.drive(Step::default());
@@ -115,7 +116,8 @@ impl World {
         self.next_offset += 1;
     }
 
-    /// Injects a record that the shard did not write, such as a transaction's or Kafka's.
+    /// Injects a log record that the coordinator under test did not write, such as a transactional
+    /// offset commit or a record from Apache Kafka.
     pub(super) fn foreign(&mut self, record: CoordinatorRecord, producer: Option<ProducerId>) {
         self.shard.replay(&record, Offset::new(self.next_offset), producer);
         self.append(record, producer);
@@ -150,7 +152,8 @@ impl World {
         self.drive(step);
     }
 
-    /// Ends a transaction while the shard serves.
+    /// Commits or aborts `producer`'s transaction while the coordinator is serving requests, rather
+    /// than replaying its log.
     pub(super) fn end_live(&mut self, producer: ProducerId, committed: bool) {
         let token = self.token();
         let marker = Offset::new(self.next_offset);
@@ -178,7 +181,7 @@ impl World {
         self.now.wall_ms += i64::try_from(by.as_millis()).expect("scenarios are short");
     }
 
-    /// Builds a new shard by replaying `log`.
+    /// Builds a new group coordinator state by replaying `log`.
     pub(super) fn load(&self, log: &[Entry]) -> GroupShard {
         let mut shard = GroupShard::new(self.config.clone());
         shard.know(Arc::new(self.topics.clone()));

@@ -5,11 +5,14 @@ use std::time::Duration;
 /// The broker configuration that a [`crate::TransactionShard`] uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TransactionConfig {
-    /// `transactional.id.expiration.ms`.
+    /// `transactional.id.expiration.ms`: how long the coordinator keeps a transactional ID that is
+    /// not used.
     pub id_expiration_ms: i64,
-    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`.
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: how often the coordinator
+    /// looks for timed-out transactions to abort.
     pub timeout_check_interval: Duration,
-    /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
+    /// `transaction.remove.expired.transaction.cleanup.interval.ms`: how often the coordinator
+    /// looks for expired transactional IDs to remove.
     pub expiration_check_interval: Duration,
     /// The cluster's `transaction.version` level.
     pub level: i16,

@@ -21,7 +21,8 @@ impl Deadlines {
         self.timeouts = deadline;
     }
 
-    /// Postpones the due checks by a full interval.
+    /// Postpones the checks for timed-out transactions and for expired transactional IDs by a full
+    /// interval, if they are due.
     pub(super) fn postpone(&mut self, config: &TransactionConfig, now: Now) {
         let now = now.monotonic;
         if self.timeouts <= now {
@@ -32,7 +33,9 @@ impl Deadlines {
         }
     }
 
-    /// The time of the next check that has anything to examine.
+    /// The monotonic time of the next periodic check. The check for timed-out transactions counts
+    /// only if `has_ongoing` is set, and the check for expired transactional IDs only if `has_any`
+    /// is set.
     pub(super) fn earliest(&self, has_ongoing: bool, has_any: bool) -> Option<Duration> {
         let timeouts = has_ongoing.then_some(self.timeouts);
         timeouts.into_iter().chain(has_any.then_some(self.expirations)).min()

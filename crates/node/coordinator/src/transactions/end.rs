@@ -57,7 +57,8 @@ pub(super) fn end(
 }
 
 enum Outcome {
-    /// The prepare state must be written.
+    /// The transaction starts to end: this `PrepareCommit` or `PrepareAbort` state must be written
+    /// to the log.
     Begins(Box<Transaction>),
     /// An earlier request already completed the transaction.
     IsDone(Producer),
@@ -138,7 +139,8 @@ fn end_v2(
     })))
 }
 
-/// Whether `producer` is the ID and epoch that the last EndTxn replaced.
+/// Whether `producer` is the producer ID and epoch that the last EndTxn request replaced, which
+/// identifies a retry of that request.
 fn is_before(producer: Producer, current: &Transaction) -> bool {
     let now = current.producer;
     let has_bumped = producer.id == now.id && after(producer.epoch) == now.epoch;

@@ -75,8 +75,8 @@ pub(super) fn initialize(
     Decision::Write(transactional_id, Box::new(next), TransactionReply::Producer(producer))
 }
 
-/// Whether `expected` is the current producer, or was before its last request, whose response may
-/// have been lost.
+/// Whether `expected` is the transactional ID's current producer ID and epoch, or the pair that it
+/// had before the producer's last request, whose response may have been lost.
 fn is_current_or_retry(expected: Producer, current: &Transaction) -> bool {
     let has_last_epoch = expected.epoch == current.last_epoch;
     expected == current.producer
@@ -100,7 +100,8 @@ fn uninitialized(id: ProducerId) -> Transaction {
     }
 }
 
-/// The `Empty` state for a new producer ID or epoch.
+/// Builds the `Empty` transaction state that follows `base` when a producer gets a new producer ID
+/// or epoch.
 fn renewed(base: &Transaction, producer: Producer, timeout_ms: i32, now_ms: i64) -> Transaction {
     Transaction {
         producer,

@@ -43,7 +43,8 @@ pub(super) fn add(current: Option<&Transaction>, request: AddPartitions, now_ms:
     Decision::Write(id, Box::new(next), TransactionReply::Done)
 }
 
-/// Verifies that partitions are in the transaction, before their leader appends its first batch.
+/// Verifies that partitions belong to a producer's transaction. A partition leader requests this
+/// before it appends the transaction's first batch.
 pub(super) fn verify(
     current: Option<&Transaction>,
     producer: Producer,

@@ -7,13 +7,14 @@
 use super::transaction::{Producer, TransactionVersion};
 use keld_types::{TopicPartition, TransactionalId};
 
-/// A transaction whose outcome is committed and whose markers must be written.
+/// A transaction whose decision to commit or abort is durable in `__transaction_state`, and whose
+/// markers must now be written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndedTransaction {
     /// The transactional ID.
     pub transactional_id: TransactionalId,
-    /// The producer ID and epoch for the markers. With version 2 the epoch is newer than the
-    /// records'.
+    /// The producer ID and epoch to put in the transaction markers. With transaction version 2,
+    /// this epoch is newer than the epoch of the transaction's records.
     pub producer: Producer,
     /// Whether the transaction commits rather than aborts.
     pub committed: bool,
@@ -23,10 +24,11 @@ pub struct EndedTransaction {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// The transaction markers to write, and whether the shard needs a producer ID.
+/// The work that the transaction coordinator hands to the broker: the transactions whose markers
+/// must be written, and whether the coordinator needs an unused producer ID.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PendingMarkers {
-    /// Transactions whose markers to write and report with
+    /// The transactions whose markers the caller must write and then report with
     /// [`crate::TransactionShard::markers_written`].
     pub ended: Vec<EndedTransaction>,
     /// A timed-out transaction needs a new producer ID to be aborted. Supply one with

@@ -18,7 +18,7 @@ use keld_wire::Str;
 use keld_wire::coordinator_records::transaction_log_value::PartitionsSchema;
 use keld_wire::coordinator_records::{TransactionLogKey, TransactionLogValue};
 
-/// The only record type of this topic.
+/// The record type ID of a transaction state record, the only type in `__transaction_state`.
 const TRANSACTION_LOG: i16 = 0;
 
 /// Builds the record with a transactional ID's new state.
@@ -74,7 +74,7 @@ fn key(id: &TransactionalId) -> bytes::Bytes {
     encode(TRANSACTION_LOG, &key, 0)
 }
 
-/// Parses a record, or returns the reason it is not understood.
+/// Parses a `__transaction_state` record, or returns the reason it is not understood.
 pub(super) fn parse(
     record: &CoordinatorRecord,
 ) -> Result<(TransactionalId, Option<Transaction>), String> {

@@ -54,18 +54,21 @@ pub struct TransactionShard {
     /// Appends that await commit, in log order.
     uncommitted: VecDeque<Uncommitted>,
     pending_markers: PendingMarkers,
-    /// The driver's parked request for pending markers.
+    /// The reply token of the driver's request for transaction markers to write, while that request
+    /// waits for work.
     marker_request: Option<ReplyToken>,
     /// A spare producer ID, for aborting a timed-out transaction whose epochs are exhausted.
     pub(super) spare_producer_id: Option<ProducerId>,
     skipped_records: u64,
 }
 
-/// The current step's records, and the replies that wait for them.
+/// The records that the current call will append, and the replies that wait for those records to be
+/// committed.
 #[derive(Debug, Default)]
 pub(super) struct PendingWrite {
     records: Vec<CoordinatorRecord>,
-    /// The transactional IDs in `records`, each with its `last_epoch`, which records do not store.
+    /// The transactional IDs in `records`, each with its producer's previous epoch (`last_epoch`),
+    /// which the log records do not store.
     last_epochs: Vec<(TransactionalId, ProducerEpoch)>,
     held: Vec<(ReplyToken, TransactionReply)>,
 }
@@ -81,7 +84,8 @@ impl PendingWrite {
 struct Uncommitted {
     last_offset: Offset,
     held: Vec<(ReplyToken, TransactionReply)>,
-    /// Transactions whose prepare state is in this append.
+    /// The transactional IDs whose `PrepareCommit` or `PrepareAbort` state is in this append. Their
+    /// markers can be written once it is committed.
     ended: Vec<TransactionalId>,
 }
 
@@ -93,11 +97,11 @@ impl CoordinatorMachine for TransactionShard {
         self.apply(record, offset);
     }
 
-    /// This topic has no transactional records.
+    /// Does nothing, because `__transaction_state` has no transactional records.
     fn replay_marker(&mut self, _: ProducerId, _: bool) {}
 
-    /// Transactions that were in a prepare state at failover resume once the loaded log is
-    /// committed.
+    /// Ends the replay of the log. Transactions that were in `PrepareCommit` or `PrepareAbort` at
+    /// failover resume once the replayed records are committed.
     fn finish_loading(&mut self, now: Now) -> TransactionStep {
         self.is_loading = false;
         if let Some(last_offset) = self.loaded.take() {
@@ -182,7 +186,7 @@ impl CoordinatorMachine for TransactionShard {
         !self.uncommitted.is_empty()
     }
 
-    /// Nothing to do: the marker writer skips deleted topics.
+    /// Does nothing, because the task that writes transaction markers skips deleted topics.
     fn topics_deleted(&mut self, _: Vec<(TopicName, TopicId)>, _: Now) -> TransactionStep {
         TransactionStep::default()
     }
@@ -198,7 +202,8 @@ impl CoordinatorMachine for TransactionShard {
 }
 
 impl TransactionShard {
-    /// Creates an empty shard, ready to replay its log.
+    /// Creates an empty transaction coordinator state for one `__transaction_state` partition,
+    /// ready to replay that partition's log.
     pub fn new(config: TransactionConfig) -> Self {
         Self {
             config,
@@ -223,7 +228,8 @@ impl TransactionShard {
         self.config.level = level;
     }
 
-    /// Handles InitProducerId. `fresh` is an unused producer ID, if the shard asked for one.
+    /// Handles InitProducerId. `fresh` is an unused producer ID, which the caller supplies when it
+    /// retries after a `NeedsProducerId` reply.
     pub fn initialize(
         &mut self,
         request: Initialize,
@@ -273,7 +279,8 @@ impl TransactionShard {
         self.carry_out(Decision::Answer(verdict), token)
     }
 
-    /// Handles EndTxn. `fresh` is as in [`Self::initialize`].
+    /// Handles EndTxn. `fresh` is an unused producer ID, which the caller supplies after a
+    /// `NeedsProducerId` reply, as for [`Self::initialize`].
     pub fn end(
         &mut self,
         request: EndTransaction,
@@ -289,7 +296,8 @@ impl TransactionShard {
         self.carry_out(decision, token)
     }
 
-    /// Parks the driver's request for pending markers. It completes when there is work.
+    /// Registers the driver's request for transaction markers to write. The reply for `token` is
+    /// sent when there is work to do.
     pub fn fetch_pending_markers(&mut self, token: ReplyToken) -> TransactionStep {
         if let Some(before) = self.marker_request.replace(token) {
             self.replies
@@ -390,7 +398,8 @@ impl TransactionShard {
         self.pending_markers.needs_producer_id = true;
     }
 
-    /// Returns the step that the current call has built.
+    /// Takes the records and replies that the current call has collected, and returns them for the
+    /// driver.
     pub(super) fn step(&mut self) -> TransactionStep {
         if !self.pending_markers.is_empty()
             && let Some(marker_request) = self.marker_request.take()

@@ -15,11 +15,13 @@ pub enum TransactionReply {
     Done,
     /// The producer ID and epoch to continue with, after InitProducerId or EndTxn.
     Producer(Producer),
-    /// The per-partition results of a verification.
+    /// For each requested partition, whether it is part of the producer's transaction, as an error
+    /// code.
     Partitions(Vec<PartitionVerdict>),
-    /// Nothing changed. The caller must retry with an unused producer ID.
+    /// The request needs a new producer ID, so nothing was changed. The caller must retry with an
+    /// unused producer ID.
     NeedsProducerId,
-    /// Work for the driver's parked request.
+    /// The transaction markers to write, in reply to `TransactionShard::fetch_pending_markers`.
     PendingMarkers(PendingMarkers),
     /// The request failed.
     Error(ErrorCode),

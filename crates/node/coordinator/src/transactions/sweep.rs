@@ -7,12 +7,13 @@ use super::transaction::{TransactionStatus, TransactionVersion, is_exhausted};
 use crate::now::Now;
 use keld_types::TransactionalId;
 
-/// Maximum bytes of records per step, well below any likely batch size limit. The next step
-/// continues with the rest.
+/// Maximum bytes of records that a periodic check appends at once, well below any likely batch size
+/// limit. The check continues with the rest in its next run.
 const RECORDS_LENGTH_MAX: usize = 256 * 1024;
 
 impl TransactionShard {
-    /// Runs one due check. Returns `None` if none is due.
+    /// Runs one due periodic check, for timed-out transactions or for expired transactional IDs.
+    /// Returns `None` if neither is due.
     pub(super) fn sweep(&mut self, now: Now) -> Option<TransactionStep> {
         self.assert_may_act();
         if !self.ongoing.is_empty() && self.deadlines.timeouts <= now.monotonic {

@@ -17,25 +17,25 @@ use std::collections::BTreeSet;
 /// A producer ID and epoch. A producer with an older pair is fenced.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Producer {
-    /// The producer ID in its record batches.
+    /// The producer ID, as it appears in the producer's record batches.
     pub id: ProducerId,
     /// The producer epoch.
     pub epoch: ProducerEpoch,
 }
 
 impl Producer {
-    /// No producer.
+    /// The placeholder for a missing producer ID and epoch.
     pub const NONE: Self = Self { id: ProducerId::NONE, epoch: ProducerEpoch::NONE };
 }
 
 /// The version of the transaction protocol (`transaction.version`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum TransactionVersion {
-    /// Levels 0 and 1: a producer keeps its epoch across transactions.
+    /// `transaction.version` levels 0 and 1: a producer keeps its epoch across transactions.
     #[default]
     V1,
-    /// Level 2 (KIP-890): the epoch is bumped after every transaction, so that late writes cannot
-    /// leak into the next one.
+    /// `transaction.version` level 2 (KIP-890): the producer epoch is bumped after every
+    /// transaction, so that late writes cannot leak into the next one.
     V2,
 }
 
@@ -45,7 +45,8 @@ impl TransactionVersion {
         if level >= 2 { Self::V2 } else { Self::V1 }
     }
 
-    /// The level as stored in records.
+    /// The `transaction.version` level that `__transaction_state` records store for this protocol
+    /// version.
     pub const fn level(self) -> i16 {
         match self {
             Self::V1 => 0,
@@ -72,7 +73,7 @@ pub enum TransactionStatus {
 }
 
 impl TransactionStatus {
-    /// All states, indexed by their IDs in records.
+    /// All transaction states, indexed by the numeric IDs that represent them in log records.
     const ALL: [Self; 6] = [
         Self::Empty,
         Self::Ongoing,
@@ -124,7 +125,8 @@ pub struct TransactionInfo {
     pub status: TransactionStatus,
     /// The transaction timeout in milliseconds.
     pub timeout_ms: i32,
-    /// The transaction's start time in Unix milliseconds, or -1 before the first.
+    /// The transaction's start time in Unix milliseconds, or -1 if the producer has not started a
+    /// transaction.
     pub started_ms: i64,
     /// The partitions in the transaction.
     pub partitions: Vec<TopicPartition>,
@@ -138,9 +140,11 @@ pub const NEVER_MS: i32 = i32::MAX;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Transaction {
     pub(super) producer: Producer,
-    /// The producer ID before the latest change.
+    /// The producer ID that the transactional ID had before its latest state change, used to
+    /// recognize retries.
     pub(super) previous_id: ProducerId,
-    /// The producer ID that takes over when the transaction completes, if the epochs are exhausted.
+    /// The producer ID that replaces the current one when the transaction completes, if the current
+    /// ID has run out of epochs.
     pub(super) next_id: ProducerId,
     /// The same producer's previous epoch, used to recognize retries. Kafka's record does not store
     /// it, so it is lost on coordinator failover.
@@ -154,7 +158,8 @@ pub(super) struct Transaction {
     pub(super) version: TransactionVersion,
 }
 
-/// The last epoch given to a producer. The one above it is reserved for fencing.
+/// The highest epoch that is given to a producer. The epoch above it is reserved for fencing that
+/// producer.
 const EPOCH_LAST: ProducerEpoch = ProducerEpoch::new(i16::MAX - 1);
 
 /// Whether a producer with `epoch` has exhausted its epochs.
@@ -168,12 +173,14 @@ pub(super) fn after(epoch: ProducerEpoch) -> ProducerEpoch {
 }
 
 impl Transaction {
-    /// Transitions to `status`. The producer ID is saved in `previous_id` to recognize retries.
+    /// Returns a copy of the transaction in the state `status`. The producer ID is saved in
+    /// `previous_id` to recognize retries.
     pub(super) fn next(&self, status: TransactionStatus, now_ms: i64) -> Self {
         Self { previous_id: self.producer.id, status, updated_ms: now_ms, ..self.clone() }
     }
 
-    /// The complete state that follows once all markers are written.
+    /// Returns the `CompleteCommit` or `CompleteAbort` state that follows once all transaction
+    /// markers are written.
     pub(super) fn complete(&self, now_ms: i64) -> Self {
         let status = match self.status {
             TransactionStatus::PrepareCommit => TransactionStatus::CompleteCommit,
@@ -197,7 +204,8 @@ impl Transaction {
     }
 
     /// Aborts the open transaction on the coordinator's initiative and fences its producer. Returns
-    /// `None` if that needs a new producer ID and `fresh` has none.
+    /// `None` if the producer has run out of epochs and needs a new producer ID, but `fresh` is
+    /// `None`.
     pub(super) fn fence(
         &self,
         version: TransactionVersion,
@@ -236,7 +244,8 @@ impl Transaction {
     }
 }
 
-/// The result of evaluating a request against the state in the log.
+/// The transaction coordinator's decision on a request: whether to write a new transaction state,
+/// and what to reply.
 #[derive(Debug)]
 pub(super) enum Decision {
     /// Write a new state and reply once it is committed.

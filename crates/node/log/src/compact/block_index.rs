@@ -12,25 +12,27 @@ use keld_types::Offset;
 use std::collections::VecDeque;
 use std::ops::Range;
 
-/// The position and offset delta of a record at a block boundary.
+/// The position and offset delta of a record at the boundary of a compression block within a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct RecordMark {
-    /// Start position in the decompressed batch.
+    /// The byte position at which the record starts in the decompressed batch.
     at: u32,
     offset_delta: i32,
 }
 
-/// The compression block boundaries of one batch and the records at them.
+/// An index of one compressed batch: where its compression blocks end, and which records lie at
+/// those boundaries. Compaction uses it to decompress only the blocks that it needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct BlockIndex {
     base: Offset,
-    /// End position of each block in the decompressed batch.
+    /// The end position of each compression block, in bytes into the decompressed batch.
     ends: Box<[u32]>,
-    /// In increasing offset order.
+    /// The records at the compression block boundaries, in increasing offset order.
     marks: Box<[RecordMark]>,
 }
 
-/// The block indexes kept for the second pass, oldest first.
+/// The per-batch indexes of compression blocks that compaction's first pass keeps for its second
+/// pass, oldest batch first.
 #[derive(Debug, Default)]
 pub(crate) struct BlockIndexes {
     held: VecDeque<BlockIndex>,
@@ -38,12 +40,12 @@ pub(crate) struct BlockIndexes {
     builder: BlockIndexBuilder,
 }
 
-/// The block index under construction for the current batch.
+/// Builds the index of compression blocks for the batch that compaction is reading.
 #[derive(Debug, Default)]
 struct BlockIndexBuilder {
     ends: Vec<u32>,
     marks: Vec<RecordMark>,
-    /// The block in which the last record started.
+    /// The index of the compression block in which the most recently added record started.
     piece: usize,
     last_delta: i32,
     is_good: bool,
@@ -54,18 +56,20 @@ struct BlockIndexBuilder {
 pub(crate) struct SelectedRanges {
     /// Ranges of whole records in the decompressed batch that cover all retained records.
     pub(crate) records: Vec<Range<usize>>,
-    /// Every block of the batch, flagged if `records` needs it.
+    /// Every compression block of the batch, each flagged if it must be decompressed to read the
+    /// ranges in `records`.
     pub(crate) pieces: Vec<Piece>,
 }
 
 impl BlockIndexes {
-    /// Creates a collection that uses at most `bytes_max` bytes.
+    /// Creates an empty collection of block indexes that uses at most `bytes_max` bytes of memory.
     pub(crate) fn new(bytes_max: u64) -> Self {
         let bytes_left = usize::try_from(bytes_max).unwrap_or(usize::MAX);
         Self { bytes_left, ..Self::default() }
     }
 
-    /// Starts a batch whose decompressed blocks end at `ends`.
+    /// Starts indexing a batch whose compression blocks end at the decompressed byte positions
+    /// `ends`.
     pub(crate) fn begin(&mut self, ends: &[usize]) {
         let BlockIndexBuilder { ends: noted, marks, .. } = &mut self.builder;
         noted.clear();
@@ -75,7 +79,8 @@ impl BlockIndexes {
         (self.builder.piece, self.builder.last_delta, self.builder.is_good) = (0, -1, is_good);
     }
 
-    /// Adds the next record of the current batch.
+    /// Adds the next record of the batch being indexed. `at` is the record's byte range in the
+    /// decompressed batch.
     #[inline]
     pub(crate) fn record(&mut self, at: Range<usize>, offset_delta: i32) {
         if self.builder.is_good {
@@ -83,7 +88,8 @@ impl BlockIndexes {
         }
     }
 
-    /// Stores the current batch's index if it is usable and fits the memory limit.
+    /// Finishes indexing a batch, and stores its block index if that is usable and fits the memory
+    /// limit.
     pub(crate) fn end(&mut self, header: &BatchHeader) {
         let BlockIndexBuilder { ends, marks, is_good, last_delta, .. } = &self.builder;
         let bytes =
@@ -99,7 +105,8 @@ impl BlockIndexes {
         }
     }
 
-    /// Takes the index of a batch, if stored, and discards those of earlier batches.
+    /// Removes and returns the block index of the batch with `header`, if stored. Discards the
+    /// indexes of earlier batches.
     pub(crate) fn take(&mut self, header: &BatchHeader) -> Option<BlockIndex> {
         while self.held.front().is_some_and(|block_index| block_index.base < header.base_offset) {
             self.held.pop_front();
@@ -129,7 +136,8 @@ impl BlockIndexBuilder {
 }
 
 impl BlockIndex {
-    /// Returns the ranges and blocks to decompress for the retained records.
+    /// Returns the byte ranges and compression blocks of a batch that must be decompressed to read
+    /// the records that compaction retains.
     pub(crate) fn ranges(
         &self,
         header: &BatchHeader,

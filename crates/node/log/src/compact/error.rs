@@ -9,15 +9,16 @@ pub enum CompactError {
     /// The log was truncated, deleted, moved or closed, or compaction was disabled for it.
     #[error("the compaction of {partition} was aborted")]
     Aborted {
-        /// The partition.
+        /// The partition whose compaction was aborted.
         partition: TopicPartition,
     },
-    /// The log is uncleanable in its current state. The caller should skip it and report the error.
+    /// The log cannot be compacted in its current state. The caller should skip the log and report
+    /// the error.
     #[error("{partition} cannot be compacted: {reason}")]
     Uncleanable {
-        /// The partition.
+        /// The partition whose log cannot be compacted.
         partition: TopicPartition,
-        /// Why the log is uncleanable.
+        /// Why the log cannot be compacted.
         reason: String,
     },
     /// The disk is full, or failed.

@@ -32,23 +32,26 @@ pub(crate) struct LastOfProducer {
 pub(crate) struct FilterRules {
     pub(crate) map: KeyMap,
     pub(crate) retained: Option<RetainedOffsets>,
-    /// The map contains the keys of the dirty records below this offset.
+    /// The exclusive end offset of the not yet compacted records whose keys were added to the key
+    /// map.
     pub(crate) mapped_end: Offset,
-    /// The end of the compacted range. A batch that ends here is retained.
+    /// The exclusive end offset of the range being compacted. A batch that ends here is retained,
+    /// at least as an empty batch.
     pub(crate) end: Offset,
     pub(crate) last: BTreeMap<ProducerId, LastOfProducer>,
     pub(crate) now_ms: i64,
     pub(crate) delete_retention_ms: i64,
 }
 
-/// The action for a batch, decided from its header and the transaction state.
+/// The action that compaction takes for a batch, decided from the batch header and the transaction
+/// state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Decision {
     /// Drop the batch.
     Drop,
     /// Copy the batch unchanged.
     Copy,
-    /// Retain only the header.
+    /// Retain only the batch header and drop all records.
     Empty,
     /// Filter the batch record by record.
     RecordFilter(RecordFilter),
@@ -58,9 +61,11 @@ pub(crate) enum Decision {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RecordFilter {
     which: Selection,
-    /// The action if no record is retained.
+    /// The action for the batch if compaction retains none of its records: drop it or keep its
+    /// header.
     nothing: IfEmpty,
-    /// Whether this is the marker of an empty transaction, which always gets a delete horizon.
+    /// Whether the batch is the marker of a transaction with no data left. Such a marker always
+    /// gets a delete horizon, the time after which compaction may remove it.
     is_empty_txn: bool,
 }
 
@@ -86,7 +91,8 @@ impl From<IfEmpty> for Decision {
     }
 }
 
-/// Buffers reused across batches.
+/// Scratch buffers and record counters that compaction reuses while it filters one batch after
+/// another.
 #[derive(Debug, Default)]
 pub(crate) struct FilterBuffers {
     /// Byte ranges of consecutive retained records.
@@ -101,16 +107,17 @@ pub(crate) struct Payload<'a> {
     pub(crate) bytes: &'a [u8],
     /// The ranges of `bytes` that hold records. The remaining bytes are unspecified.
     pub(crate) ranges: &'a [Range<usize>],
-    /// Whether the ranges cover every record of the batch.
+    /// Whether the decompressed byte ranges cover every record of the batch.
     pub(crate) is_whole: bool,
 }
 
 /// The result of filtering a batch's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FilterOutcome {
-    /// The batch needs no rewrite, so this action applies.
+    /// The batch's records need no rewrite, so the contained decision applies to the batch as a
+    /// whole.
     Decided(Decision),
-    /// The rewritten batch, with this header, was appended to the output.
+    /// The batch was rewritten and appended to the output buffer. Holds the new batch header.
     Written(BatchHeader),
 }
 
@@ -145,8 +152,9 @@ pub(crate) struct RecordCounts {
 }
 
 impl FilterRules {
-    /// Decides from the header alone. `is_discardable` means that the batch is aborted data or an
-    /// obsolete marker. `ends_group` means that it is the last batch of the output segment.
+    /// Decides from the header alone whether compaction drops, copies, empties or filters a batch.
+    /// `is_discardable` means that the batch is aborted data or an obsolete transaction marker.
+    /// `ends_group` means that it is the last batch of the output segment.
     pub(crate) fn decide(
         &self,
         header: &BatchHeader,
@@ -203,7 +211,8 @@ impl FilterRules {
         })
     }
 
-    /// Returns the byte ranges that may hold retained records, if the batch has a block index.
+    /// Returns the byte ranges of a decompressed batch that may hold records that compaction
+    /// retains. Returns `None` if the batch has no usable index of its compression blocks.
     pub(crate) fn ranges(
         &self,
         header: &BatchHeader,
@@ -337,8 +346,8 @@ impl FilterBuffers {
     }
 }
 
-/// Appends the batch of `header` with these records, compressed by its codec; fills in the length
-/// and the checksum.
+/// Appends to `out` a batch made of `header` and `records`, compressed with the header's codec.
+/// Fills in the batch length and the checksum.
 fn write(header: &mut BatchHeader, records: &[u8], out: &mut Vec<u8>) -> Result<(), FilterError> {
     let id = header.attributes.compression_id();
     let codec =
@@ -350,7 +359,8 @@ fn write(header: &mut BatchHeader, records: &[u8], out: &mut Vec<u8>) -> Result<
     seal(header, batch)
 }
 
-/// Builds the empty batch that replaces the batch with `header`.
+/// Builds the header-only batch that replaces the batch with `header` when compaction removes all
+/// of its records.
 pub(crate) fn empty(header: &BatchHeader) -> ([u8; HEADER_LENGTH], BatchHeader) {
     let attributes = header
         .attributes

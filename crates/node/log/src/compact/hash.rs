@@ -4,22 +4,25 @@
 //! identified by 120 bits of SipHash with a random secret per compaction, so a producer cannot
 //! construct collisions. Among 2³² keys, a collision has a probability of 2⁻⁵⁷.
 
-/// The SipHash key of one key map.
+/// The SipHash key with which one compaction hashes record keys.
 pub(crate) type Secret = [u8; 16];
 
 /// A 128-bit identifier of a record key: the key itself if short, otherwise its hash.
 pub(crate) type KeyId = [u64; 2];
 
-/// Longest key stored inline. The sixteenth byte holds the length.
+/// Length in bytes of the longest record key that a 16-byte `KeyId` stores unhashed. The sixteenth
+/// byte holds the key's length.
 const WHOLE_BYTES_MAX: usize = 15;
 
-/// Value of the length byte that marks a hashed key.
+/// The value of a `KeyId`'s length byte which marks that the ID is a hash and not the record key
+/// itself.
 const HASHED: u64 = 0xff << 56;
 
 /// SipHash compression and finalization rounds. SipHash-1-3 is sufficient for hash tables.
 const ROUNDS: (u32, u32) = (1, 3);
 
-/// The id of a key.
+/// Returns the 128-bit identifier of a record key: the key itself if it has at most 15 bytes,
+/// otherwise its hash.
 #[inline]
 pub(crate) fn id_of(secret: &Secret, key: &[u8]) -> KeyId {
     if key.len() > WHOLE_BYTES_MAX {
@@ -30,7 +33,8 @@ pub(crate) fn id_of(secret: &Secret, key: &[u8]) -> KeyId {
     [word_of(low), word_of(high) | (key.len() as u64) << 56]
 }
 
-/// Returns a uniformly distributed, unpredictable hash that selects the key's shard and slot.
+/// Returns a uniformly distributed, unpredictable hash that selects a record key's shard and slot
+/// in compaction's key map.
 #[inline]
 pub(crate) fn slot_hash(secret: &Secret, id: KeyId) -> u64 {
     if id[1] & HASHED == HASHED {
@@ -105,7 +109,7 @@ fn sip128(secret: &Secret, key: &[u8], (each, last): (u32, u32)) -> [u64; 2] {
     [low, state.xor()]
 }
 
-/// Up to eight bytes as a little-endian number.
+/// Reads up to eight bytes as a little-endian number.
 #[inline(always)]
 fn word_of(bytes: &[u8]) -> u64 {
     if let Some(whole) = bytes.first_chunk::<8>() {
@@ -118,7 +122,8 @@ fn word_of(bytes: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    /// The first vectors of the reference implementation of SipHash-2-4 with 128 bits.
+    /// Checks the hash against the first test vectors of the reference implementation of 128-bit
+    /// SipHash-2-4.
     #[test]
     fn agrees_with_the_reference() {
         let secret: Secret = std::array::from_fn(|index| index as u8);

@@ -34,26 +34,31 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-/// Minimum read size.
+/// Minimum size in bytes of the buffer with which compaction reads segments.
 const CHUNK_BYTES_MIN: usize = 64 << 10;
-/// Block indexes may use the key map's budget divided by this, in addition to it. With a 128 MiB
-/// key map, that covers 12 GB of records in 64 KiB blocks.
+/// Limits the memory for compaction's indexes of compression blocks to the key map's memory budget
+/// divided by this number, on top of that budget. With a 128 MiB key map, that covers 12 GB of
+/// records in 64 KiB blocks.
 const BLOCK_INDEX_DIVISOR: u64 = 32;
 
 #[derive(Debug)]
 enum Stage {
     Begin,
-    /// First pass: building the key map from the dirty range.
+    /// Compaction's first pass: building the map from each key to its newest offset, from the
+    /// records that are not compacted yet.
     Map,
-    /// Second pass: filtering a group of segments.
+    /// Compaction's second pass: rewriting a group of segments into one, without the obsolete
+    /// records.
     Filter(Box<Filtering>),
-    /// Waiting for the log to perform the next rename step.
+    /// The compaction waits for the log to perform the next file rename that swaps in a compacted
+    /// segment.
     Commit {
         group: usize,
         cleaned: Box<CleanedSegment>,
         swap_step: SwapStep,
     },
-    /// The rename step is done and the directory must be synced.
+    /// A file rename that swaps in a compacted segment is done, and the partition directory must be
+    /// synced.
     Sync {
         group: usize,
         cleaned: Box<CleanedSegment>,
@@ -62,12 +67,13 @@ enum Stage {
     Done,
 }
 
-/// A group of segments being rewritten.
+/// The state of compaction while it rewrites one group of segments into a single output segment.
 #[derive(Debug)]
 struct Filtering {
     group: usize,
     output: SegmentWriter,
-    /// Index of the group's last non-empty source segment.
+    /// The index, among the compaction's input segments, of the last non-empty one in the group
+    /// being rewritten.
     last: Option<usize>,
 }
 
@@ -78,7 +84,8 @@ pub struct Compaction {
     stage: Stage,
     rules: FilterRules,
     transactions: Transactions,
-    /// The initial transaction state, restored for the second pass.
+    /// A copy of the transaction state from before compaction's first pass, restored for the second
+    /// pass.
     fresh_transactions: Transactions,
     groups: Vec<Range<usize>>,
     reader: BatchReader,
@@ -116,7 +123,7 @@ impl Compaction {
         }
     }
 
-    /// The partition.
+    /// The partition whose log is being compacted.
     pub fn partition(&self) -> &TopicPartition {
         &self.plan.partition
     }
@@ -141,7 +148,8 @@ impl Compaction {
         Arc::ptr_eq(&self.plan.is_cancelled, token)
     }
 
-    /// The pending rename step, if any.
+    /// The file rename that the compaction is waiting for, if any, with the compacted segment that
+    /// it swaps in.
     pub(crate) fn swap_step(&self) -> Option<(SwapStep, &CleanedSegment)> {
         match &self.stage {
             Stage::Commit { cleaned, swap_step, .. } => Some((*swap_step, cleaned)),
@@ -149,7 +157,7 @@ impl Compaction {
         }
     }
 
-    /// Records that the log performed the pending rename step.
+    /// Records that the log performed the file rename that the compaction was waiting for.
     pub(crate) fn complete_swap_step(&mut self) {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Done) {
             Stage::Commit { group, cleaned, swap_step } => {
@@ -163,8 +171,8 @@ impl Compaction {
         self.plan.aborted()
     }
 
-    /// Performs one step, blocking for a few megabytes of I/O. After an error the compaction is
-    /// over and the caller must [`abandon`](Self::abandon) it.
+    /// Performs one step of the compaction, blocking for a few megabytes of I/O. After an error the
+    /// compaction is over and the caller must [`abandon`](Self::abandon) it.
     pub fn step(&mut self) -> Result<Step, CompactError> {
         self.plan.check()?;
         self.plan.shared.check()?;
@@ -181,7 +189,7 @@ impl Compaction {
         }
     }
 
-    /// Removes the uncommitted `.cleaned` files. Blocks on I/O.
+    /// Gives up the compaction and removes its uncommitted `.cleaned` output files. Blocks on I/O.
     pub fn abandon(self) {
         let base = match &self.stage {
             Stage::Filter(filtering) => filtering.output.base(),
@@ -256,7 +264,8 @@ impl Compaction {
         Ok(())
     }
 
-    /// Reads keys until the step's byte budget is spent, the dirty range ends or the map is full.
+    /// Runs one step of compaction's first pass: adds record keys to the key map until the step's
+    /// byte budget is spent, the dirty range ends or the map is full.
     fn map(&mut self) -> Result<Step, CompactError> {
         let mut bytes = 0;
         while bytes < self.step_bytes {
@@ -282,7 +291,8 @@ impl Compaction {
         Ok(Step::Worked { bytes })
     }
 
-    /// Adds the keys of one batch to the map. Returns false if they do not all fit.
+    /// Adds the record keys of one batch to compaction's key map. Returns false if they do not all
+    /// fit.
     fn map_batch(
         &mut self,
         source: &SourceSegment,
@@ -327,7 +337,8 @@ impl Compaction {
         Ok(true)
     }
 
-    /// Finishes the first pass: computes the retained offsets and groups the segments.
+    /// Finishes compaction's first pass: computes the offsets to retain and groups the segments
+    /// that will be merged.
     fn mapped(&mut self) -> Result<Step, CompactError> {
         let (from, end) = (self.plan.first_dirty, self.rules.mapped_end);
         if end <= from {
@@ -386,7 +397,8 @@ impl Compaction {
         Ok(Step::Worked { bytes: 0 })
     }
 
-    /// Writes batches until the step's byte budget is spent or the group ends.
+    /// Runs one step of compaction's second pass: writes retained batches until the step's byte
+    /// budget is spent or the current group of segments ends.
     fn filter(&mut self, mut filtering: Box<Filtering>) -> Result<Step, CompactError> {
         let result = self.filter_some(&mut filtering);
         let base = filtering.output.base();

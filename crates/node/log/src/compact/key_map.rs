@@ -8,15 +8,18 @@
 use super::hash::{KeyId, Secret, id_of, slot_hash};
 use keld_types::Offset;
 
-/// Bytes of an entry: two words of key, one of offset.
+/// Size in bytes of one entry of compaction's key map: 16 for the key's identifier and 8 for the
+/// offset.
 pub(crate) const ENTRY_BYTES: u64 = 24;
-/// Number of inserts batched together, so that their CPU cache misses overlap.
+/// Number of inserts into the key map that are applied together, so that their CPU cache misses
+/// overlap.
 const INSERT_BATCH: usize = 16;
-/// Initial number of slots in a shard.
+/// Initial number of slots in each shard of compaction's key map.
 const SHARD_SLOTS_MIN: usize = 64;
-/// Base-2 logarithm of the number of shards in a large table.
+/// Base-2 logarithm of the number of shards in a large key map.
 const SHARD_BITS: u32 = 6;
-/// A table with fewer slots has a single shard.
+/// Minimum capacity in slots at which the key map is split into shards. A smaller map has a single
+/// shard.
 const SHARDED_SLOTS_MIN: u64 = 1 << 17;
 
 /// The offset of a key's newest record, and whether that record is a tombstone.
@@ -45,7 +48,7 @@ pub(crate) struct KeyMap {
     pending: Vec<PendingInsert>,
     shards: Vec<Shard>,
     load_factor: f64,
-    /// The length of `shards`.
+    /// The number of shards in the key map, equal to `shards.len()`.
     shards_count: u64,
     slots: u64,
     slots_max: u64,
@@ -72,7 +75,7 @@ impl NewestRecord {
 }
 
 impl Shard {
-    /// The first slot to probe.
+    /// The index of the first hash table slot to probe for a key whose hash is `cursor`.
     #[inline]
     fn start(&self, cursor: u64) -> usize {
         // The high half of the product is uniformly distributed over the slots.
@@ -80,7 +83,8 @@ impl Shard {
         usize::try_from(start).unwrap_or(0)
     }
 
-    /// Returns the key's slot or the free slot for it, or `None` if the shard is full.
+    /// Returns the index of the slot that holds the key `id`, or of the free slot for it. Returns
+    /// `None` if this shard of the hash table is full.
     #[inline]
     fn find(&self, id: KeyId, cursor: u64) -> Option<usize> {
         let length = self.slots.len();
@@ -106,7 +110,8 @@ impl Shard {
 }
 
 impl KeyMap {
-    /// An empty map that will take up to `bytes_max`, and fill its slots up to `load_factor`.
+    /// Creates an empty key map that uses up to `bytes_max` bytes of memory and fills its slots up
+    /// to `load_factor`.
     pub(crate) fn new(bytes_max: u64, load_factor: f64, secret: Secret) -> Self {
         let slots_max = (bytes_max / ENTRY_BYTES).max(1);
         let bits = if slots_max >= SHARDED_SLOTS_MIN { SHARD_BITS } else { 0 };
@@ -171,23 +176,24 @@ impl KeyMap {
         (slot[2] != 0).then(|| NewestRecord::from_word(slot[2]))
     }
 
-    /// Iterates over all entries in arbitrary order.
+    /// Iterates over the newest record of every key in the map, in arbitrary order.
     pub(crate) fn newest(&self) -> impl Iterator<Item = NewestRecord> + '_ {
         let slots = self.shards.iter().flat_map(|shard| &shard.slots);
         slots.filter(|slot| slot[2] != 0).map(|slot| NewestRecord::from_word(slot[2]))
     }
 
-    /// The number of keys.
+    /// The number of distinct record keys in the map.
     pub(crate) fn keys(&self) -> u64 {
         self.keys
     }
 
-    /// The number of keys as a fraction of the maximum number of slots.
+    /// How full the key map is, from 0 to 1: the number of keys divided by the maximum number of
+    /// slots.
     pub(crate) fn utilization(&self) -> f64 {
         self.keys as f64 / self.slots_max as f64
     }
 
-    /// The unused part of the memory limit, in bytes.
+    /// The unused part of the key map's memory limit, in bytes.
     pub(crate) fn bytes_left(&self) -> u64 {
         (self.slots_max - self.slots.min(self.slots_max)) * ENTRY_BYTES
     }
@@ -227,7 +233,7 @@ mod tests {
         NewestRecord { offset: Offset::new(offset), is_tombstone: offset % 3 == 0 }
     }
 
-    /// Generates a mix of short and long keys.
+    /// Derives a test key from `number`. Some keys are short and some are long.
     fn key_of(number: u16) -> Vec<u8> {
         let bytes = number.to_be_bytes();
         if number.is_multiple_of(2) { bytes.to_vec() } else { bytes.repeat(9) }

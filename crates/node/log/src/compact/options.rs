@@ -3,13 +3,16 @@
 /// Resource limits and inputs of a compaction.
 #[derive(Clone, Copy, Debug)]
 pub struct CompactOptions {
-    /// Memory for the key map: this thread's share of `log.cleaner.dedupe.buffer.size`.
+    /// Memory limit in bytes for compaction's map from key to newest offset: this cleaner thread's
+    /// share of `log.cleaner.dedupe.buffer.size`.
     pub map_bytes_max: u64,
-    /// `log.cleaner.io.buffer.load.factor`.
+    /// `log.cleaner.io.buffer.load.factor`: the fraction of the key map's slots that compaction may
+    /// fill.
     pub load_factor: f64,
-    /// This thread's share of `log.cleaner.io.buffer.size`.
+    /// Size in bytes of compaction's read buffer: this cleaner thread's share of
+    /// `log.cleaner.io.buffer.size`.
     pub buffer_bytes: usize,
-    /// Bytes that a step reads and writes before returning to the caller.
+    /// Bytes that one compaction step reads and writes before returning to the caller.
     pub step_bytes: u64,
     /// A random hash key, which prevents producers from constructing key collisions.
     pub secret: [u8; 16],
@@ -38,18 +41,18 @@ pub struct CompactStats {
     pub bytes_before: u64,
     /// Size of the rewritten segments after compaction, in bytes.
     pub bytes_after: u64,
-    /// Bytes read from segments in both passes.
+    /// Bytes read from segments while building the key map and while rewriting the segments.
     pub bytes_read: u64,
-    /// Bytes written.
+    /// Bytes that the compaction wrote to new segments.
     pub bytes_written: u64,
-    /// Records examined individually in the second pass.
+    /// The number of records that compaction examined individually while rewriting segments.
     pub records_read: u64,
-    /// The number of `records_read` that were retained.
+    /// The number of individually examined records (`records_read`) that compaction retained.
     pub records_kept: u64,
     /// Records without a key, which were dropped.
     pub keyless_records: u64,
-    /// Distinct keys in the dirty range.
+    /// The number of distinct keys in the dirty (not yet compacted) range of the log.
     pub keys: u64,
-    /// Utilization of the key map, from 0 to 1.
+    /// How full compaction's map from key to newest offset became, from 0 to 1.
     pub map_utilization: f64,
 }

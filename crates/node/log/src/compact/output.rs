@@ -14,15 +14,18 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Size of the write buffer.
+/// Size in bytes of the buffer for writing a compacted segment.
 const WRITE_BYTES: usize = 256 << 10;
-/// Bytes written between syncs. This keeps the final sync short and avoids monopolizing the device.
+/// Bytes written to a compacted segment between two fsyncs. This keeps the final fsync short and
+/// avoids monopolizing the disk.
 const SYNC_BYTES: u64 = 32 << 20;
-/// Bytes written between free space checks.
+/// Bytes written to a compacted segment between two checks of the free disk space.
 const ASK_BYTES: u64 = 16 << 20;
-/// As for appends, the reserve is capped at the volume's size divided by this.
+/// The disk space that compaction leaves free is capped at the volume's size divided by this
+/// number, as it is for appends.
 const RESERVE_DIVISOR: u64 = 20;
-/// Positions in a segment are 31 bits wide in Kafka.
+/// Maximum size of a compacted segment in bytes, because positions in a segment are 31 bits wide in
+/// Kafka.
 const SIZE_MAX: u64 = i32::MAX as u64;
 
 /// The batch does not fit into the segment.
@@ -36,17 +39,19 @@ pub(crate) struct SegmentWriter {
     file: Arc<dyn File>,
     dir: PathBuf,
     buffer: Vec<u8>,
-    /// Bytes in the file.
+    /// Bytes that have been written from the buffer to the segment file.
     flushed: u64,
     synced: u64,
-    /// The file size at which free space is checked next.
+    /// The size of the output file, in bytes, at which free disk space is checked next.
     ask_at: u64,
-    /// Free space to leave: twice the reserve of appends, so that appends have priority.
+    /// Bytes of disk space that compaction must leave free: twice what appends must leave, so that
+    /// appends have priority.
     reserve: u64,
     aborted: Vec<AbortedTxn>,
 }
 
-/// Returns the path of a segment file with the suffix of `mark`.
+/// Returns the path of a segment file with the suffix that `mark` stands for, such as `.cleaned` or
+/// `.swap`.
 pub(crate) fn suffixed_path(
     dir: &Path,
     kind: SegmentFile,
@@ -70,7 +75,8 @@ pub(crate) fn open(
 }
 
 impl SegmentWriter {
-    /// Creates the segment at `base`. Returns `None` if the partition directory no longer exists.
+    /// Creates the `.cleaned` output segment with base offset `base`. Returns `None` if the
+    /// partition directory no longer exists.
     pub(crate) fn create(
         shared: &DirectoryState,
         dir: &Path,
@@ -101,12 +107,14 @@ impl SegmentWriter {
         &mut self.buffer
     }
 
-    /// Adds an aborted transaction whose marker is retained.
+    /// Adds an aborted transaction to the output segment's transaction index, because compaction
+    /// retains its marker.
     pub(crate) fn push_aborted(&mut self, txn: AbortedTxn) {
         self.aborted.push(txn);
     }
 
-    /// Accounts for and indexes the batch at the end of the buffer.
+    /// Adds the batch at the end of the write buffer to the output segment's size and indexes.
+    /// Fails if the batch does not fit in the segment.
     pub(crate) fn push(
         &mut self,
         header: &BatchHeader,
@@ -154,9 +162,9 @@ impl SegmentWriter {
         Ok(written)
     }
 
-    /// Writes and syncs all files. The transaction index is written if it has entries or must
-    /// replace an old one (`has_old_txns`). Returns the new segment and its file types, or `None`
-    /// if the directory no longer exists.
+    /// Writes and syncs all files of the compacted segment. The transaction index is written if it
+    /// has entries or must replace an old one (`has_old_txns`). Returns the new segment and its
+    /// file types, or `None` if the directory no longer exists.
     pub(crate) fn finish(
         mut self,
         shared: &DirectoryState,

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub(crate) struct SourceSegment {
     pub(crate) base: Offset,
     pub(crate) size: u64,
-    /// The next segment's base.
+    /// The exclusive end offset of this segment, which is the next segment's base offset.
     pub(crate) end: Offset,
     pub(crate) created_ms: i64,
 }
@@ -37,16 +37,16 @@ pub(crate) struct CompactionPlan {
     pub(crate) partition: TopicPartition,
     pub(crate) dir: PathBuf,
     pub(crate) config: LogConfig,
-    /// The segments below `end`, oldest first.
+    /// The input segments of the compaction, oldest first: all segments below the offset `end`.
     pub(crate) sources: Vec<SourceSegment>,
-    /// Base offsets of all segments, since any of them may index an aborted transaction of
-    /// `sources`.
+    /// Base offsets of all segments of the log, since the transaction index of any of them may list
+    /// an aborted transaction with records in the segments being compacted.
     pub(crate) bases: Vec<Offset>,
     pub(crate) first_dirty: Offset,
-    /// The first offset that is not compacted: a segment's base.
+    /// The exclusive end offset of the range to compact, always a segment's base offset.
     pub(crate) end: Offset,
     pub(crate) last: BTreeMap<ProducerId, LastOfProducer>,
-    /// Set when the log is truncated, moved, deleted or closed.
+    /// Cancels the compaction. Set when the log is truncated, moved, deleted or closed.
     pub(crate) is_cancelled: Arc<AtomicBool>,
 }
 

@@ -4,8 +4,8 @@ use keld_env::File;
 use std::io;
 use std::ops::Range;
 
-/// After skipping more than this many bytes, read only this many, because the next batch is likely
-/// to be skipped too.
+/// When a read skips more than this many bytes of a file, the buffer loads only this many, because
+/// the next batch is likely to be skipped too.
 const PEEK_BYTES: usize = 16 << 10;
 
 /// A buffered range of a file.
@@ -19,12 +19,13 @@ pub(crate) struct ReadBuffer {
 }
 
 impl ReadBuffer {
-    /// Reads `chunk` bytes at once, more where a batch is larger.
+    /// Creates a buffer that reads `chunk` bytes of a file at a time, or more for a larger batch.
     pub(crate) fn new(chunk: usize) -> Self {
         Self { buffer: Vec::new(), held: 0..0, chunk, read: 0 }
     }
 
-    /// Prepares for another file and frees any extra memory that a large batch needed.
+    /// Empties the read buffer for another file and frees any extra memory that a large batch
+    /// needed.
     pub(crate) fn reset(&mut self) {
         self.held = 0..0;
         if self.buffer.len() > self.chunk {
@@ -32,12 +33,14 @@ impl ReadBuffer {
         }
     }
 
-    /// Bytes read since the last call.
+    /// Returns the number of bytes read from files since the previous call, and resets that
+    /// counter.
     pub(crate) fn take_read(&mut self) -> u64 {
         std::mem::take(&mut self.read)
     }
 
-    /// Returns `length` bytes at `position`, or fewer if that would pass `end`.
+    /// Returns `length` bytes of a file from `position` on, or fewer if that would pass the file
+    /// position `end`.
     pub(crate) fn get(
         &mut self,
         file: &dyn File,

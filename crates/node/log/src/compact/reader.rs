@@ -19,7 +19,8 @@ use keld_record::{
 };
 use std::sync::Arc;
 
-/// Legacy messages are small, so up to this many bytes of them are merged into one batch.
+/// Maximum bytes of legacy messages (magic 0 or 1) that compaction merges into one batch, because
+/// such messages are small.
 const LEGACY_BYTES: usize = 64 << 10;
 
 /// A sequential batch reader over the input segments of a compaction.
@@ -32,23 +33,26 @@ pub(crate) struct BatchReader {
     ends: Vec<usize>,
 }
 
-/// The position of the current batch.
+/// The position of the batch that compaction is currently reading: its segment and file position.
 #[derive(Debug)]
 struct Cursor {
-    /// Index into the plan's `sources`.
+    /// The index of the segment being read, in the compaction plan's list of input segments
+    /// (`sources`).
     source: usize,
     position: u64,
     file: Option<Arc<dyn File>>,
     window: ReadBuffer,
-    /// If legacy messages are at this position: their converted batch and their size on disk.
+    /// If the reader is at legacy messages (magic 0 or 1): the batch that they were converted to,
+    /// and their size on disk in bytes.
     legacy: Option<(RecordBatch, usize)>,
 }
 
-/// The records of a batch.
+/// The decompressed records of a batch, with the boundaries of its compression blocks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Records<'a> {
     pub(crate) bytes: &'a [u8],
-    /// End positions of the independently decompressible blocks.
+    /// The end positions in `bytes` of the batch's compression blocks, each of which can be
+    /// decompressed on its own.
     pub(crate) ends: &'a [usize],
 }
 
@@ -60,7 +64,7 @@ impl BatchReader {
         Self { cursor, decompressed: Vec::new(), ends: Vec::new() }
     }
 
-    /// Goes to the first batch of a source.
+    /// Moves the reader to the first batch of the compaction's input segment with index `source`.
     pub(crate) fn seek(&mut self, source: usize) {
         let cursor = &mut self.cursor;
         (cursor.source, cursor.position, cursor.file) = (source, 0, None);
@@ -68,7 +72,7 @@ impl BatchReader {
         cursor.window.reset();
     }
 
-    /// The index of the current source segment.
+    /// The index of the compaction's input segment that is being read.
     pub(crate) fn source(&self) -> usize {
         self.cursor.source
     }
@@ -84,17 +88,19 @@ impl BatchReader {
         self.cursor.spot(source)
     }
 
-    /// Whether nothing follows the batch of `header` in its source.
+    /// Whether the current batch, whose header is `header`, is the last one in the segment
+    /// `source`.
     pub(crate) fn is_last(&self, source: &SourceSegment, header: &BatchHeader) -> bool {
         self.cursor.position + self.cursor.size(header) as u64 == source.size
     }
 
-    /// Bytes read since the last call.
+    /// Returns the number of bytes read from segment files since the previous call, and resets that
+    /// counter.
     pub(crate) fn take_read(&mut self) -> u64 {
         self.cursor.window.take_read()
     }
 
-    /// Returns the current batch's header, or `None` at the end of the source.
+    /// Returns the current batch's header, or `None` at the end of the segment being read.
     pub(crate) fn header(
         &mut self,
         plan: &CompactionPlan,
@@ -152,7 +158,8 @@ impl BatchReader {
         Ok(Records { bytes: scratch.get(..length).unwrap_or_default(), ends })
     }
 
-    /// Decompresses only the selected blocks of the current batch. All other bytes are unspecified.
+    /// Decompresses only the selected compression blocks of the current batch. The result's bytes
+    /// outside those blocks are unspecified.
     pub(crate) fn ranges(
         &mut self,
         plan: &CompactionPlan,
@@ -196,7 +203,8 @@ impl Cursor {
         self.legacy.as_ref().map_or_else(|| header.size(), |(_, size)| *size)
     }
 
-    /// Converts the legacy messages at this position to a batch. Both passes get the same batch.
+    /// Converts the legacy messages (magic 0 or 1) at the reader's position to a batch. Both passes
+    /// of a compaction get the same batch.
     fn read_legacy(
         &mut self,
         plan: &CompactionPlan,

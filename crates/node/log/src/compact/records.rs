@@ -9,7 +9,7 @@ pub(crate) struct RecordView<'a> {
     pub(crate) offset_delta: i32,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) is_tombstone: bool,
-    /// The bytes after the timestamp delta.
+    /// The record's encoded bytes after its timestamp delta field.
     rest: &'a [u8],
     attributes: u8,
 }
@@ -18,7 +18,7 @@ pub(crate) struct RecordView<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct BadRecord;
 
-/// Takes the first record off `bytes`.
+/// Parses the first record in `bytes` and advances `bytes` past it.
 #[inline]
 pub(crate) fn take_record<'a>(bytes: &mut &'a [u8]) -> Result<RecordView<'a>, BadRecord> {
     let whole = *bytes;
@@ -57,7 +57,7 @@ pub(crate) fn take_record<'a>(bytes: &mut &'a [u8]) -> Result<RecordView<'a>, Ba
 }
 
 impl RecordView<'_> {
-    /// Appends the record with another timestamp delta.
+    /// Appends this record to `out`, with its timestamp delta replaced by `timestamp_delta`.
     pub(crate) fn write_with_delta(&self, timestamp_delta: i64, out: &mut Vec<u8>) {
         let mut delta = [0; 10];
         let delta = put_varlong(&mut delta, zigzag(timestamp_delta));
@@ -77,7 +77,7 @@ fn varint(bytes: &mut &[u8]) -> Result<i32, BadRecord> {
     Ok((value >> 1).cast_signed() ^ -((value & 1).cast_signed()))
 }
 
-/// An unsigned varint of at most ten bytes.
+/// Reads an unsigned varint of at most ten bytes and advances `bytes` past it.
 #[inline(always)]
 fn varlong(bytes: &mut &[u8]) -> Result<u64, BadRecord> {
     let mut value = 0u64;

@@ -6,7 +6,8 @@
 use super::key_map::KeyMap;
 use keld_types::Offset;
 
-/// Bitmaps of the retained records and tombstones in the offset range `[first, end)`.
+/// Two bitmaps over the offset range `[first, end)`: the records that compaction retains, and which
+/// of those are tombstones.
 #[derive(Debug)]
 pub(crate) struct RetainedOffsets {
     first: Offset,
@@ -15,7 +16,8 @@ pub(crate) struct RetainedOffsets {
     tombstones: Vec<u64>,
 }
 
-/// A summary of the retained records in an offset range.
+/// The number of records that compaction retains in an offset range, and whether any is a
+/// tombstone.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RetainedSummary {
     pub(crate) records: u64,
@@ -23,7 +25,8 @@ pub(crate) struct RetainedSummary {
 }
 
 impl RetainedOffsets {
-    /// Builds the bitmaps from the key map. Returns `None` if they would exceed `bytes_max`.
+    /// Builds bitmaps of the offsets in `[first, end)` that compaction retains, from its key map.
+    /// Returns `None` if they would exceed `bytes_max`.
     pub(crate) fn of(map: &KeyMap, first: Offset, end: Offset, bytes_max: u64) -> Option<Self> {
         let bits = u64::try_from(end - first).ok()?;
         let words = bits.div_ceil(64);
@@ -49,17 +52,19 @@ impl RetainedOffsets {
         Some((at / 64, 1 << (at % 64)))
     }
 
-    /// Whether all offsets of `[from, to]` are covered.
+    /// Whether the bitmaps of retained offsets include the whole range `[from, to]`.
     pub(crate) fn covers(&self, from: Offset, to: Offset) -> bool {
         self.first <= from && from <= to && to < self.end
     }
 
-    /// Whether the record at a covered offset is the newest of its key.
+    /// Whether the record at `offset` is the newest of its key. False for an offset outside the
+    /// bitmaps' range.
     pub(crate) fn has(&self, offset: Offset) -> bool {
         self.cursor(offset).is_some_and(|(word, bit)| self.newest[word] & bit != 0)
     }
 
-    /// Summarizes the retained records in `[from, to]`, which must be covered.
+    /// Counts the records in `[from, to]` that compaction retains, and reports whether any is a
+    /// tombstone. The range must lie within the bitmaps' range.
     pub(crate) fn summary(&self, from: Offset, to: Offset) -> RetainedSummary {
         let (Some((first, _)), Some((last, _))) = (self.cursor(from), self.cursor(to)) else {
             return RetainedSummary { records: 0, has_tombstone: false };

@@ -20,16 +20,16 @@ pub(crate) struct CleanedSegment {
     pub(crate) segment: Segment,
     pub(crate) kinds: Vec<SegmentFile>,
     pub(crate) replaced: Vec<Offset>,
-    /// Open handles of the new files, available once they are named `.swap`.
+    /// Open handles of the compacted segment's files, available once they have the `.swap` suffix.
     pub(crate) files: Vec<(SegmentFile, Arc<dyn File>)>,
 }
 
-/// The next rename step in replacing a group of segments.
+/// The next file rename in replacing a group of segments with their compacted segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SwapStep {
-    /// `.cleaned` becomes `.swap`.
+    /// The compacted segment's files are renamed from `.cleaned` to `.swap`.
     ToSwap,
-    /// The old files become `.deleted`.
+    /// The files of the segments being replaced get the `.deleted` suffix.
     Replace,
     /// The new `.log` loses its `.swap` suffix.
     LogToFinal,

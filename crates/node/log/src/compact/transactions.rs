@@ -9,10 +9,12 @@ use keld_record::{BatchHeader, ControlRecordType};
 use keld_types::{Offset, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The transaction state of one compaction pass. Batches must be passed in log order.
+/// Tracks the open and aborted transactions during one compaction pass over a log. The caller must
+/// supply the batches in log order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transactions {
-    /// Aborted transactions not reached yet, in reverse offset order.
+    /// The aborted transactions whose first offset compaction has not reached yet, in reverse
+    /// offset order.
     pending: Vec<AbortedTxn>,
     ongoing_aborted: BTreeMap<ProducerId, Ongoing>,
     /// Producers with a committed transactional batch since their last marker.
@@ -30,12 +32,14 @@ struct Ongoing {
 pub(crate) struct MarkerVerdict {
     /// Whether no data of the marker's transaction remains.
     pub(crate) is_discardable: bool,
-    /// The aborted transaction that must stay in the index.
+    /// The marker's aborted transaction, if it must stay in the transaction index because some of
+    /// its data remains.
     pub(crate) aborted: Option<AbortedTxn>,
 }
 
 impl Transactions {
-    /// Starts before all batches; `aborted` are the aborted transactions of the whole log.
+    /// Creates the transaction state before the log's first batch. `aborted` lists the aborted
+    /// transactions of the whole log.
     pub(crate) fn new(mut aborted: Vec<AbortedTxn>) -> Self {
         aborted.sort_by_key(|txn| std::cmp::Reverse((txn.first_offset, txn.last_offset)));
         Self { pending: aborted, ..Self::default() }

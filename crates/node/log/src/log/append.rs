@@ -39,14 +39,15 @@ pub struct AppendInfo {
     pub first_offset: Offset,
     /// The last record's offset.
     pub last_offset: Offset,
-    /// The largest timestamp of the records, −1 for a duplicate.
+    /// The largest timestamp of the appended records, or −1 if the batch was a duplicate of an
+    /// earlier one.
     pub max_timestamp: i64,
-    /// The `LogAppendTime` timestamp, or −1 with `CreateTime`. For a duplicate, the original's
-    /// timestamp.
+    /// The append time in milliseconds if the topic uses `LogAppendTime`, or −1 with `CreateTime`.
+    /// For a duplicate batch, the timestamp of the batch that it repeats.
     pub log_append_time_ms: i64,
     /// The log start offset.
     pub log_start_offset: Offset,
-    /// Bytes written, 0 for a duplicate.
+    /// Bytes written to the log, or 0 if the batch was a duplicate of an earlier one.
     pub bytes: usize,
     /// Whether the batch was a duplicate. If so, nothing was written and the offsets are the
     /// original's.
@@ -56,7 +57,7 @@ pub struct AppendInfo {
 /// A batch ready to be written: its final header and its remaining bytes.
 struct Batch<'a> {
     header: BatchHeader,
-    /// The header's bytes; `None` when `rest` begins with them.
+    /// The encoded batch header, or `None` if the `rest` field already begins with it.
     head: Option<[u8; HEADER_LENGTH]>,
     rest: &'a [u8],
 }
@@ -65,7 +66,7 @@ struct Batch<'a> {
 type ProducerChanges = SmallVec<[ProducerAppend; 1]>;
 
 impl LogConfig {
-    /// Builds the options for `keld_record::validate` from this configuration.
+    /// Builds the options for `keld_record::validate` from the log's configuration.
     pub fn validate_options<'a>(
         &self,
         partition: &'a TopicPartition,
@@ -151,7 +152,8 @@ impl PartitionLog {
         Some(batches.iter().map(|batch| self.appended(&batch.header)).collect())
     }
 
-    /// Whether the active segment and its indexes have room for several batches.
+    /// Whether `batches` can be appended with one write: there are at least two, and the active
+    /// segment and its indexes have room for all of them.
     fn fits_together(&self, batches: &[Validated], now_ms: i64) -> bool {
         let Some((_, active)) = self.segments.last_key_value() else { return false };
         let records: i64 =
@@ -171,7 +173,7 @@ impl PartitionLog {
             && !active.must_roll(&growth, &self.config)
     }
 
-    /// Builds the result for a batch that was just written.
+    /// Builds the `AppendInfo` for a batch that was just written.
     fn appended(&self, header: &BatchHeader) -> AppendInfo {
         let is_log_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
         AppendInfo {
@@ -240,7 +242,8 @@ impl PartitionLog {
         self.append_batches(&to_write, ProducerChecks::Replay, now_ms)
     }
 
-    /// Returns the original's result if a batch has the same sequence range as a recent one.
+    /// Detects a producer's retry: if a batch has the same sequence range as a recently appended
+    /// one, returns the result of that earlier append.
     fn find_duplicate(&self, batches: &[Validated]) -> Option<AppendInfo> {
         if InjectedBug::RetryNotRecognized.is_injected() {
             return None;
@@ -364,8 +367,8 @@ impl PartitionLog {
         Ok((changes, completed))
     }
 
-    /// Updates the epoch cache, rolls if needed, writes, then updates the indexes and log end
-    /// offset.
+    /// Writes batches to the log: updates the leader epoch cache, rolls the segment if needed,
+    /// writes the bytes, then updates the indexes and the log end offset.
     fn write_batches(
         &mut self,
         batches: &[Batch<'_>],

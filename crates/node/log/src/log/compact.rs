@@ -22,20 +22,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Compactable {
     /// The first offset that has not been compacted yet.
     pub first_dirty: Offset,
-    /// The first offset that may not be compacted yet, always a segment's base offset.
+    /// The first offset that is not yet eligible for compaction, always a segment's base offset.
     pub first_uncleanable: Offset,
-    /// Bytes of the segments below `first_dirty`.
+    /// Total bytes of the segments that are already compacted, those below `first_dirty`.
     pub clean_bytes: u64,
     /// Bytes of the dirty segments that can be compacted.
     pub cleanable_bytes: u64,
-    /// Milliseconds by which `max.compaction.lag.ms` is exceeded, or 0.
+    /// Milliseconds by which the oldest uncompacted segment exceeds `max.compaction.lag.ms`, or 0.
     pub delay_ms: i64,
     /// Whether a flush would make more data compactable.
     pub waits_for_flush: bool,
 }
 
 impl Compactable {
-    /// The cleanable bytes as a fraction of clean plus cleanable bytes, from 0 to 1.
+    /// The fraction of the log that is waiting for compaction, from 0 to 1: `cleanable_bytes`
+    /// divided by `clean_bytes` plus `cleanable_bytes`.
     pub fn dirty_ratio(&self) -> f64 {
         let total = self.clean_bytes.saturating_add(self.cleanable_bytes);
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
@@ -60,8 +61,8 @@ pub(super) struct CompactionState {
 struct Swap {
     base: Offset,
     kinds: Vec<SegmentFile>,
-    /// Handles of the new files once the log reads from them under their `.swap` names. Empty
-    /// before.
+    /// Open handles of the compacted segment's files, once the log reads from them under their
+    /// `.swap` names. Empty until then.
     files: Vec<(SegmentFile, Arc<dyn File>)>,
 }
 
@@ -72,8 +73,9 @@ impl CompactionState {
         }
     }
 
-    /// Looks up a file of the segment being swapped in. The outer `None` means that the caller
-    /// should open the file by name.
+    /// Returns the open file of type `kind` if the segment at `base` is a compacted segment that is
+    /// being renamed into place. `Some(None)` means that the segment has no such file. `None` means
+    /// that the caller should open the file by name.
     pub(super) fn pinned(&self, kind: SegmentFile, base: Offset) -> Option<Option<Arc<dyn File>>> {
         let swap = self.swap.as_ref().filter(|swap| swap.base == base)?;
         if swap.files.is_empty() {
@@ -169,7 +171,8 @@ impl PartitionLog {
         self.segments.range(from..active).map(|(base, _)| *base).collect()
     }
 
-    /// The first segment with a record younger than `min.compaction.lag.ms`.
+    /// The base offset of the first uncompacted segment that has a record younger than
+    /// `min.compaction.lag.ms`, if any.
     fn first_within_lag(
         &mut self,
         first_dirty: Offset,
@@ -256,7 +259,8 @@ impl PartitionLog {
         Ok(Some(Compaction::new(plan, options)))
     }
 
-    /// Performs the rename step for which a compaction returned `Step::Commit`.
+    /// Performs the next file rename that swaps in a compacted segment. Call it when a compaction
+    /// step returns `Step::Commit`.
     pub fn commit_compaction(
         &mut self,
         compaction: &mut Compaction,
@@ -285,7 +289,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Whether no segment swap is in progress.
+    /// Whether no compacted segment is in the middle of being renamed into place.
     pub(super) fn is_compaction_settled(&self) -> bool {
         self.compacting.swap.is_none()
     }
@@ -344,8 +348,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Cancels any running compaction and rolls back or completes a swap in progress. The result is
-    /// durable on return.
+    /// Cancels any running compaction. If a compacted segment is being renamed into place, rolls
+    /// that back or completes it. The result is durable on return.
     pub(super) fn interrupt_compaction(&mut self) -> Result<(), LogError> {
         self.compacting.cancel();
         let Some(swap) = &self.compacting.swap else { return Ok(()) };

@@ -7,14 +7,15 @@ use super::PartitionLog;
 use super::retention::locked;
 
 impl PartitionLog {
-    /// The time of the next flush or file removal, if any.
+    /// The time in milliseconds at which the log's next flush or file removal is due, if any.
     pub fn next_maintenance_ms(&self) -> Option<i64> {
         let flush = self.next_flush_ms();
         let removal = locked(&self.removed).next_due_ms();
         flush.into_iter().chain(removal).min()
     }
 
-    /// Whether `flush.ms` or a sealed segment requires a flush now.
+    /// Whether the log must be flushed now, because `flush.ms` has elapsed or a rolled segment is
+    /// waiting to be synced.
     pub fn is_flush_due(&self, now_ms: i64) -> bool {
         self.next_flush_ms().is_some_and(|due_ms| due_ms <= now_ms)
     }
@@ -28,8 +29,8 @@ impl PartitionLog {
         Some(since.saturating_add(self.config.flush_ms))
     }
 
-    /// The time at which the oldest segment left by [`take_old_segments`](Self::take_old_segments)
-    /// exceeds `retention.ms`, if ever.
+    /// The time at which the log's oldest segment exceeds `retention.ms`, if ever. Call it after
+    /// [`take_old_segments`](Self::take_old_segments) has removed the expired segments.
     pub fn next_deletion_ms(&self) -> Option<i64> {
         let retention = self.config.retention_ms;
         if !self.config.delete || retention < 0 || !self.damaged.is_empty() {
@@ -48,7 +49,7 @@ impl PartitionLog {
         Some(since.saturating_add(retention).saturating_add(1))
     }
 
-    /// The earliest time at which a producer expires, if any.
+    /// The earliest time at which the state of an idle producer expires, if any.
     pub fn next_expiry_ms(&self) -> Option<i64> {
         self.producers.next_expiry_ms(self.config.producer_id_expiration_ms)
     }

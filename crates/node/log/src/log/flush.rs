@@ -17,7 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-/// Files and directories to sync.
+/// The files and directories that one flush of a partition log must sync.
 #[derive(Debug)]
 pub struct FlushJob {
     shared: Arc<DirectoryState>,
@@ -26,11 +26,11 @@ pub struct FlushJob {
     active: Option<(Weak<dyn File>, PathBuf)>,
     /// Whether a file was closed with unsynced writes, which requires syncing the whole volume.
     needs_volume: bool,
-    /// Held as paths and opened only for the sync, so that pending jobs use no descriptors for
-    /// them.
+    /// The paths of the log's metadata files to sync. They are opened only for the sync, so that a
+    /// pending flush job holds no file descriptors for them.
     metadata_files: SmallVec<[PathBuf; 2]>,
     dirs: SmallVec<[PathBuf; 2]>,
-    /// Base offsets of the sealed segments that this flush covers.
+    /// Base offsets of the sealed (no longer active) segments that this flush syncs.
     sealed: SmallVec<[Offset; 4]>,
     names: u64,
     small: u64,
@@ -44,7 +44,7 @@ pub struct FlushJob {
 #[must_use = "the log learns what is durable only from this"]
 pub struct FlushOutcome {
     result: Result<(), LogError>,
-    /// Base offsets of the sealed segments that this flush covers.
+    /// Base offsets of the sealed (no longer active) segments that this flush syncs.
     sealed: SmallVec<[Offset; 4]>,
     names: u64,
     small: u64,
@@ -78,14 +78,16 @@ impl FlushJob {
         self.files.len() + active + self.metadata_files.len() + self.dirs.len()
     }
 
-    /// Whether the volume must be synced instead. Only a descriptor that stayed open reports every
-    /// write-back error, so a closed file needs the volume's descriptor.
+    /// Whether the flush must sync the whole volume instead of individual files. Only a descriptor
+    /// that stayed open reports every write-back error, so a closed file needs the volume's
+    /// descriptor.
     fn must_sync_volume(&self) -> bool {
         let is_closed = self.active.as_ref().is_some_and(|(file, _)| file.strong_count() == 0);
         self.needs_volume || is_closed
     }
 
-    /// Completes the job with the result of a volume sync that ran after the job was prepared.
+    /// Completes the flush job without syncing its files, using the result of a whole-volume sync
+    /// that ran after the job was prepared.
     pub fn synced_with_volume(self, result: &io::Result<()>) -> FlushOutcome {
         let result = match result {
             Ok(()) => Ok(()),
@@ -130,15 +132,15 @@ impl FlushJob {
 }
 
 impl PartitionLog {
-    /// The offset at which recovery must start. The records below it and their segments'
-    /// transaction indexes are durable.
+    /// The offset at which recovery after a crash must start. The records below it and their
+    /// segments' transaction indexes are durable.
     pub fn recovery_point(&self) -> Offset {
         let sealed = self.unsynced.sealed.iter().map(|held| held.base_offset).min();
         sealed.map_or(self.durable, |base| base.min(self.durable))
     }
 
-    /// Collects everything that is not durable into a job. Returns `None` if there is nothing to
-    /// sync.
+    /// Collects the log's unsynced files and directories into a flush job. Returns `None` if there
+    /// is nothing to sync.
     pub fn prepare_flush(&mut self) -> Result<Option<FlushJob>, LogError> {
         self.check_usable()?;
         let job = self.flush_job();
@@ -236,7 +238,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Applies the result of a flush and returns the durable offset. A fatal error fails the log.
+    /// Applies the result of a flush and returns the offset below which all records are durable.
+    /// After a fatal error the log is marked as failed.
     pub fn complete_flush(
         &mut self,
         outcome: FlushOutcome,
@@ -274,7 +277,8 @@ impl PartitionLog {
         Ok(self.durable)
     }
 
-    /// Runs all three flush phases and returns the durable offset.
+    /// Flushes the log on the calling thread: prepares, runs and completes a flush job. Returns the
+    /// offset below which all records are durable.
     pub fn flush(&mut self, now_ms: i64) -> Result<Offset, LogError> {
         match self.prepare_flush()? {
             Some(job) => self.complete_flush(job.run(), now_ms),

@@ -39,7 +39,7 @@ pub(crate) struct LogSetup {
     /// Wall-clock time in milliseconds.
     pub(crate) now_ms: i64,
     pub(crate) shutdown: Shutdown,
-    /// The checkpointed offset below which all was durable.
+    /// The checkpointed offset below which all records were synced to disk.
     pub(crate) recovery_point: Offset,
     /// The checkpointed log start offset.
     pub(crate) log_start: Offset,
@@ -102,7 +102,7 @@ impl PartitionLog {
         Ok(log)
     }
 
-    /// Creates a log with no segments or state loaded.
+    /// Creates the in-memory log value without loading any segments or other state from disk.
     pub(super) fn blank(shared: &Arc<DirectoryState>, dir: PathBuf, setup: LogSetup) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -222,10 +222,11 @@ impl PartitionLog {
             .collect())
     }
 
-    /// Resolves the files of an interrupted compaction. `.deleted` and `.cleaned` files are
-    /// removed. A `.swap` replaces the segments it covers, unless a `.cleaned` at or below its
-    /// offset shows that it (or its split) is incomplete. The directory is synced between the
-    /// steps, so a crash here leads to the same decision at the next startup.
+    /// Cleans up the files of an interrupted compaction. `.deleted` and `.cleaned` files are
+    /// removed. A `.swap` segment replaces the segments it covers, unless a `.cleaned` file at or
+    /// below its offset shows that the compaction output, which may be split over several segments,
+    /// is incomplete. The directory is synced between the steps, so a crash here leads to the same
+    /// decision at the next startup.
     fn clear_leftovers(
         &mut self,
         files: &[(Offset, SegmentFile, FileMark)],
@@ -314,8 +315,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Rebuilds the epochs of the batches below the first cached one. After a crash, the checkpoint
-    /// may lack entries for segments whose deletion did not complete.
+    /// Rebuilds the leader epoch cache entries for batches below the cache's first entry. After a
+    /// crash, the checkpoint may lack entries for segments whose deletion did not complete.
     fn fill_epochs(&mut self) -> Result<(), LogError> {
         let known = self.epochs.entries().to_vec();
         let end = known.first().map_or(self.log_end, |(_, start)| *start);
@@ -341,8 +342,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Returns the offset from which to scan for epochs, skipping segments that predate leader
-    /// epochs.
+    /// Returns the offset from which to scan batches for leader epochs, skipping segments whose
+    /// message format predates leader epochs.
     fn first_epochs(&mut self) -> Result<Offset, LogError> {
         let mut from = self.log_start;
         let later: Vec<Offset> = self.segments.range(from..).map(|(base, _)| *base).collect();
@@ -400,7 +401,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The offset after the active segment's last batch, by its index and the headers after it.
+    /// Finds the offset after the active segment's last batch, using the offset index and then
+    /// scanning the batch headers after its last entry.
     fn end_of_active(&mut self) -> Result<Offset, LogError> {
         let base = self.active_base();
         let size = self.segment_size(base);

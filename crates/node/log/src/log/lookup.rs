@@ -23,13 +23,15 @@ impl PartitionLog {
         result
     }
 
-    /// Returns a segment's `.log` for lookups, non-blocking if `no_wait` is set.
+    /// Returns a segment's `.log` file for lookups. If the log's `no_wait` flag is set, reads of
+    /// the file fail on a page cache miss instead of blocking.
     pub(super) fn log_file(&mut self, base: Offset) -> Result<Arc<dyn File>, LogError> {
         let file = self.plain_log_file(base)?;
         Ok(if self.no_wait { Arc::new(NonBlockingFile(file)) } else { file })
     }
 
-    /// Returns a segment's `.log` without the non-blocking wrapper.
+    /// Returns a segment's `.log` file, whose reads may block on the disk even if the log's
+    /// `no_wait` flag is set.
     pub(super) fn plain_log_file(&mut self, base: Offset) -> Result<Arc<dyn File>, LogError> {
         if base == self.active_base() {
             return self.active_log();
@@ -74,7 +76,8 @@ impl PartitionLog {
         }
     }
 
-    /// Returns a segment file for lookups if it exists, non-blocking if `no_wait` is set.
+    /// Returns a segment file for lookups, if it exists. If the log's `no_wait` flag is set, reads
+    /// of the file fail on a page cache miss instead of blocking.
     pub(super) fn cached_file_if_there(
         &self,
         kind: SegmentFile,
@@ -98,7 +101,8 @@ impl PartitionLog {
         }
     }
 
-    /// Returns a segment file from the file cache if it exists, without the non-blocking wrapper.
+    /// Returns a segment file from the cache of open files, if it exists. Reads of the file may
+    /// block on the disk even if the log's `no_wait` flag is set.
     fn plain_file_if_there(
         &self,
         kind: SegmentFile,
@@ -112,8 +116,8 @@ impl PartitionLog {
         self.shared.cached_if_there(FileKey { log: self.number, name }, &path)
     }
 
-    /// Position and header of the first batch of a segment whose last offset is at or above
-    /// `target`; `None` when all are below.
+    /// Returns the file position and header of a segment's first batch whose last offset is at or
+    /// above `target`, or `None` if there is no such batch.
     pub(super) fn translate(
         &mut self,
         base: Offset,
@@ -134,7 +138,8 @@ impl PartitionLog {
         self.find_batch(base, start, &mut window, |header| header.last_offset() >= target)
     }
 
-    /// The first batch from `start` on for which `wanted` holds.
+    /// Scans a segment from the file position `start`, and returns the position and header of the
+    /// first batch for which `wanted` returns true.
     pub(super) fn find_batch(
         &mut self,
         base: Offset,
@@ -175,7 +180,8 @@ impl PartitionLog {
         }
     }
 
-    /// Uses the index to find the position of a batch at or before the one containing `target`.
+    /// Uses a segment's offset index to find the file position of a batch at or before the one that
+    /// contains the offset `target`.
     pub(super) fn floor_position(&mut self, base: Offset, target: Offset) -> Result<u64, LogError> {
         let below = |segment: &Segment, entry: &OffsetEntry| {
             segment.absolute(entry.relative_offset) <= target
@@ -196,14 +202,15 @@ impl PartitionLog {
         Ok(behind.max(entry.map_or(0, |entry| entry.position.into())))
     }
 
-    /// The position after the last damaged range below `target`, where a scan may start.
+    /// The file position after the segment's last corrupt range below the offset `target`, or 0 if
+    /// there is none. A scan for `target` may start there.
     fn position_behind_damage(&self, base: Offset, target: Offset) -> u64 {
         let spots = self.damage_locations.iter().filter(|spot| spot.base == base);
         let behind = spots.filter(|spot| spot.range.to <= target).filter_map(|spot| spot.end);
         behind.max().unwrap_or(0)
     }
 
-    /// The last entry of the offset index for which `below` holds.
+    /// Returns the last entry of a segment's offset index for which `below` returns true.
     fn search_offsets(
         &mut self,
         base: Offset,
@@ -225,7 +232,8 @@ impl PartitionLog {
         })
     }
 
-    /// Whether a batch with the entry's last offset starts at the entry's position.
+    /// Verifies an offset index entry: whether the segment has a batch at the entry's position that
+    /// ends with the entry's offset.
     fn is_entry_good(&mut self, base: Offset, entry: &OffsetEntry) -> Result<bool, LogError> {
         let (size, offset) = match self.segments.get(&base) {
             Some(segment) => (segment.size, segment.absolute(entry.relative_offset)),

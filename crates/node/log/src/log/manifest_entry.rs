@@ -15,20 +15,24 @@ use keld_types::Offset;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How a log was loaded, and whether it still matches the manifest.
+/// Whether a log was loaded from its files or from the manifest, the state saved at a clean
+/// shutdown, and whether it still matches that state.
 #[derive(Debug, Default)]
 pub(super) struct LoadOrigin {
-    /// Whether the log was restored from the manifest instead of its files.
+    /// Whether the log was restored from the state saved at a clean shutdown (the manifest) instead
+    /// of from its files.
     is_manifest: bool,
-    /// Whether the log was restored from the manifest and is unmodified.
+    /// Whether the log was restored from the state saved at a clean shutdown (the manifest) and has
+    /// not been modified since.
     pub(super) is_unchanged: bool,
-    /// Whether a segment file was found to differ from the manifest.
+    /// Whether a segment file's length was found to differ from the length saved in the manifest at
+    /// the last clean shutdown.
     is_suspect: bool,
 }
 
 impl PartitionLog {
-    /// Returns the manifest entry of a closed log, or `None` if the next startup must read its
-    /// files.
+    /// Returns the state of a closed log to save in the clean shutdown manifest, or `None` if the
+    /// next startup must read the log's files.
     pub(crate) fn manifest_entry(&self) -> Option<LogEntry> {
         let is_plain = self.damaged.is_empty()
             && !self.failed
@@ -55,8 +59,8 @@ impl PartitionLog {
         })
     }
 
-    /// Restores a log from its manifest entry without I/O. Each segment is checked when first
-    /// opened.
+    /// Restores a log without I/O from the state saved in the clean shutdown manifest. Each segment
+    /// is checked when it is first opened.
     pub(crate) fn from_manifest(
         shared: &Arc<DirectoryState>,
         dir: PathBuf,
@@ -115,8 +119,8 @@ impl PartitionLog {
         Segment { first_timestamp, max_timestamp, ..on_disk }
     }
 
-    /// Rejects a segment file whose length differs from the manifest because of an external change.
-    /// The next startup then loads the log from its files.
+    /// Rejects a segment file whose length differs from the one saved in the clean shutdown
+    /// manifest, because of an external change. The next startup then loads the log from its files.
     pub(super) fn check_segment_file(
         &mut self,
         base: Offset,
@@ -140,7 +144,8 @@ impl PartitionLog {
     }
 }
 
-/// Returns `None` if the segment has an unwritten index, which the next startup must rebuild.
+/// Returns a segment's state to save in the clean shutdown manifest. Returns `None` if the segment
+/// has an unwritten index, which the next startup must rebuild.
 fn segment_entry(segment: &Segment) -> Option<SegmentEntry> {
     let has_index = match (&segment.offsets, &segment.times) {
         (Index::File, Index::File) => true,

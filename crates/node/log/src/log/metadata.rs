@@ -32,7 +32,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Writes the epoch cache, durable when this returns.
+    /// Writes the leader epoch cache to `leader-epoch-checkpoint`. The file is durable when this
+    /// returns.
     pub(super) fn write_epochs(&mut self) -> Result<(), LogError> {
         let text = checkpoint::encode_epochs(self.epochs.entries());
         self.shared.replace_file(&self.dir.join(file_names::LEADER_EPOCHS), text.as_bytes())?;
@@ -59,7 +60,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Writes a small file that is not synced before the next flush.
+    /// Writes a small file without syncing it. The log's next flush makes it durable.
     fn write_small(&mut self, path: &Path, content: &[u8]) -> Result<(), LogError> {
         let file = self.shared.open(path, OpenMode::Truncate)?;
         file.write_all_at(&mut [IoSlice::new(content)], 0)
@@ -114,8 +115,8 @@ impl PartitionLog {
         }
     }
 
-    /// Writes `partition.metadata`, once: before the first record, and at a clean stop. The next
-    /// flush makes it durable.
+    /// Writes `partition.metadata` unless it is already written. Called before the log's first
+    /// record and at a clean shutdown. The next flush makes the file durable.
     pub(super) fn write_partition_metadata(&mut self) -> Result<(), LogError> {
         if let (Some(id), false) = (self.topic_id, self.metadata_files.has_topic_id) {
             let text = metadata_files::encode_partition_metadata(id);
@@ -159,7 +160,8 @@ impl PartitionLog {
         }
     }
 
-    /// Removes the snapshots whose offset satisfies `gone`. Returns whether there were any.
+    /// Removes the producer snapshots for whose offsets `gone` returns true. Returns whether there
+    /// were any.
     pub(super) fn remove_snapshots(
         &mut self,
         gone: impl Fn(Offset) -> bool,
@@ -178,8 +180,8 @@ impl PartitionLog {
         Ok(!offsets.is_empty())
     }
 
-    /// Loads the newest valid snapshot in `(log start, end]`, removing corrupt ones. Returns the
-    /// offset from which the log must be replayed.
+    /// Loads the newest valid producer snapshot whose offset is above the log start offset and at
+    /// most `end`, removing corrupt ones. Returns the offset from which the log must be replayed.
     pub(super) fn load_snapshot(&mut self, end: Offset, now_ms: i64) -> Result<Offset, LogError> {
         self.producers = Producers::default();
         let start = self.log_start;

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A record of a file that was missing or inaccessible.
+/// A file of a partition log that was found missing or inaccessible, with the reason.
 #[derive(Debug)]
 pub(super) struct UnusableFile {
     path: PathBuf,
@@ -73,8 +73,8 @@ impl PartitionLog {
         }
     }
 
-    /// Drops the segments that are missing or emptied, if `error` is caused by one. Returns whether
-    /// there were any.
+    /// If `error` was caused by a segment file that was deleted or emptied externally, drops all
+    /// such segments from the log. Returns whether there were any.
     #[cold]
     pub(super) fn forget_lost(&mut self, error: &LogError) -> Result<bool, LogError> {
         let is_lost = match error {
@@ -87,8 +87,8 @@ impl PartitionLog {
         Ok(is_lost && self.forget_missing()?)
     }
 
-    /// Removes a segment's file if it was emptied, so that it counts as missing. Records a file
-    /// that was only shortened as unusable.
+    /// Removes a segment's file if it was externally truncated to zero bytes, so that it counts as
+    /// missing. A file that was only shortened is recorded as unusable.
     fn remove_if_emptied(&mut self, path: &Path) -> Result<bool, LogError> {
         let is_it = |it: &&Segment| SegmentFile::Log.path(&self.dir, it.base_offset) == path;
         let Some(expected) = self.segments.values().find(is_it).map(|segment| segment.size) else {
@@ -154,7 +154,8 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Marks the range from the first of the missing newest segments to the log end as damaged.
+    /// Handles the loss of the log's newest segment files: marks the offsets from the first of
+    /// those segments to the log end offset as damaged.
     fn mark_tail_damaged(&mut self, missing: &[Offset]) -> Result<(), LogError> {
         let kept = self.segments.last_key_value().map(|(base, _)| *base);
         let from = missing.iter().copied().find(|base| kept.is_none_or(|kept| *base > kept));

@@ -15,7 +15,7 @@ use keld_types::Offset;
 /// Bytes that must be appended to a segment before preallocation starts.
 const THRESHOLD_BYTES: u64 = 8 << 20;
 
-/// Bytes preallocated at a time.
+/// Bytes of disk space that are preallocated for the active segment at a time.
 const STEP_BYTES: u64 = 16 << 20;
 
 /// The preallocation state of the active segment.
@@ -24,14 +24,16 @@ pub(super) struct Preallocation {
     base: Option<Offset>,
     /// Bytes this process appended to the segment.
     appended: u64,
-    /// End of the preallocated range, or 0 if there is none.
+    /// The file position up to which disk space is preallocated, or 0 if none is.
     until: u64,
-    /// The zero-fill state of the preallocated range.
+    /// Tracks how much of the preallocated space is filled with zeros, which speeds up small
+    /// fsyncs.
     pub(super) zeros: ZeroFill,
 }
 
 impl Preallocation {
-    /// Whether this process has appended to the segment.
+    /// Whether this preallocation state belongs to the segment at `base`, which means that this
+    /// process has appended to that segment.
     pub(super) fn is_of(&self, base: Offset) -> bool {
         self.base == Some(base)
     }
@@ -62,7 +64,8 @@ impl PartitionLog {
         }
     }
 
-    /// Releases the preallocated space beyond `size`.
+    /// Releases the disk space that was preallocated beyond the first `size` bytes of a segment
+    /// file.
     pub(super) fn release_preallocated(
         &mut self,
         file: &dyn File,

@@ -14,16 +14,18 @@ use keld_record::{BatchError, BatchHeader, ControlRecord, EndTxnMarker, RecordBa
 use keld_types::{Offset, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
 
-/// Largest control batch that is read for its marker.
+/// Size in bytes of the largest control batch that is read to parse its transaction marker.
 const MARKER_BYTES_MAX: usize = 4096;
-/// Number of producer batches collected per scan during replay.
+/// Number of batches that are collected per scan while the log is replayed to rebuild producer
+/// state.
 const REPLAY_PORTION: usize = 4096;
-/// Bytes before a snapshot that are scanned for each producer's recent batches.
+/// Bytes of the log before a producer snapshot's offset that are scanned to restore each producer's
+/// recent batches, for duplicate detection.
 const WINDOW_BYTES: u64 = 256 << 10;
 
 impl PartitionLog {
-    /// Rebuilds the producers from the newest snapshot at or below `snapshot_max` and the batches
-    /// after it, and the transaction indexes of the segments on the way.
+    /// Rebuilds the producer state from the newest snapshot at or below the offset `snapshot_max`
+    /// and the batches after it. Also rebuilds the transaction indexes of the replayed segments.
     pub(super) fn replay_producers(
         &mut self,
         snapshot_max: Offset,
@@ -63,7 +65,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Restores each producer's recent batches from the log before the snapshot offset `end`.
+    /// Restores each producer's recent batches, which duplicate detection needs, by scanning the
+    /// log just before the producer snapshot's offset `end`.
     fn extend_windows(&mut self, end: Offset) -> Result<(), LogError> {
         let below = self.segments.range(..end).next_back();
         let Some(base) = below.map(|(base, _)| *base).filter(|_| !self.producers.is_empty()) else {
@@ -163,7 +166,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Reads the marker in a control batch; `None` when there is none.
+    /// Reads the transaction marker in a control batch. Returns `None` if the batch has none.
     fn read_marker(
         &mut self,
         base: Offset,
@@ -183,7 +186,8 @@ impl PartitionLog {
     }
 }
 
-/// The marker in the bytes of a control batch; `None` when it holds something else.
+/// Parses the transaction marker in an encoded control batch. Returns `None` if the batch holds
+/// something else.
 pub(super) fn marker_of(bytes: &Bytes) -> Result<Option<Marker>, BatchError> {
     let batch = RecordBatch::parse(bytes)?;
     let Ok(mut records) = batch.records() else { return Ok(None) };

@@ -14,7 +14,8 @@ use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Trimming a trailing partial batch may remove at most the read's length divided by this.
+/// A read that ends in a partial batch is trimmed to a batch boundary only if that removes at most
+/// the read's length divided by this number.
 const TRIM_DIVISOR: usize = 8;
 
 /// The offset and size limits of a read.
@@ -36,7 +37,7 @@ pub struct ReadBounds {
 pub struct FileRange {
     /// The segment's file, which stays open while this is held.
     pub file: Arc<dyn File>,
-    /// Start of the range.
+    /// The byte position in the file at which the range starts.
     pub position: u64,
     /// Length of the range in bytes.
     pub length: usize,
@@ -50,11 +51,12 @@ pub struct FetchData {
     /// The file ranges to send, in order. The first batch contains the fetch offset and may start
     /// below it. The last batch may be truncated if its start position is unknown.
     pub ranges: SmallVec<[FileRange; 1]>,
-    /// The data itself if it was served from memory, in which case `ranges` is empty.
+    /// The record batches if they were served from memory, in which case `ranges` is empty.
     pub bytes: Option<bytes::Bytes>,
-    /// Total length in bytes.
+    /// Total length of the fetched batches in bytes.
     pub length: usize,
-    /// Bytes of a trailing partial batch that would have fit but were trimmed.
+    /// Bytes that would have fit the read's size limit but were trimmed, so that the data does not
+    /// end in a partial batch.
     pub left_out: usize,
     /// Whether more readable data follows in this or the next segment, so that the caller should
     /// read again instead of waiting.
@@ -101,10 +103,11 @@ impl FetchData {
     }
 }
 
-/// Identifies the end of a log. Equal marks imply identical bytes before them.
+/// Identifies the end of a log at one moment. If two marks are equal, the log's bytes before them
+/// are identical.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EndMark {
-    /// The log's ID and its number of truncations.
+    /// The log's ID and the number of times it has been truncated.
     identity: (u64, u64),
     /// Base offset of the active segment.
     pub base_offset: Offset,
@@ -141,8 +144,8 @@ impl PartitionLog {
         Ok(self.reported_segment(file, self.active_base()))
     }
 
-    /// Runs the health, range and damage checks of [`Self::read`], and returns the effective upper
-    /// offset bound.
+    /// Checks that the log is usable and that `offset` is in range and not damaged, as
+    /// [`Self::read`] does. Returns the exclusive offset up to which the read may go.
     pub fn check_read(&self, offset: Offset, offset_max: Offset) -> Result<Offset, LogError> {
         self.check_usable()?;
         if offset < self.log_start || offset > self.log_end {
@@ -166,7 +169,8 @@ impl PartitionLog {
         self.report_cache_miss_errors(found)
     }
 
-    /// Wraps the file in a `Cold` error, so that a failure to load it takes the directory offline.
+    /// If the result is a `LogError::Cold` page cache miss, wraps the file in that error so that a
+    /// failure to load the missing bytes takes the log directory offline.
     pub(super) fn report_cache_miss_errors<T>(
         &self,
         found: Result<T, LogError>,
@@ -302,8 +306,8 @@ impl PartitionLog {
         Ok(length.min(there))
     }
 
-    /// Returns the position of `offset_max` in the segment, and whether the next segment also has
-    /// records below it.
+    /// Returns the file position of `offset_max` in the segment at `base`, and whether the next
+    /// segment also has records below `offset_max`.
     fn end_position(&mut self, base: Offset, offset_max: Offset) -> Result<(u64, bool), LogError> {
         let size = self.segment_size(base);
         let next = self.segments.range(base.next()..).next().map(|(next, _)| *next);

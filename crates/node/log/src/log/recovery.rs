@@ -19,22 +19,25 @@ use std::io;
 
 /// Sector size in bytes: the unit that a power loss keeps or drops atomically.
 const SECTOR: u64 = 512;
-/// Fewer zeros than this at the start of a batch may be legitimate (base offset and length).
+/// Minimum number of zero bytes at the start of a batch that indicates a lost write. Fewer zeros
+/// may be a valid part of the base offset and length fields.
 const HOLE_HEAD_MIN: usize = 12;
-/// Fewer zeros than this at the end of a batch may be legitimate (the record's header count).
+/// Minimum number of zero bytes at the end of a batch that indicates a lost write. A single zero
+/// may be the last record's header count.
 const HOLE_TAIL_MIN: usize = 2;
-/// Length of the batch prefix up to the magic byte, which is never all zeros.
+/// Length in bytes of a batch header up to and including the magic byte. These bytes are never all
+/// zeros in a valid batch.
 const ZERO_HEAD: usize = 17;
-/// Name of the marker file that records damage across restarts.
+/// Name of the marker file that records, across restarts, that a partition's log is corrupt.
 const DAMAGE_MARK: &str = ".keld-damaged";
 
 /// The place where recovery found an invalid batch.
 struct InvalidBatch {
     base: Offset,
     position: u64,
-    /// The offset that was expected there.
+    /// The offset at which the invalid batch was expected to start.
     offset: Offset,
-    /// The file ends before the batch does.
+    /// Whether the segment file ends before the batch does.
     is_short: bool,
     /// The end position according to the batch's header, if it could be parsed.
     batch_end: Option<u64>,
@@ -44,7 +47,8 @@ struct InvalidBatch {
 #[derive(Clone, Copy)]
 struct ResumePoint {
     offset: Offset,
-    /// Its position in the same segment, or `None` if it starts a later segment.
+    /// The file position of the next valid batch if it is in the same segment as the invalid one,
+    /// or `None` if it starts a later segment.
     position: Option<u64>,
 }
 
@@ -55,7 +59,8 @@ enum RecoveryAction {
 }
 
 impl PartitionLog {
-    /// Verifies the log from the recovery point on, truncating a torn tail and recording damage.
+    /// Verifies the log from the recovery point on. Truncates an incompletely written tail, and
+    /// records other corruption as damaged ranges.
     pub(super) fn recover(&mut self, now_ms: i64) -> Result<(), LogError> {
         let recovery_point = self.durable;
         let from = self.damaged.first().map_or(recovery_point, |range| range.from);
@@ -236,7 +241,7 @@ impl PartitionLog {
         }
     }
 
-    /// Whether this log was compacted in this directory.
+    /// Whether this log has ever been compacted in its current log directory.
     fn was_compacted(&self) -> bool {
         self.shared.cleaned.get(&self.partition).is_some()
     }
@@ -247,7 +252,8 @@ impl PartitionLog {
         }
     }
 
-    /// Whether the rest of the active segment, beyond the durable offset, is only zero-fill.
+    /// Whether what looks like an invalid batch is only unused space: it lies in the active
+    /// segment, after all synced records, and the rest of the file is zeros.
     fn is_unused(
         &self,
         fault: &InvalidBatch,
@@ -271,7 +277,8 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Classifies an invalid batch as a torn tail or as damage.
+    /// Decides whether an invalid batch is an incomplete write at the log's tail, which is
+    /// truncated, or corruption, which is recorded as a damaged range.
     fn classify(
         &mut self,
         fault: &InvalidBatch,
@@ -332,7 +339,8 @@ impl PartitionLog {
         Ok(later.map(|(offset, _)| ResumePoint { offset: *offset, position: None }))
     }
 
-    /// Whether any sector in `[fault, end)` is all zeros, which indicates a lost write.
+    /// Whether the file is all zeros in any disk sector between the invalid batch `fault` and the
+    /// position `end`, which indicates a lost write.
     fn has_hole(&self, fault: &InvalidBatch, end: u64, file: &dyn File) -> Result<bool, LogError> {
         let mut sector = [0; SECTOR as usize];
         let mut at = fault.position;
@@ -423,8 +431,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Writes or removes the damage marker. Without it, startup after a clean shutdown would miss
-    /// the damage.
+    /// Writes the `.keld-damaged` marker file if the log has corrupt ranges, and removes it
+    /// otherwise. Without the file, startup after a clean shutdown would miss the corruption.
     pub(super) fn write_damage_mark(&mut self) -> Result<(), LogError> {
         let path = self.dir.join(DAMAGE_MARK);
         if self.damaged.is_empty() {
@@ -439,7 +447,8 @@ impl PartitionLog {
         self.shared.replace_file(&path, checkpoint::encode_epochs(&entries).as_bytes())
     }
 
-    /// Loads the damage marker and returns whether it exists.
+    /// Loads the `.keld-damaged` file, which marks the log as corrupt, and returns whether it
+    /// exists.
     pub(super) fn load_damage_mark(&mut self) -> Result<bool, LogError> {
         let path = self.dir.join(DAMAGE_MARK);
         let Some(content) = self.shared.read_small(&path, checkpoint::BYTES_MAX)? else {
@@ -505,7 +514,8 @@ impl PartitionLog {
     }
 }
 
-/// Parses a candidate header after an invalid batch. Most positions fail on the magic or length.
+/// Parses `bytes` as a possible batch header while recovery searches for the next valid batch after
+/// `fault`. Most positions fail on the magic byte or the length.
 fn plausible(bytes: &[u8], fault: &InvalidBatch, available: u64) -> Option<BatchHeader> {
     if bytes.get(16).is_none_or(|magic| *magic > 2) {
         return None;

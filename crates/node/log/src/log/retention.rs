@@ -34,7 +34,8 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Clears the damage below `offset`: deleting damaged records accepts their loss.
+    /// Forgets the corrupt ranges below `offset`, because deleting those records accepts their
+    /// loss.
     fn clear_damage_below(&mut self, offset: Offset) -> Result<(), LogError> {
         if self.damaged.is_empty() {
             return Ok(());
@@ -61,14 +62,14 @@ impl PartitionLog {
         Ok(count)
     }
 
-    /// Applies retention in memory only and returns the number of removed segments.
-    /// [`SegmentRemoval::run`] then renames their files without the partition lock.
+    /// Removes the segments that exceed retention from the log's in-memory state only, and returns
+    /// their number. [`SegmentRemoval::run`] then renames their files without the partition lock.
     pub fn take_old_segments(&mut self, now_ms: i64) -> Result<usize, LogError> {
         self.check_usable()?;
         self.skipping_missing_segments(|log| log.delete_by_rules(now_ms))
     }
 
-    /// Whether any file is due to be renamed or unlinked.
+    /// Whether any file of a removed segment is due to be renamed to `.deleted` or unlinked.
     pub fn is_removal_due(&self, now_ms: i64) -> bool {
         locked(&self.removed).next_due_ms().is_some_and(|due_ms| due_ms <= now_ms)
     }
@@ -191,14 +192,15 @@ impl PartitionLog {
 /// the partition lock.
 #[derive(Debug, Default)]
 pub(crate) struct PendingDeletions {
-    /// Removed segments that are not renamed yet, oldest first, each with its unlink time.
+    /// The base offsets of removed segments whose files are not yet renamed to `.deleted`, oldest
+    /// first, each with the time in milliseconds at which to unlink the files.
     segments: VecDeque<(Offset, i64)>,
     doomed: VecDeque<DeletedFile>,
 }
 
 impl PendingDeletions {
-    /// Rebases the pending unlinks on a renamed directory. No segment may be waiting for its
-    /// rename.
+    /// Returns the pending file deletions with their paths moved to `dir`, after the partition
+    /// directory was renamed. No removed segment may still be waiting to be renamed to `.deleted`.
     pub(super) fn moved_to(&self, dir: &Path) -> Self {
         let doomed = self.doomed.iter().filter_map(|doomed| {
             let path = dir.join(doomed.path.file_name()?);
@@ -207,7 +209,8 @@ impl PendingDeletions {
         Self { segments: VecDeque::new(), doomed: doomed.collect() }
     }
 
-    /// The time of the next pending file operation, if any.
+    /// The time in milliseconds at which the next file of a removed segment must be renamed or
+    /// unlinked, if any.
     pub(super) fn next_due_ms(&self) -> Option<i64> {
         if !self.segments.is_empty() {
             return Some(i64::MIN);
@@ -215,7 +218,7 @@ impl PendingDeletions {
         self.doomed.front().map(|doomed| doomed.due_ms)
     }
 
-    /// Whether no file operation is pending.
+    /// Whether no file is waiting to be renamed or unlinked.
     pub(crate) fn is_empty(&self) -> bool {
         self.segments.is_empty() && self.doomed.is_empty()
     }

@@ -11,8 +11,8 @@ use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Maximum number of unsynced sealed segments, after which a roll flushes synchronously. This
-/// limits open files and the data that a power loss can take.
+/// Maximum number of rolled segments that are not synced yet. Beyond that, a roll flushes
+/// synchronously. This limits open files and the data that a power loss can destroy.
 const UNSYNCED_SEALED_MAX: usize = 4;
 
 impl PartitionLog {
@@ -111,7 +111,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Begins a segment at `first_offset`, or at the log's end if that is higher.
+    /// Rolls a new segment whose base offset is `first_offset`, or the log end offset if that is
+    /// higher.
     pub(super) fn roll_at(&mut self, first_offset: Offset, now_ms: i64) -> Result<(), LogError> {
         self.origin.is_unchanged = false;
         let base = first_offset.max(self.log_end);
@@ -171,7 +172,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Creates the `.log` of a new segment; leftovers of the same name are emptied or removed.
+    /// Creates the `.log` file of a new segment. Leftover files with the same base offset are
+    /// emptied or removed.
     pub(super) fn create_segment_file(&mut self, base: Offset) -> Result<Arc<dyn File>, LogError> {
         for kind in [SegmentFile::OffsetIndex, SegmentFile::TimeIndex, SegmentFile::TxnIndex] {
             self.shared.remove_if_there(&kind.path(&self.dir, base))?;
@@ -228,7 +230,7 @@ impl PartitionLog {
         }
     }
 
-    /// Writes one index; `None` when the disk is full.
+    /// Writes one index file of a segment and returns it. Returns `None` if the disk is full.
     fn write_index<E: IndexEntry>(
         &mut self,
         kind: SegmentFile,

@@ -146,7 +146,8 @@ impl PartitionLog {
         Ok(None)
     }
 
-    /// The offset of the last time index entry at or below `timestamp`.
+    /// Returns the offset of the last entry in a segment's time index whose timestamp is at or
+    /// below `timestamp`.
     fn search_times(&mut self, base: Offset, timestamp: i64) -> Result<Option<Offset>, LogError> {
         let Some(segment) = self.segments.get(&base) else { return Ok(None) };
         let below = |entry: &TimeEntry| entry.timestamp <= timestamp;

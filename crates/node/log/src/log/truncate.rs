@@ -60,8 +60,9 @@ impl PartitionLog {
         Ok(true)
     }
 
-    /// Returns the log end offset after truncating at `end`, moved back before any compaction gap.
-    /// A log that ended in a gap would look damaged to recovery.
+    /// Returns the log end offset after a truncation at `end`. If compaction removed the offsets
+    /// just before `end`, the result is moved back to the end of the last remaining batch, because
+    /// a log that ended in a gap would look damaged to recovery.
     fn end_before_gap(
         &mut self,
         base: Offset,
@@ -87,7 +88,8 @@ impl PartitionLog {
         Ok(filled.max(self.log_start).min(end))
     }
 
-    /// Truncates the now active segment at a file position.
+    /// Truncates the segment at `base`, which has become the active segment, at the file position
+    /// `position`.
     fn cut_segment(&mut self, base: Offset, position: u64, now_ms: i64) -> Result<(), LogError> {
         self.active_file.close();
         self.cut_file(base, position)?;
@@ -118,8 +120,9 @@ impl PartitionLog {
         self.rebuild_indexes(base)
     }
 
-    /// Returns the position and base offset of the batch at which to truncate for `offset`. The
-    /// start of a damaged range also qualifies.
+    /// Returns the file position and base offset of the batch at which to cut a segment in order to
+    /// truncate the log to `offset`. If the lookup runs into a known corrupt range, returns that
+    /// range's start position with `offset`.
     fn translate_or_damage(
         &mut self,
         base: Offset,
@@ -134,7 +137,8 @@ impl PartitionLog {
         }
     }
 
-    /// Brings offsets, epochs, damage and producer state in line with the new log end offset.
+    /// After a truncation, adjusts the log's other offsets, leader epochs, corrupt ranges and
+    /// producer state to the new log end offset.
     fn finish_truncation(&mut self, now_ms: i64) -> Result<(), LogError> {
         let end = self.log_end;
         self.durable = self.durable.min(end);

@@ -5,10 +5,10 @@ use keld_types::Offset;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The state of a log's unsynced records.
+/// Tracks which of a log's writes have not been synced to disk yet.
 #[derive(Debug, Default)]
 pub(super) struct Unsynced {
-    /// Sealed segments that are not synced yet.
+    /// The files of sealed (no longer active) segments that are not synced yet.
     pub(super) sealed: Vec<SealedFiles>,
     /// Whether anything was written since the last complete flush.
     pub(super) has_writes: bool,
@@ -25,33 +25,38 @@ pub(super) struct Unsynced {
 #[derive(Debug)]
 pub(super) struct SealedFiles {
     pub(super) base_offset: Offset,
-    /// `None` if only a clean shutdown will sync the segment, reopening it first.
+    /// The segment's open `.log` file. `None` if only a clean shutdown will sync the segment,
+    /// reopening it first.
     pub(super) log: Option<Arc<dyn File>>,
     /// The segment's indexes and producer snapshot.
     pub(super) others: SmallVec<[Arc<dyn File>; 4]>,
 }
 
-/// A change counter and its value as of the last sync.
+/// Counts the changes to files or directory entries, and how many of them have been synced to disk.
 #[derive(Debug, Default)]
 pub(super) struct ChangeCounter {
     pub(super) made: u64,
     synced: u64,
 }
 
-/// The sync state of a log's directory entries.
+/// Tracks whether a partition directory, and the file creations, renames and removals in it, have
+/// been synced to disk.
 #[derive(Debug, Default)]
 pub(super) struct DirEntrySync {
-    /// Changes to the entries in the partition directory.
+    /// Counts the file creations, renames and removals in the partition directory, and how many are
+    /// synced.
     pub(super) inside: ChangeCounter,
-    /// Whether the partition directory's own entry is unsynced.
+    /// Whether the partition directory's own entry in its parent directory still needs a sync.
     pub(super) is_own_unsynced: bool,
 }
 
-/// The state of `partition.metadata` and `leader-epoch-checkpoint`.
+/// Tracks whether `partition.metadata` and `leader-epoch-checkpoint` still need to be written or
+/// synced.
 #[derive(Debug, Default)]
 pub(super) struct MetadataFiles {
     pub(super) has_topic_id: bool,
-    /// Whether the epoch checkpoint is out of date. It is written before the epoch's first record.
+    /// Whether `leader-epoch-checkpoint` is out of date. The file is written before a new epoch's
+    /// first record.
     pub(super) lacks_epochs: bool,
     pub(super) writes: ChangeCounter,
 }

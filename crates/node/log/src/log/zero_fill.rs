@@ -14,18 +14,21 @@ use std::io::IoSlice;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-/// Number of syncs per measurement window.
+/// Number of fsyncs in one measurement window. After each window, the log decides whether to write
+/// zeros ahead of its appends, which speeds up small fsyncs.
 const SYNCS: u64 = 64;
 
-/// Maximum duration of a window. A slow disk has no bandwidth to spare, and rare syncs gain
-/// nothing.
+/// Zero-fill starts only if `SYNCS` consecutive fsyncs take at most this many milliseconds. A slow
+/// disk has no bandwidth to spare, and rare fsyncs gain nothing.
 const WITHIN_MS: i64 = 250;
 
-/// Qualifying bytes per sync. Smaller syncs rarely change an extent, and larger ones are dominated
-/// by the transfer.
+/// The range of average bytes per fsync in which a segment is zero-filled ahead of its appends.
+/// Smaller syncs rarely change a file system extent, and larger ones are dominated by the data
+/// transfer.
 const SYNC_BYTES: RangeInclusive<u64> = 2 << 10..=128 << 10;
 
-/// Each zero-fill covers this many syncs, and reaches the disk with the first of them.
+/// Each zero-fill writes enough zeros for the appends of this many fsyncs. The zeros reach the disk
+/// with the first of those fsyncs.
 const SYNCS_AHEAD: u64 = 24;
 const STEP_BYTES: RangeInclusive<u64> = 256 << 10..=2 << 20;
 
@@ -33,17 +36,22 @@ const PAGE_BYTES: u64 = 4096;
 
 static ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 
-/// The sync statistics and zero-fill state of one segment.
+/// The state for writing zeros ahead of one segment's appends, which speeds up small fsyncs, and
+/// the fsync statistics that decide whether to do so.
 #[derive(Debug, Default)]
 pub(super) struct ZeroFill {
-    /// Syncs in the current window. `since` holds the time and segment size at its start.
+    /// The number of fsyncs in the current measurement window. The `since` field holds the time and
+    /// the segment size at the window's start.
     syncs: u64,
     since: (i64, u64),
-    /// Average bytes per sync, if the last window qualified for zero-fill.
+    /// Average bytes appended per fsync in the last measurement window. `None` if that window did
+    /// not qualify the segment for zero-fill.
     each: Option<u64>,
-    /// End of the zero-filled range. At most the segment's size if there is none.
+    /// The file position up to which zeros were written ahead of the appends. At most the segment's
+    /// size if no zeros remain.
     until: u64,
-    /// Whether zeros were ever written, in which case the length on disk may still include them.
+    /// Whether zeros were ever written after the segment's last batch, in which case the file's
+    /// length on disk may still include them.
     were_written: bool,
 }
 
@@ -58,8 +66,8 @@ impl ZeroFill {
         *self = Self { were_written: self.were_written, ..Self::default() };
     }
 
-    /// Records a sync at segment size `size`. Returns the position, at most `limit`, up to which to
-    /// zero-fill first.
+    /// Counts an upcoming fsync of a segment that holds `size` bytes. If zeros should be written
+    /// before that fsync, returns the file position up to which to write them, at most `limit`.
     fn due(&mut self, size: u64, limit: u64, now_ms: i64) -> Option<u64> {
         if self.syncs == SYNCS {
             let (since_ms, before) = self.since;
@@ -81,7 +89,8 @@ impl ZeroFill {
 
 impl PartitionLog {
     /// Hints that a client waits for the next flush and that no other log on the disk is being
-    /// flushed. Many such flushes in a row enable zero-fill, which makes later ones faster.
+    /// flushed. After many such flushes in a row, the log writes zeros ahead of its appends, which
+    /// makes later flushes faster.
     pub fn hint_exclusive_flush(&mut self, now_ms: i64) {
         let base = self.active_base();
         let is_written = self.config.zeros_ahead && self.preallocation.is_of(base);
@@ -105,7 +114,8 @@ impl PartitionLog {
         }
     }
 
-    /// Truncates the zero-fill, if there ever was any, and returns the file to sync.
+    /// Truncates the zeros that were written after the active segment's last batch, and returns the
+    /// file to sync. Returns `None` if no zeros were ever written.
     pub(super) fn remove_zeros(&mut self) -> Result<Option<Arc<dyn File>>, LogError> {
         let base = self.active_base();
         if !self.preallocation.is_of(base) || !self.preallocation.zeros.were_written {

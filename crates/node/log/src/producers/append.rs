@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 pub(crate) struct CompletedTxn {
     pub(crate) producer_id: ProducerId,
     pub(crate) first_offset: Offset,
-    /// The marker's offset.
+    /// The offset of the marker that ended the transaction.
     pub(crate) last_offset: Offset,
     pub(crate) is_aborted: bool,
 }
@@ -27,9 +27,10 @@ pub(crate) struct Marker {
 /// The producer checks to apply, which depend on the origin of the append.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ProducerChecks {
-    /// A client: sequences and epochs are checked.
+    /// The append comes from a client, so sequence numbers and producer epochs are checked.
     Client,
-    /// The node's own coordinators: epochs are checked.
+    /// The append comes from one of the node's own coordinators, so epochs are checked but sequence
+    /// numbers are not.
     Coordinator,
     /// Replication and recovery: nothing is checked, because the leader already did.
     Replay,
@@ -40,15 +41,17 @@ pub(crate) enum ProducerChecks {
 pub(crate) struct ProducerAppend {
     producer_id: ProducerId,
     rules: ProducerChecks,
-    /// The state before the append.
+    /// The producer's state before the append.
     current: ProducerEntry,
-    /// The state after it; its window holds only this append's batches.
+    /// The producer's state after the append. Its list of recent batches holds only this append's
+    /// batches.
     updated: ProducerEntry,
     started: SmallVec<[Offset; 1]>,
 }
 
 impl ProducerAppend {
-    /// Starts from the producer's current state, if any.
+    /// Starts collecting one append's changes to a producer, beginning with the producer's current
+    /// state, if any.
     pub(crate) fn new(
         producer_id: ProducerId,
         current: Option<&ProducerEntry>,

@@ -132,7 +132,8 @@ impl ProducerEntry {
             .find(|batch| batch.first_sequence() == first && batch.last_sequence == last)
     }
 
-    /// Merges the state from an append, whose window holds only the newly appended batches.
+    /// Merges in the producer's state after an append. `updated` lists only the newly appended
+    /// batches as its recent batches.
     pub(crate) fn apply(&mut self, updated: &Self) {
         if self.producer_epoch != updated.producer_epoch {
             self.window = RecentBatches::EMPTY;

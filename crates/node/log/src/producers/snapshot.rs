@@ -13,7 +13,7 @@
 use super::entry::{BatchMetadata, ProducerEntry, RecentBatches};
 use keld_types::{Offset, ProducerEpoch, ProducerId};
 
-/// Size limit for reading a snapshot: about twenty million producers.
+/// Size limit in bytes for reading a producer snapshot: enough for about twenty million producers.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
 const ENTRY_LENGTH: usize = 46;
 const CRC_END: usize = 6;

@@ -28,7 +28,8 @@ fn header(epoch: i16, sequence: i32, count: i32, at: i64) -> BatchHeader {
     }
 }
 
-/// One client append, as the log does it: `Ok(Some)` is a duplicate's first offset.
+/// Applies one client batch to the producer state as the log does. If the batch is a duplicate,
+/// returns `Ok(Some)` with the first offset of the original.
 fn append(state: &mut Producers, header: &BatchHeader) -> Result<Option<Offset>, AppendError> {
     let known = state.get(header.producer_id);
     if let Some(found) = known.and_then(|entry| entry.duplicate_of(header)) {
@@ -40,7 +41,7 @@ fn append(state: &mut Producers, header: &BatchHeader) -> Result<Option<Offset>,
     Ok(None)
 }
 
-/// The result of an append according to the model.
+/// The result of an append as predicted by the test's reference model.
 #[derive(PartialEq, Debug)]
 enum Expected {
     Appended,

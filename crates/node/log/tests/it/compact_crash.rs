@@ -25,7 +25,7 @@ impl Rng {
 /// The expected state after `changes` disk operations.
 struct Expected {
     changes: usize,
-    /// The durable offset.
+    /// The offset below which all records were synced to disk.
     durable: i64,
     /// Below this offset each key has at most one record.
     cleaned: i64,

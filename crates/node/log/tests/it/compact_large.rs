@@ -25,7 +25,8 @@ fn value(state: &mut u64, length: usize) -> Vec<u8> {
     value
 }
 
-/// Appends a batch of (key, value length or -1 for null) and tracks each key's newest record.
+/// Appends a batch whose records are given as a key and a value length (-1 for a null value), and
+/// tracks each key's newest record.
 fn put(
     log: &mut PartitionLog,
     records: &[(u16, i32)],

@@ -151,7 +151,8 @@ pub(crate) fn consume(log: &mut PartitionLog, from: Offset, bytes_max: usize) ->
 /// An operation in the random workload.
 #[derive(Clone, Debug)]
 pub(crate) enum Op {
-    /// Records of (key, has a value), by one of the producers.
+    /// One of the producers appends a batch. Each record is given as its key and whether it has a
+    /// value.
     Batch {
         producer: Writer,
         records: Vec<(u8, bool)>,
@@ -166,7 +167,7 @@ pub(crate) enum Op {
     Compact,
     /// A compaction whose key map holds only this many keys.
     CompactSome(u8),
-    /// Time passes.
+    /// The test's clock advances by this many milliseconds.
     Wait(i64),
     Restart,
     Kill,
@@ -207,7 +208,12 @@ pub(crate) struct World {
     pub(crate) now_ms: i64,
     /// Every record that was appended, and the transaction it is part of.
     pub(crate) written: Vec<(Seen, Option<usize>)>,
+<<<<<<< ours
     /// Each ended transaction's outcome and marker offset.
+=======
+    /// For each transaction: `None` while it is open, then whether it was committed and the offset
+    /// of its marker.
+>>>>>>> theirs
     pub(crate) txns: Vec<Option<(bool, i64)>>,
     pub(crate) open: BTreeMap<u8, usize>,
     pub(crate) sequences: BTreeMap<i64, i32>,
@@ -480,7 +486,7 @@ proptest! {
     }
 }
 
-/// A batch of (key, value) at the log's end.
+/// Appends one batch of key-value `records` to the log, compressed with `codec`.
 fn put(log: &mut PartitionLog, records: &[(&str, Option<&str>)], codec: Compression) {
     let mut builder =
         BatchBuilder::new(codec).base_offset(log.log_end_offset()).leader_epoch(epoch(0));

@@ -33,9 +33,9 @@ struct Written {
 #[derive(Clone, Debug)]
 struct Expected {
     changes: usize,
-    /// The durable offset.
+    /// The offset below which all records were synced to disk.
     flushed: i64,
-    /// Index of the current lineage.
+    /// The index in `lineages` of the log's current history. Each truncation starts a new history.
     lineage: usize,
     /// The highest requested log start offset.
     log_start: i64,
@@ -44,7 +44,7 @@ struct Expected {
 struct Workload {
     disk: SimDisk,
     config: LogConfig,
-    /// The records of every lineage by offset: a truncation begins a new one.
+    /// Every history of the log, as its records by offset. Each truncation starts a new history.
     lineages: Vec<BTreeMap<i64, Written>>,
     known: Vec<Expected>,
     current: Expected,

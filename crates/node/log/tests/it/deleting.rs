@@ -22,7 +22,7 @@ fn names(disk: &SimDisk) -> Vec<String> {
     disk.list(&file("")).unwrap().into_iter().map(|entry| entry.name).collect()
 }
 
-/// Thirty records of distinct timestamps, one a batch.
+/// Appends thirty batches of one record each, with distinct timestamps.
 fn fill(log: &mut PartitionLog) {
     for n in 0..30 {
         append_bytes(log, &batch(&[b"0123456789"], NOW + n * 1000, None), 0, NOW + 3_600_000)

@@ -22,7 +22,8 @@ const EMFILE: i32 = 24;
 struct ScarceDisk {
     disk: SimDisk,
     open: Arc<AtomicUsize>,
-    /// The enforced limit. `announced` is the one reported to the log.
+    /// The limit on open files that the disk enforces. The `announced` field holds the limit that
+    /// it reports to the log.
     limit: AtomicUsize,
     announced: usize,
     most: AtomicUsize,

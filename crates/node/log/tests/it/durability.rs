@@ -8,7 +8,7 @@ use keld_types::{BrokerEpoch, ErrorCode};
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// Segments of two batches.
+/// A log configuration in which a segment holds two batches and a roll does not request a flush.
 fn memory() -> LogConfig {
     LogConfig { segment_bytes: 250, flush_sealed: false, ..LogConfig::default() }
 }

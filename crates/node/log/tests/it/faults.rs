@@ -33,7 +33,8 @@ fn producer(sequence: i32) -> Option<Producer> {
     Some(Producer { id: 9, epoch: 0, sequence })
 }
 
-/// Sixty batches over several segments, flushed, checkpointed and stopped; returns the values.
+/// Writes sixty batches over several segments, then flushes, checkpoints and stops the log. Returns
+/// the disk and the records' offsets and values.
 fn filled(is_clean: bool) -> (SimDisk, Vec<(i64, Vec<u8>)>) {
     let (disk, directory, mut log) = fresh(&config());
     for n in 0..60 {

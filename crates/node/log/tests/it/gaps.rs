@@ -36,8 +36,8 @@ fn left(offsets: &[i64]) -> Bytes {
     builder.finish().unwrap()
 }
 
-/// Batches with gaps of all sizes before, within and between them, followed by contiguous batches
-/// from after compaction was disabled.
+/// The record offsets of each test batch. There are gaps of all sizes before, within and between
+/// batches, followed by contiguous batches as written after compaction was disabled.
 fn batches() -> Vec<Vec<i64>> {
     let mut batches = vec![vec![7], vec![9, 12], vec![13], vec![40, 41, 49]];
     let mut next = 60;

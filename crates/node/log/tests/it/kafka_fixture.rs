@@ -15,7 +15,7 @@ fn config() -> LogConfig {
     LogConfig { index_interval_bytes: 100, retention_ms: -1, ..LogConfig::default() }
 }
 
-/// The fixture on a simulated disk.
+/// Returns a simulated disk that holds the fixture, a log directory written by Apache Kafka.
 fn disk() -> SimDisk {
     let disk = SimDisk::new();
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/kafka");
@@ -57,7 +57,7 @@ fn path(name: &str) -> PathBuf {
     Path::new(DIR).join("fixture-0").join(name)
 }
 
-/// All records of the log, offsets and values, markers left out.
+/// The offsets and values of all records in the log, without transaction markers.
 fn values(log: &mut PartitionLog) -> Vec<(i64, String)> {
     let mut found = Vec::new();
     let mut next = log.log_start_offset();
@@ -80,7 +80,7 @@ fn values(log: &mut PartitionLog) -> Vec<(i64, String)> {
     found
 }
 
-/// The records that were produced into the fixture.
+/// The offsets and values of the records that were produced to Apache Kafka to create the fixture.
 fn expected() -> Vec<(i64, String)> {
     let mut expected: Vec<_> = (0..45).map(|n| (n, format!("value-{n}"))).collect();
     let mut offset = 45;

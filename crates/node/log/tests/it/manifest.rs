@@ -12,7 +12,8 @@ use keld_types::{BrokerEpoch, BrokerId, ClusterId, PartitionIndex, TopicName, To
 use std::io::{ErrorKind, IoSlice};
 use std::path::Path;
 
-/// Enough logs to be closed with a single volume sync.
+/// The number of test logs, which is high enough that shutdown syncs the whole volume once instead
+/// of each log.
 const LOGS: i32 = 20;
 
 fn config() -> LogConfig {
@@ -48,7 +49,8 @@ fn stop(directory: &LogDirectory, logs: Vec<PartitionLog>) {
     directory.close_cleanly(BrokerEpoch::new(7)).unwrap();
 }
 
-/// Logs of 0 to 19 batches, several with more than one segment, stopped cleanly.
+/// Returns the disk after a clean shutdown of logs with 0 to 19 batches. Several logs have more
+/// than one segment.
 fn stopped() -> SimDisk {
     let disk = SimDisk::new();
     format(&disk);
@@ -59,7 +61,7 @@ fn stopped() -> SimDisk {
     disk
 }
 
-/// Every operation below a partition's directory fails from now on.
+/// Makes every later disk operation inside a partition directory fail.
 fn forbid_visits(disk: &SimDisk) {
     disk.inject(DiskFault {
         operation: None,

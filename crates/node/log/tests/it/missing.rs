@@ -26,17 +26,18 @@ fn value(at: i64) -> Vec<u8> {
 /// How the log is loaded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Start {
-    /// Out of the manifest of a clean stop.
+    /// The log is restored from the manifest, the state saved at a clean shutdown.
     Manifest,
-    /// From its files after a clean stop.
+    /// The log is loaded from its files after a clean shutdown.
     Clean,
-    /// After a kill.
+    /// The log is recovered after the process was killed.
     Unclean,
 }
 
 const STARTS: [Start; 3] = [Start::Manifest, Start::Clean, Start::Unclean];
 
-/// The disk after a stop, and where the segments begin.
+/// Returns the disk of a log that was stopped as `start` requires, and the base offsets of its
+/// segments.
 fn stopped(start: Start) -> (SimDisk, Vec<i64>) {
     let (disk, directory, mut log) = fresh(&config());
     for at in 0..RECORDS {

@@ -23,7 +23,7 @@ fn config() -> LogConfig {
     }
 }
 
-/// A message as an old release has stored it.
+/// Encodes a message in a legacy format, as old Kafka releases stored it.
 fn old(
     magic: u8,
     (at, timestamp): (i64, i64),
@@ -77,8 +77,13 @@ fn messages(from: i64, to: i64) -> Vec<Message> {
     (from..to).map(message).collect()
 }
 
+<<<<<<< ours
 /// Builds a partition that dates from Kafka 0.8: plain and compressed messages in both legacy
 /// formats, followed by batches. Returns the disk and its messages.
+=======
+/// Builds a partition as if it had been in use since Kafka 0.8: plain and compressed messages in
+/// both legacy formats, followed by record batches. Returns the disk and the messages on it.
+>>>>>>> theirs
 fn disk(config: &LogConfig) -> (SimDisk, Vec<Message>) {
     let (disk, directory, log) = fresh(config);
     drop((log, directory));
@@ -126,7 +131,8 @@ fn open(disk: &SimDisk, config: &LogConfig) -> (LogDirectory, PartitionLog) {
     (directory, log)
 }
 
-/// Everything from an offset on, as a consumer sees it; magic 0 has no timestamps.
+/// Reads all messages from the offset `from` on, as a consumer sees them. Messages with magic 0
+/// have no timestamps.
 fn read(log: &mut PartitionLog, from: i64) -> Vec<Message> {
     let mut next = offset(from);
     let mut found = Vec::new();
@@ -256,7 +262,8 @@ fn compaction_keeps_the_newest_of_each_key_whatever_its_format() {
     assert!(keld_record::batches(data).all(|batch| batch.is_ok()), "only batches of magic 2");
 }
 
-/// As [`read`], where compaction may have left nothing at the end.
+/// Reads all messages like [`read`], but also works if compaction has removed the records at the
+/// end of the log.
 fn read_until_end(log: &mut PartitionLog) -> Vec<Message> {
     let mut next = log.log_start_offset();
     let mut found = Vec::new();

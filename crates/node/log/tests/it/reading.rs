@@ -16,7 +16,8 @@ fn config() -> LogConfig {
     }
 }
 
-/// A batch of the model: first offset, timestamps of its records, its bytes.
+/// A batch that the test expects in the log: its first offset, its records' timestamps and its
+/// bytes.
 struct Known {
     first: i64,
     timestamps: Vec<i64>,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// Path of the log directory.
 pub(crate) const DIR: &str = "/data";
-/// The time at which tests begin.
+/// The wall-clock time in Unix milliseconds at which tests begin.
 pub(crate) const NOW: i64 = 1_700_000_000_000;
 
 pub(crate) fn offset(value: i64) -> Offset {
@@ -83,7 +83,7 @@ pub(crate) struct Producer {
     pub(crate) sequence: i32,
 }
 
-/// A batch of the values, as a client sends it.
+/// Encodes a batch with one record per entry of `values`, as a client sends it.
 pub(crate) fn batch(values: &[&[u8]], timestamp: i64, producer: Option<Producer>) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     if let Some(Producer { id, epoch, sequence }) = producer {

@@ -16,7 +16,8 @@ fn config() -> LogConfig {
     }
 }
 
-/// A batch as a leader has stamped it.
+/// Encodes a batch with the base offset `at` and `leader_epoch` already set, as a follower receives
+/// it from a leader.
 fn stamped(values: &[&[u8]], at: i64, leader_epoch: i32) -> Bytes {
     let mut bytes = batch(values, NOW + at, None).to_vec();
     keld_record::stamp_base_offset(&mut bytes, offset(at));
@@ -91,7 +92,8 @@ fn an_epoch_without_records_is_forgotten_by_a_truncation_that_cuts_nothing() {
     assert_eq!(log.end_offset_for_epoch(LeaderEpoch::NONE), None);
 }
 
-/// Otherwise the newer epoch's records would have no epoch, and followers would truncate too far.
+/// If the log accepted the older epoch, the newer epoch's records would have no epoch, and
+/// followers would truncate too far.
 #[test]
 fn an_epoch_below_that_of_records_before_it_is_refused() {
     let (_disk, _directory, mut log) = fresh(&config());

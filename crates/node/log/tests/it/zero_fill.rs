@@ -8,7 +8,7 @@ use keld_types::BrokerEpoch;
 
 const SEGMENT: &str = "00000000000000000000.log";
 
-/// The number of flushes that triggers the first zero-fill.
+/// The number of flushes after which the log first writes zeros ahead of its appends.
 const EARNING: usize = 65;
 
 fn config() -> LogConfig {
@@ -25,7 +25,8 @@ fn write(log: &mut PartitionLog, times: usize, (bytes, apart_ms): (usize, i64)) 
     }
 }
 
-/// Counts the zero-fill bytes. The last record itself ends in one zero, its header count.
+/// Counts the zeros that the log wrote after its last batch. The last record itself ends in one
+/// zero, its header count, which is not counted.
 fn zeros(disk: &SimDisk) -> usize {
     disk.content(&file(SEGMENT)).unwrap().iter().rev().take_while(|byte| **byte == 0).count() - 1
 }

@@ -8,7 +8,7 @@ pub enum StorageError {
     /// Formatting failed for the given reason.
     #[error("{0}")]
     Refused(String),
-    /// The output cannot be written.
+    /// The format command cannot print its output.
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
 }

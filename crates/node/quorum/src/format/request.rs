@@ -10,7 +10,7 @@ pub struct FormatRequest {
     pub cluster_id: String,
     /// Whether to skip directories that are already formatted.
     pub ignore_formatted: bool,
-    /// `--release-version`.
+    /// The `--release-version` option: the metadata version with which to format the cluster.
     pub release: Option<MetadataVersion>,
     /// `--feature`: feature names and levels.
     pub features: Vec<(String, i16)>,

@@ -166,8 +166,9 @@ impl RaftNode {
         self.answer(RaftCode::None)
     }
 
-    /// The election delay after a resignation. The first successor starts immediately, and each
-    /// later one waits twice as long as the one before.
+    /// How long this node waits before it starts an election after the leader resigned. The first
+    /// of the leader's preferred `successors` starts immediately, and each later one waits twice as
+    /// long as the one before.
     fn succession_backoff_ms(&self, successors: &[ReplicaKey]) -> u64 {
         let backoff_max = self.config.election_backoff_max_ms;
         match successors.iter().position(|key| key.matches(self.config.local)) {

@@ -11,10 +11,12 @@ use crate::quorum::{Millis, RequestId};
 use crate::role::{Connection, Follower, PendingRequest, Role, SnapshotFetch};
 use keld_types::{BrokerId, LeaderEpoch, Offset};
 
-/// Election delay after the leader refuses a connection. The other voters notice within a retry or
-/// two, and their pre-votes are needed.
+/// Milliseconds that a follower waits before it starts an election after the leader refuses a
+/// connection. The other voters notice the failure within a retry or two, and their pre-votes are
+/// needed.
 const REFUSED_DELAY_MS: u64 = 50;
-/// Extra election delay per preceding voter, which avoids split votes.
+/// Milliseconds added to a follower's election delay for each voter with a lower node ID, not
+/// counting the leader that refused the connection. The staggering avoids split votes.
 const REFUSED_DELAY_STEP_MS: u64 = 100;
 
 impl RaftNode {
@@ -115,7 +117,8 @@ impl RaftNode {
         }
     }
 
-    /// Abandons the download if the leader no longer has the snapshot or position.
+    /// Abandons a snapshot download if the error `code` shows that the leader no longer has the
+    /// snapshot or the requested position.
     pub(super) fn on_snapshot_lost(&mut self, code: RaftCode) {
         if let Role::Follower(follower) = &mut self.role
             && matches!(code, RaftCode::SnapshotNotFound | RaftCode::PositionOutOfRange)
@@ -134,7 +137,8 @@ impl RaftNode {
         self.is_ready(follower.leader) && (self.is_voter() || now < follower.fetch_timeout_at)
     }
 
-    /// Picks a random ready peer. Avoids peers that recently timed out, unless all of them did.
+    /// Picks a random peer that can be sent a request now. Avoids peers that recently timed out,
+    /// unless all of them did.
     fn any_ready_voter(&mut self) -> Option<BrokerId> {
         let voters = self.other_voters().map(|voter| voter.id);
         // The voter set may have changed, so the leader may not be a known voter.
@@ -213,9 +217,10 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Updates `complete_as_of` from the leader's high watermark in response to a fetch sent at
-    /// `at`. A leader that has committed nothing in its own epoch is ignored, because its
-    /// predecessor's commits may be above its high watermark.
+    /// Updates `complete_as_of`, the time as of which this node is known to have all committed
+    /// records, from the leader's high watermark in response to a fetch sent at `at`. A leader that
+    /// has committed nothing in its own epoch is ignored, because its predecessor's commits may be
+    /// above its high watermark.
     pub(super) fn note_leader_high_watermark(
         &mut self,
         at: Millis,

@@ -112,7 +112,8 @@ impl RaftNode {
         effects.push(Effect::Reply { to: from, request_id, response });
     }
 
-    /// Counts contact from a voter towards the check-quorum timer.
+    /// Records that the leader heard from `replica`. A leader that does not hear from a majority of
+    /// the voters in time resigns (check quorum).
     fn note_contact(&mut self, now: Millis, replica: ReplicaKey) {
         if !self.config.voters.contains(replica) || replica.id == self.config.local.id {
             return;
@@ -154,7 +155,8 @@ impl RaftNode {
     }
 
     /// Advances the high watermark to the largest offset that a majority has synced, if that
-    /// includes a record of this epoch. Only then is every later leader guaranteed to have it.
+    /// includes a record of the leader's own epoch. Only then is every later leader guaranteed to
+    /// have those records.
     pub(super) fn advance_high_watermark(&mut self, effects: &mut Vec<Effect>) {
         let Role::Leader(leader) = &self.role else { return };
         let mut ends: Vec<Offset> = self

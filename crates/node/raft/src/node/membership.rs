@@ -21,14 +21,14 @@ pub enum VoterChange {
 /// Why the voters cannot be changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum VoterChangeError {
-    /// Only the leader changes voters.
+    /// This node is not the leader, and only the leader may change the voter set.
     #[error("this node is not the leader")]
     NotLeader,
     /// This leader has not committed a record of its epoch, so an earlier leader's change may be
     /// pending.
     #[error("the leader has not committed a record of its epoch yet")]
     NothingCommitted,
-    /// The previous change is not committed yet.
+    /// The previous voter change, at this log offset, is not committed yet.
     #[error("the voter change at offset {0} is not committed yet")]
     Pending(Offset),
     /// The node is a voter already.
@@ -45,12 +45,14 @@ pub enum VoterChangeError {
     Lagging(BrokerId),
 }
 
-/// Maximum age of a new voter's last fetch.
+/// A node can be added as a voter only if it last fetched from the leader within this many
+/// milliseconds.
 const CAUGHT_UP_WITHIN_MS: u64 = 3_600_000;
 
 impl RaftNode {
-    /// Checks that this leader may append the change now. Changes happen one at a time and after a
-    /// commit in the leader's epoch, so that the majorities before and after always overlap.
+    /// Checks that this leader may append a change of the voter set now. Changes happen one at a
+    /// time and after a commit in the leader's epoch, so that the majorities before and after
+    /// always overlap.
     pub fn check_voter_change(
         &self,
         now: Millis,
@@ -88,8 +90,9 @@ impl RaftNode {
         }
     }
 
-    /// The start offset of this leader's epoch, or `None` if it is not the leader. Once the high
-    /// watermark passes it, the leader has all earlier commits and may make decisions.
+    /// The log offset at which this node's epoch as leader started, or `None` if it is not the
+    /// leader. Once the high watermark passes that offset, the leader has all earlier commits and
+    /// may act as the controller.
     pub const fn epoch_start(&self) -> Option<Offset> {
         match &self.role {
             Role::Leader(leader) => Some(leader.epoch_start),
@@ -106,8 +109,8 @@ impl RaftNode {
             && (self.config.voters.get(id).is_some() || self.located.contains(&id))
     }
 
-    /// Whether this leader's own removal is committed. It stays leader until then, in order to
-    /// commit it.
+    /// Whether this leader's removal from the voter set is committed. The node stays leader until
+    /// then, in order to commit the removal.
     pub(super) fn is_removal_committed(&self) -> bool {
         let last = self.voters_in_log.last().map(|(offset, _)| *offset);
         !self.is_voter()

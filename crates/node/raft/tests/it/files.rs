@@ -21,12 +21,12 @@ impl Script for World {
     }
 }
 
-/// Parses the node ID at word `position`.
+/// Parses the word at index `position` of a scenario command as a node ID.
 fn node(command: &Given<'_>, position: usize) -> i32 {
     command.words[position].parse().unwrap()
 }
 
-/// `epoch@offset`.
+/// Parses the scenario command's option `name`, which has the form `epoch@offset`.
 fn place_given(command: &Given<'_>, name: &str) -> Option<(i32, i64)> {
     let (epoch, offset) = command.option(name)?.split_once('@').unwrap();
     Some((epoch.parse().unwrap(), offset.parse().unwrap()))

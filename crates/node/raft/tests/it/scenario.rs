@@ -461,7 +461,8 @@ fn a_follower_that_is_too_far_behind_takes_the_snapshot() {
 }
 
 /// An observer cannot start an election, so it must discover the new leader. It waits for the
-/// silent leader only once, then polls the responsive voters until one names the next.
+/// silent leader only once, then polls the responsive voters until one of them names the new
+/// leader.
 #[test]
 fn an_observer_does_not_wait_twice_for_a_silent_leader() {
     let (mut node, _) = following(&[2, 3, 4]);

@@ -50,9 +50,11 @@ struct Machine {
     flush_at: Option<u64>,
     restart_at: u64,
     incoming: Vec<Entry>,
-    /// The log start. `entries` keeps the earlier records as the snapshot's content.
+    /// The log start offset. The `entries` field keeps the earlier records, which stand in for the
+    /// snapshot's content.
     log_start: usize,
-    /// The latest snapshot: everything before its end.
+    /// The end offset and epoch of the latest snapshot, which covers all records before that
+    /// offset.
     snapshot: Option<OffsetAndEpoch>,
     /// The chunks of a snapshot that is being fetched.
     partial: Vec<Entry>,
@@ -71,9 +73,9 @@ struct World {
     next_payload: u64,
     /// The initial voter set.
     first_voters: VoterSet,
-    /// Records of the voters, by payload.
+    /// The voter set of each voters record, keyed by the payload number of the record's log entry.
     voter_records: BTreeMap<u64, VoterSet>,
-    /// Whether voters change and logs begin at snapshots.
+    /// Whether the simulation changes the voter set and trims logs with snapshots.
     changes: bool,
     installed: usize,
     voter_changes: usize,
@@ -517,7 +519,8 @@ fn summaries(from: usize, entries: &[Entry]) -> Vec<BatchSummary> {
         .collect()
 }
 
-/// Runs a quorum with faults and then without. Returns the counts from the faulty phase.
+/// Simulates a quorum, first with injected faults and then without. Returns the number of elections
+/// won and of records committed in the phase with faults.
 fn run(seed: u64, nodes: usize, millis: u64) -> (usize, usize) {
     println!("seed {seed}, {nodes} nodes");
     finish(World::new(seed, nodes), seed, millis)

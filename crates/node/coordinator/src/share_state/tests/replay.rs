@@ -84,7 +84,7 @@ struct History {
 }
 
 impl History {
-    /// Consumes the replies and checks their guarantees.
+    /// Consumes the share coordinator's replies and checks that they keep its guarantees.
     fn hear(&mut self, world: &mut World) {
         for (token, reply) in std::mem::take(&mut world.replies) {
             // Skip replies to pruning requests.

@@ -78,7 +78,8 @@ impl World {
         ReplyToken::new(self.next_token)
     }
 
-    /// Executes a step as the broker's driver does.
+    /// Sends the replies and appends the records of `step`, as the broker does for a real
+    /// coordinator.
     fn drive(&mut self, mut step: ShareStateStep) {
         loop {
             self.replies.extend(step.replies);
@@ -101,7 +102,7 @@ impl World {
         }
     }
 
-    /// Lets the high watermark catch up.
+    /// Advances the simulated log's high watermark, so that the records held back are committed.
     pub(super) fn release(&mut self) {
         self.holds_commits = false;
         self.drive(ShareStateStep::default());
@@ -112,7 +113,8 @@ impl World {
         self.next_offset += 1;
     }
 
-    /// Appends a record as if a previous coordinator had written it, and reloads.
+    /// Appends a record as if a previous coordinator had written it, and rebuilds the coordinator
+    /// from the log.
     pub(super) fn foreign(&mut self, record: CoordinatorRecord) {
         self.append(record);
         self.reload();
@@ -126,7 +128,8 @@ impl World {
         self.drive(step);
     }
 
-    /// Deletes the redundant prefix of the log, if the shard reports it.
+    /// Deletes the records at the start of the log that the share coordinator reports as
+    /// superseded, if it replies.
     pub(super) fn prune(&mut self) -> Option<Offset> {
         let token = self.token();
         let step = self.shard.redundant(token, self.now);
@@ -157,7 +160,7 @@ impl World {
         self.now.wall_ms += i64::try_from(by.as_millis()).expect("scenarios are short");
     }
 
-    /// Builds a new shard by replaying the log.
+    /// Builds a new share coordinator state by replaying the simulated log.
     pub(super) fn load(&self) -> ShareStateShard {
         let mut shard = ShareStateShard::new(self.config.clone());
         for (offset, record) in &self.log {
@@ -177,7 +180,7 @@ impl World {
     }
 }
 
-/// The state that a replay must reproduce, as text.
+/// Formats as text the share coordinator state that a replay of the log must reproduce.
 pub(super) fn digest(shard: &ShareStateShard) -> String {
     format!("{:#?}", shard.states)
 }

@@ -7,7 +7,8 @@ use keld_wire::Str;
 use keld_wire::messages::ConsumerGroupHeartbeatRequest;
 use keld_wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 
-/// The number of dynamic members. The remaining ones are static.
+/// The number of simulated consumers per group that are dynamic members. The others are static
+/// members.
 const DYNAMIC: usize = 2;
 
 /// The optional fields that a heartbeat includes.
@@ -15,14 +16,14 @@ const DYNAMIC: usize = 2;
 pub(super) struct HeartbeatFields {
     /// Whether to report the owned partitions.
     pub(super) owned: bool,
-    /// The subscription, as bits that select topics and a regex.
+    /// The subscription to send, if any, as a bit mask that selects topics and a regex.
     pub(super) reads: Option<u8>,
 }
 
 /// The state of one simulated consumer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TestConsumer {
-    /// The number of restarts so far.
+    /// The number of times this simulated consumer has restarted.
     lives: u32,
     epoch: i32,
     owned: Vec<TopicPartitions>,
@@ -40,7 +41,8 @@ impl TestConsumer {
         }
     }
 
-    /// Sends a join or a heartbeat. A reply that is not immediate counts as lost.
+    /// Sends this simulated consumer's join or regular heartbeat. A reply that is not immediate
+    /// counts as lost.
     pub(super) fn report(
         &mut self,
         world: &mut World,

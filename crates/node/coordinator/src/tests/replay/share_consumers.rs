@@ -14,7 +14,8 @@ pub(super) struct TestShareGroup {
 }
 
 impl TestShareGroup {
-    /// Sends a join, heartbeat or leave. The bits of `reads` select topics.
+    /// Sends a ShareGroupHeartbeat that joins, stays in or leaves the group. `reads` is a bit mask
+    /// that selects the subscribed topics.
     pub(super) fn report(
         &mut self,
         world: &mut World,
@@ -47,7 +48,8 @@ impl TestShareGroup {
         self.asked.extend(answer.request);
     }
 
-    /// Completes the pending initialization requests.
+    /// Answers the group's pending requests to initialize share partition state, with success if
+    /// `is_done` is set.
     pub(super) fn begin(&mut self, world: &mut World, group: &str, is_done: bool) {
         for request in std::mem::take(&mut self.asked) {
             let partitions: Vec<TopicIdPartition> = request

@@ -10,13 +10,14 @@ use keld_wire::messages::streams_group_heartbeat_request::{
 };
 use keld_wire::messages::streams_group_heartbeat_response as response;
 
-/// The number of dynamic members. The remaining ones are static.
+/// The number of simulated streams threads per group that are dynamic members. The others are
+/// static members.
 const DYNAMIC: usize = 2;
 
 /// The state of one simulated streams thread.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TestStreamsThread {
-    /// The number of restarts so far.
+    /// The number of times this simulated streams thread has restarted.
     lives: u32,
     epoch: i32,
     active: Vec<TaskIds>,
@@ -35,7 +36,8 @@ impl TestStreamsThread {
         }
     }
 
-    /// Sends a join or a heartbeat. A reply that is not immediate counts as lost.
+    /// Sends this simulated streams thread's join or regular heartbeat. A reply that is not
+    /// immediate counts as lost.
     pub(super) fn report(&mut self, world: &mut World, group: &str, place: usize, owned: bool) {
         let joins = self.epoch == 0;
         let tells = |tasks: &Vec<TaskIds>| (joins || owned).then(|| tasks.clone());

@@ -16,7 +16,8 @@ use keld_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatR
 use std::collections::BTreeMap;
 
 impl Runner {
-    /// `topic NAME PARTITIONS`: creates or expands a topic. 0 deletes it.
+    /// Runs the scenario command `topic NAME PARTITIONS`, which creates or expands a topic. A
+    /// partition count of 0 deletes the topic.
     pub(super) fn topic(&mut self, command: &Given<'_>) {
         let partitions = command.words[1].parse().expect("a number of partitions");
         self.world.topics.set(command.words[0], partitions);
@@ -35,9 +36,9 @@ impl Runner {
         self.world.know_topics();
     }
 
-    /// `report GROUP member=M epoch=E owns=t-0,t-1 reads=t,u pattern=P`: ConsumerGroupHeartbeat.
-    /// Epoch 0 fills in the fields that a join requires. `null` is a null list and `none` an empty
-    /// one.
+    /// Runs the scenario command `report GROUP member=M epoch=E owns=t-0,t-1 reads=t,u pattern=P`,
+    /// which sends a ConsumerGroupHeartbeat. Epoch 0 fills in the fields that a join requires.
+    /// `null` is a null list and `none` an empty one.
     pub(super) fn report(&mut self, command: &Given<'_>) {
         let member_epoch = command.number("epoch").unwrap_or(0);
         let joins = member_epoch == 0;
@@ -110,7 +111,7 @@ impl Runner {
         )
     }
 
-    /// `members GROUP`: ConsumerGroupDescribe.
+    /// Runs the scenario command `members GROUP`, which sends a ConsumerGroupDescribe request.
     pub(super) fn members(&mut self, command: &Given<'_>) {
         let group = self.world.shard.describe_consumer_group(group(command));
         if let Some(message) = group.error_message {

@@ -16,8 +16,9 @@ use keld_wire::messages::{
 use std::collections::BTreeSet;
 
 impl Runner {
-    /// `share GROUP member=M epoch=E reads=t,u rack=R`: ShareGroupHeartbeat. Epoch 0 subscribes to
-    /// `t` by default. `null` is a null list and `none` an empty one.
+    /// Runs the scenario command `share GROUP member=M epoch=E reads=t,u rack=R`, which sends a
+    /// ShareGroupHeartbeat. Epoch 0 subscribes to topic `t` by default. `null` is a null list and
+    /// `none` an empty one.
     pub(super) fn share(&mut self, command: &Given<'_>) {
         let member_epoch = command.number("epoch").unwrap_or(0);
         let reads = command.option("reads").or((member_epoch == 0).then_some("t"));
@@ -71,7 +72,8 @@ impl Runner {
         }
     }
 
-    /// `begun GROUP t-0 t-1 failed=t-2,t-3`: reports the result of a state initialization.
+    /// Runs the scenario command `begun GROUP t-0 t-1 failed=t-2,t-3`, which reports the share
+    /// partitions that the share coordinator did and did not initialize.
     pub(super) fn begun(&mut self, command: &Given<'_>) {
         let ids = |places: &mut dyn Iterator<Item = &str>| -> Vec<TopicIdPartition> {
             let ids = places.map(|place| {
@@ -91,7 +93,7 @@ impl Runner {
         self.world.drive(step);
     }
 
-    /// `readers GROUP`: ShareGroupDescribe.
+    /// Runs the scenario command `readers GROUP`, which sends a ShareGroupDescribe request.
     pub(super) fn readers(&mut self, command: &Given<'_>) {
         let group = self.world.shard.describe_share_group(group(command));
         if let Some(message) = group.error_message {
@@ -111,7 +113,8 @@ impl Runner {
         }
     }
 
-    /// `set-offsets GROUP t-0=5 u-1=7`: AlterShareGroupOffsets.
+    /// Runs the scenario command `set-offsets GROUP t-0=5 u-1=7`, which sends an
+    /// AlterShareGroupOffsets request.
     pub(super) fn set_offsets(&mut self, command: &Given<'_>) {
         let topics = command.words[1..].iter().map(|word| {
             let (place, offset) = word.split_once('=').expect("topic-partition=offset");
@@ -145,9 +148,9 @@ impl Runner {
         self.show_initialization(answer.request);
     }
 
-    /// `forget-offsets GROUP t u`: DeleteShareGroupOffsets. `forget-group GROUP`: the first phase
-    /// of DeleteGroups. The share coordinator deletes the state immediately unless `later` is
-    /// given.
+    /// Runs the scenario command `forget-offsets GROUP t u`, which sends DeleteShareGroupOffsets,
+    /// or `forget-group GROUP`, which runs the first phase of DeleteGroups. The share coordinator
+    /// deletes the state immediately unless `later` is given.
     pub(super) fn forget_offsets(&mut self, command: &Given<'_>) {
         let (token, now) = (self.world.token(), self.world.now);
         let name = group(command);

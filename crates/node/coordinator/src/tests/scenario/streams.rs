@@ -35,9 +35,10 @@ impl Runner {
         self.world.know_topics();
     }
 
-    /// `work GROUP member=M epoch=E process=P runs=0-1 copies=0-2 reads=t keeps=C through=R`:
-    /// StreamsGroupHeartbeat. A join sends a topology with the source topics `reads` and the
-    /// changelog topic C. With R, the input is repartitioned through that topic into a second,
+    /// Runs the scenario command
+    /// `work GROUP member=M epoch=E process=P runs=0-1 copies=0-2 reads=t keeps=C through=R`, which
+    /// sends a StreamsGroupHeartbeat. A join sends a topology with the source topics `reads` and
+    /// the changelog topic C. With R, the input is repartitioned through that topic into a second,
     /// stateful subtopology.
     pub(super) fn work(&mut self, command: &Given<'_>) {
         let member_epoch = command.number("epoch").unwrap_or(0);
@@ -94,7 +95,7 @@ impl Runner {
         self.world.drive(step);
     }
 
-    /// `tasks GROUP`: StreamsGroupDescribe.
+    /// Runs the scenario command `tasks GROUP`, which sends a StreamsGroupDescribe request.
     pub(super) fn tasks(&mut self, command: &Given<'_>) {
         let group = self.world.shard.describe_streams_group(group(command));
         if let Some(message) = group.error_message {

@@ -21,7 +21,8 @@ use std::time::Duration;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// A random event. Its numbers index into whatever exists at the time, so every history is valid.
+/// A randomly generated test event. Its numbers are indexes into the producers and transactions
+/// that exist when it runs, so every sequence of events is valid.
 #[derive(Clone, Debug)]
 enum Event {
     Initialize { name: usize, as_of: Option<usize> },
@@ -69,7 +70,8 @@ struct History {
     open: BTreeMap<ReplyToken, Open>,
     /// Every producer ID and epoch returned for each transactional ID, in order.
     told: [Vec<Producer>; 3],
-    /// The outcome confirmed to each producer that ended a transaction.
+    /// Whether the coordinator confirmed a commit (`true`) or an abort to each producer that ended
+    /// a transaction, keyed by the transactional ID's index and the producer.
     promised: BTreeMap<(usize, Producer), bool>,
     /// The outcome of each transaction, by transactional ID and the markers' producer ID and epoch.
     outcomes: BTreeMap<(String, Producer), bool>,
@@ -197,7 +199,7 @@ impl History {
         }
     }
 
-    /// Consumes the replies and checks their guarantees.
+    /// Consumes the transaction coordinator's replies and checks that they keep its guarantees.
     fn hear(&mut self) {
         for (token, reply) in std::mem::take(&mut self.world.replies) {
             let Some(open) = self.open.remove(&token) else { panic!("{token:?} answered twice") };

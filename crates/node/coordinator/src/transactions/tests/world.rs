@@ -28,10 +28,12 @@ pub(super) struct World {
     pub(super) ended: Vec<EndedTransaction>,
     next_token: u64,
     next_producer_id: i64,
-    /// The driver's parked request for pending markers.
+    /// The reply token of the test's request for transaction markers to write, while that request
+    /// waits for work.
     runner: Option<ReplyToken>,
     owes_producer_id: bool,
-    /// The driver's own outstanding calls, with the transaction that each reports on.
+    /// The unanswered calls that the test made on the broker's behalf, by reply token. A call that
+    /// reports written markers maps to its transaction.
     reports: BTreeMap<ReplyToken, Option<EndedTransaction>>,
 }
 
@@ -89,7 +91,8 @@ impl World {
         token
     }
 
-    /// Executes a step as the broker's driver does.
+    /// Sends the replies and appends the records of `step`, as the broker does for a real
+    /// coordinator.
     pub(super) fn drive(&mut self, step: TransactionStep) {
         self.drive_one(step);
         while self.runner.is_none() {
@@ -158,7 +161,7 @@ impl World {
         self.drive(step);
     }
 
-    /// Lets the high watermark catch up.
+    /// Advances the simulated log's high watermark, so that the records held back are committed.
     pub(super) fn release(&mut self) {
         self.holds_commits = false;
         self.drive(TransactionStep::default());
@@ -169,7 +172,8 @@ impl World {
         self.next_offset += 1;
     }
 
-    /// Appends a record as if a previous coordinator had written it, and reloads.
+    /// Appends a record as if a previous coordinator had written it, and rebuilds the coordinator
+    /// from the log.
     pub(super) fn foreign(&mut self, record: CoordinatorRecord) {
         self.append(record);
         let log = self.log.clone();
@@ -194,7 +198,7 @@ impl World {
         self.now.wall_ms += i64::try_from(by.as_millis()).expect("scenarios are short");
     }
 
-    /// Builds a new shard by replaying `log`.
+    /// Builds a new transaction coordinator state by replaying `log`.
     pub(super) fn load(&self, log: &[Entry]) -> TransactionShard {
         let mut shard = TransactionShard::new(self.config.clone());
         for (offset, record) in log {
@@ -228,7 +232,7 @@ pub(super) fn compact(log: &[Entry], prefix: usize, drops_tombstones: bool) -> V
     dirty.iter().filter(is_kept).chain(rest).cloned().collect()
 }
 
-/// The state that a replay must reproduce, as text.
+/// Formats as text the transaction coordinator state that a replay of the log must reproduce.
 pub(super) fn digest(shard: &TransactionShard) -> String {
     let mut transactions = shard.transactions.clone();
     for transaction in transactions.values_mut() {

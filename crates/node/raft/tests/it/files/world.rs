@@ -12,7 +12,8 @@ use keld_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// The first ID of scenario-injected requests, far above the nodes' own IDs.
+/// The first request ID for requests that a scenario injects, far above the request IDs that the
+/// nodes generate.
 const BY_HAND: u64 = 1 << 40;
 /// Records per snapshot chunk.
 const PIECE: usize = 2;
@@ -20,7 +21,7 @@ const PIECE: usize = 2;
 #[derive(Clone, Debug)]
 struct Entry {
     epoch: LeaderEpoch,
-    /// Set if this is a voters record.
+    /// The new voter set, if this log entry is a voters record.
     voters: Option<VoterSet>,
 }
 
@@ -32,12 +33,13 @@ enum Packet {
 
 #[derive(Default)]
 struct Machine {
-    /// The number of disk wipes. Each gives the node a new directory ID.
+    /// The number of times the node's disk was wiped. Each wipe gives the node a new directory ID.
     wiped: u64,
     election: Option<ElectionState>,
     entries: Vec<Entry>,
     flushed: usize,
-    /// The log start. `entries` keeps the earlier records as the snapshot's content.
+    /// The log start offset. The `entries` field keeps the earlier records, which stand in for the
+    /// snapshot's content.
     log_start: usize,
     snapshot: Option<OffsetAndEpoch>,
     node: Option<RaftNode>,
@@ -66,7 +68,7 @@ pub(super) struct World {
     held: Vec<(i32, i32, Packet)>,
     /// The last packet that each node got.
     last: BTreeMap<i32, (i32, Packet)>,
-    /// Nodes whose next snapshot is damaged on the way, or cut short.
+    /// The nodes whose next fetched snapshot is corrupted or cut short in transit.
     damaged: BTreeSet<i32>,
     cut_short: BTreeSet<i32>,
     /// The node whose election timeout expires first.
@@ -108,7 +110,7 @@ fn summaries(from: usize, entries: &[Entry]) -> Vec<BatchSummary> {
     entries.iter().enumerate().map(summary).collect()
 }
 
-/// Where each epoch begins.
+/// The leader epochs of the log `entries` from index `from` on, each with its start offset.
 fn epochs(entries: &[Entry], from: usize) -> Vec<(LeaderEpoch, Offset)> {
     let mut epochs: Vec<(LeaderEpoch, Offset)> = Vec::new();
     for (at, entry) in entries.iter().enumerate().skip(from) {
@@ -231,7 +233,8 @@ impl World {
         others.into_iter().for_each(|other| self.step(id, Input::Located(broker(other))));
     }
 
-    /// Stops the process. With `power`, its unflushed records are lost.
+    /// Stops node `id`. If `power` is set, the stop is a power loss and the node's unflushed
+    /// records are lost.
     fn stop(&mut self, id: i32, power: bool) {
         let machine = self.machine(id);
         machine.node = None;
@@ -438,7 +441,8 @@ impl World {
         }
     }
 
-    /// `cut 1` isolates a node, `cut 1 2` cuts both directions, and `cut 1 to=2` cuts one.
+    /// Blocks network links for a scenario command: `cut 1` isolates node 1, `cut 1 2` blocks both
+    /// directions between two nodes, and `cut 1 to=2` blocks one direction.
     fn block(&mut self, given: &Given<'_>) {
         let one = node(given, 0);
         let links: Vec<(i32, i32)> = match (given.number("to"), given.words.len()) {
@@ -552,7 +556,7 @@ impl World {
         self.step(leader, Input::Voters { offset, voters });
     }
 
-    /// Injects an arbitrary request.
+    /// Injects the Raft request that a scenario command describes.
     fn request(&mut self, given: &Given<'_>) {
         let id = node(given, 0);
         let from: i32 = given.number("from").unwrap();
