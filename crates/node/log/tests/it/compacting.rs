@@ -208,12 +208,8 @@ pub(crate) struct World {
     pub(crate) now_ms: i64,
     /// Every record that was appended, and the transaction it is part of.
     pub(crate) written: Vec<(Seen, Option<usize>)>,
-<<<<<<< ours
-    /// Each ended transaction's outcome and marker offset.
-=======
     /// For each transaction: `None` while it is open, then whether it was committed and the offset
     /// of its marker.
->>>>>>> theirs
     pub(crate) txns: Vec<Option<(bool, i64)>>,
     pub(crate) open: BTreeMap<u8, usize>,
     pub(crate) sequences: BTreeMap<i64, i32>,

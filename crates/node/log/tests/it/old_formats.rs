@@ -77,13 +77,8 @@ fn messages(from: i64, to: i64) -> Vec<Message> {
     (from..to).map(message).collect()
 }
 
-<<<<<<< ours
-/// Builds a partition that dates from Kafka 0.8: plain and compressed messages in both legacy
-/// formats, followed by batches. Returns the disk and its messages.
-=======
 /// Builds a partition as if it had been in use since Kafka 0.8: plain and compressed messages in
 /// both legacy formats, followed by record batches. Returns the disk and the messages on it.
->>>>>>> theirs
 fn disk(config: &LogConfig) -> (SimDisk, Vec<Message>) {
     let (disk, directory, log) = fresh(config);
     drop((log, directory));
