@@ -34,17 +34,18 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-/// The broker's allocator, whose cost is part of every step.
+/// The same allocator as the broker's, so that the instruction counts include its cost.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const TOPIC: &str = "orders";
 const NOW_MS: i64 = 1_700_000_000_000;
 const EPOCH: LeaderEpoch = LeaderEpoch::new(3);
-/// The versions that Kafka 4 clients use when addressing a topic by name.
+/// The API versions that Kafka 4 clients use when addressing a topic by name.
 const PRODUCE_VERSION: i16 = 12;
 const FETCH_VERSION: i16 = 12;
-/// Batches in the log before the step that is counted: enough for two hundred index entries.
+/// The number of batches written to a log before the measured operation runs, enough for two
+/// hundred index entries.
 const BATCHES: usize = 200;
 
 fn partition() -> TopicPartition {
@@ -122,7 +123,7 @@ fn text(text: &'static str) -> Str {
     Str::from_static(text)
 }
 
-/// A request's frame without its length.
+/// Encodes a request as a frame without the length prefix.
 fn frame(request: &Request, version: i16) -> Bytes {
     let encoded = encode_request(7, Some(text("guard")), request, version).expect("a request");
     encoded.to_bytes().expect("a request without external records").slice(4..)
@@ -192,7 +193,7 @@ fn fetch_response() -> Response {
     FetchResponse { responses: vec![topic], ..FetchResponse::default() }.into()
 }
 
-/// A log with the bounds and offset of a read.
+/// Prepares the inputs of a log read: a filled log, the read's limits and its start offset.
 fn log_to_read(offset: i64) -> (PartitionLog, ReadBounds, Offset) {
     let log = log(BATCHES, 50);
     let bounds = ReadBounds {
@@ -254,20 +255,22 @@ fn fetch_3_encode(response: &mut Response) -> Encoded {
     encode(black_box(&*response), FETCH_VERSION)
 }
 
-/// Runs a step. Callgrind counts only this function, so it must not be inlined.
+/// Runs the measured operation. Callgrind counts instructions only inside this function, so it must
+/// not be inlined.
 #[inline(never)]
 fn counted(step: &mut dyn FnMut()) {
     step();
 }
 
-/// Runs `step` on its prepared input. Input and output are dropped outside the counted region.
+/// Runs the measured operation `step` on `input`. The input and output are dropped outside the
+/// region whose instructions are counted.
 fn once<I, O>(mut input: I, step: impl Fn(&mut I) -> O) {
     let mut output = None;
     counted(&mut || output = Some(step(&mut input)));
     drop(black_box((input, output)));
 }
 
-/// Each step by its name in the baselines.
+/// The operations whose instructions are counted, each with its name in the stored baselines.
 const STEPS: &[(&str, fn())] = &[
     ("produce_1_decode one_record", || once(produce_frame(1), produce_1_decode)),
     ("produce_1_decode thousand_records", || once(produce_frame(1000), produce_1_decode)),

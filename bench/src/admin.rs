@@ -19,7 +19,7 @@ const METADATA: i16 = 3;
 const CREATE_TOPICS: i16 = 19;
 const DELETE_TOPICS: i16 = 20;
 
-/// A connection for one request at a time.
+/// A blocking Kafka connection for topic administration, with one request in flight at a time.
 #[derive(Debug)]
 pub(crate) struct Admin {
     stream: TcpStream,

@@ -16,7 +16,7 @@ use crate::tools::Tools;
 /// Timeout for the nodes to discover each other.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The polling interval.
+/// The interval between polls while waiting for the cluster's state to change.
 const STEP: Duration = Duration::from_millis(2);
 
 /// One or more nodes, with IDs starting at 1.
@@ -114,7 +114,7 @@ impl Cluster {
         &self.nodes
     }
 
-    /// Node 1, the only node of a single server.
+    /// The server with node ID 1, which is the only server of a single-node cluster.
     pub(crate) fn first(&self) -> &Server {
         // `start` makes at least one.
         &self.nodes[0]
@@ -129,12 +129,13 @@ impl Cluster {
         self.first().address()
     }
 
-    /// The replication factor of topics.
+    /// The replication factor for topics created on this cluster.
     pub(crate) fn replicas(&self) -> i16 {
         if self.nodes.len() < 3 { 1 } else { 3 }
     }
 
-    /// The topic configs to set in addition to the durability.
+    /// The topic configs that this cluster's size calls for: `min.insync.replicas=2` if topics are
+    /// replicated. Durability configs are set separately.
     pub(crate) fn topic_options(&self) -> &'static [(&'static str, &'static str)] {
         if self.replicas() == 1 { &[] } else { &[("min.insync.replicas", "2")] }
     }
@@ -162,7 +163,7 @@ impl Cluster {
         node.with_context(|| format!("no node {id}"))
     }
 
-    /// Ids and addresses.
+    /// The node ID and client address of each node.
     pub(crate) fn places(&self) -> Vec<NodeAddress> {
         self.nodes.iter().map(|node| (node.identity().id(), node.address())).collect()
     }
@@ -185,7 +186,7 @@ impl Cluster {
         }
     }
 
-    /// Polls another node until the replicas of node `id` satisfy `wanted`.
+    /// Polls the metadata of another node until the replica counts of node `id` satisfy `wanted`.
     fn wait_for_replicas(
         &self,
         id: i32,
@@ -209,7 +210,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until a node is in no ISR.
+    /// Waits until node `id` has been removed from the ISR of every partition.
     pub(crate) fn wait_until_gone(&self, id: i32, timeout: Duration) -> anyhow::Result<()> {
         self.wait_for_replicas(id, timeout, |replicas| replicas.in_sync == 0)
     }
@@ -272,7 +273,7 @@ impl Cluster {
         self.nodes.iter().filter(|node| node.is_running())
     }
 
-    /// The tail of each process's output.
+    /// The last part of each node's process output, for error messages.
     pub(crate) fn output_tail(&self) -> String {
         let words: Vec<String> = self.nodes.iter().map(Server::output_tail).collect();
         words.join("\n")

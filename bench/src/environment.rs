@@ -17,7 +17,8 @@ const IDLE_MAX: f64 = 0.08;
 /// The CPU steal share above which a run is invalid.
 const STEAL_MAX: f64 = 0.05;
 
-/// Properties of the machine and the tools that are constant during a session.
+/// Describes the machine and the tool versions, which do not change between the runs of one
+/// benchmark command.
 pub(crate) fn fixed(tools: &Tools) -> Map<String, Value> {
     let scratch = rustix::fs::statvfs(&tools.scratch);
     let free = scratch.map_or(0, |space| space.f_bavail * space.f_frsize);
@@ -58,7 +59,8 @@ fn java_version(tools: &Tools) -> String {
     text.lines().next().unwrap_or_default().to_owned()
 }
 
-/// The machine at the start of a run.
+/// A snapshot of the machine's counters at the start of a benchmark run, used to detect
+/// interference from other processes.
 #[derive(Debug)]
 pub(crate) struct NoiseMonitor {
     machine: Machine,

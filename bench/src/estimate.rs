@@ -9,10 +9,12 @@ use crate::scenario::{Case, Plan, Scenario};
 use crate::stats::median;
 use crate::subject::Subject;
 
-/// The key of a run's wall time, including setup and cleanup, in its recorded environment.
+/// The key in a measurement's `environment` map that holds the run's wall time in seconds,
+/// including setup and cleanup.
 pub(crate) const WALL_TIME_KEY: &str = "wall_s";
 
-/// Seconds of runs by scenario, case and subject.
+/// Estimated durations of benchmark runs in seconds, by scenario, case and system under test. They
+/// are the medians of earlier results.
 #[derive(Debug)]
 pub(crate) struct Estimates {
     plan: Plan,
@@ -20,8 +22,8 @@ pub(crate) struct Estimates {
 }
 
 impl Estimates {
-    /// Reads the raw results in a directory. Quick and full runs are kept apart, and unreadable
-    /// lines are ignored.
+    /// Builds duration estimates from the raw results in `folder`. Only runs of the same mode as
+    /// `plan` (quick or full) count, and unreadable lines are ignored.
     pub(crate) fn read(plan: Plan, folder: &Path) -> Self {
         let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
         let lines = files
@@ -41,13 +43,14 @@ impl Estimates {
         Self { plan, known: known.collect() }
     }
 
-    /// Seconds of one run.
+    /// The estimated duration of one run in seconds: the median of earlier runs, or else the case's
+    /// own estimate.
     pub(crate) fn of_run(&self, scenario: &str, case: &Case, subject: Subject) -> f64 {
         let key = (scenario.to_owned(), case.name.clone(), subject);
         self.known.get(&key).copied().unwrap_or(case.run_seconds as f64)
     }
 
-    /// Seconds of all runs of a scenario.
+    /// The estimated total duration of all runs of a scenario, in seconds.
     pub(crate) fn of(&self, scenario: &Scenario) -> f64 {
         let mut seconds = 0.0;
         for case in self.plan.cases(scenario) {

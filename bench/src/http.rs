@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 /// The response timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The initial buffer size. The buffer grows with the responses.
+/// The initial size of a connection's read buffer in bytes. It grows to fit larger responses.
 const BUFFER: usize = 16 << 10;
 
 /// A blocking HTTP/1.1 connection.
@@ -82,7 +82,8 @@ struct Head {
 }
 
 impl Head {
-    /// Returns `None` until the header is complete.
+    /// Parses the header of an HTTP response. Returns `None` if `bytes` does not hold the complete
+    /// header yet.
     fn of(bytes: &[u8]) -> anyhow::Result<Option<Self>> {
         let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") else {
             return Ok(None);

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use crate::metric::Metrics;
 use crate::subject::Subject;
 
-/// One run.
+/// The result of one benchmark run, which is stored as one JSON line in the raw results.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Measurement {
     /// The UTC start time of the benchmark command, shared by all its runs.
@@ -15,22 +15,26 @@ pub(crate) struct Measurement {
     pub(crate) scenario: String,
     pub(crate) case: String,
     pub(crate) subject: Subject,
-    /// Starts at 1. Ratios compare subjects within the same round.
+    /// The number of the round (one repetition of the benchmark case), starting at 1. Systems are
+    /// compared only within the same round.
     pub(crate) round: u32,
-    /// Starts at 1. Earlier attempts were invalid and have their own lines.
+    /// The number of this attempt at the run, starting at 1. Earlier attempts were invalid and are
+    /// stored as separate measurements.
     pub(crate) attempt: u32,
-    /// The reason why the run is invalid. A failed run also has no metrics.
+    /// The reason why the benchmark run is invalid, or `None` if it is valid. A run that failed
+    /// with an error also has no metrics.
     pub(crate) void: Option<String>,
     pub(crate) figures: Metrics,
     /// The machine's state: load, steal, other processes' CPU time, memory probe and versions.
     pub(crate) environment: Map<String, Value>,
 }
 
-/// The prefix of `void` for a failed run.
+/// The prefix of `Measurement::void` that marks a run that failed with an error, as opposed to a
+/// noisy one.
 const FAILED: &str = "failed: ";
 
 impl Measurement {
-    /// Formats the `void` reason of a failed run.
+    /// Formats an error as the reason why a run is invalid, for `Measurement::void`.
     pub(crate) fn failure(error: &anyhow::Error) -> String {
         // A client's full command and a server's log tail are too long for a table.
         let text: String = format!("{error:#}").chars().take(600).collect();
@@ -42,7 +46,7 @@ impl Measurement {
         self.void.as_deref()?.strip_prefix(FAILED)
     }
 
-    /// Serializes to one line, without the newline.
+    /// Serializes the measurement as one line of JSON, without the newline.
     pub(crate) fn to_line(&self) -> String {
         json!({
             "session": self.session,
@@ -92,7 +96,7 @@ impl Measurement {
     }
 }
 
-/// Six decimals are finer than anything that is measured here.
+/// Rounds a metric to six decimals, which is finer than any benchmark measures.
 fn rounded(value: f64) -> f64 {
     (value * 1e6).round() / 1e6
 }

@@ -15,9 +15,9 @@ pub(crate) enum Better {
 /// The definition of a metric.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Metric {
-    /// Its key in [`Metrics`] and in the raw lines.
+    /// The metric's key in [`Metrics`] and in the raw result files.
     pub(crate) key: &'static str,
-    /// Its heading in a table, with the unit.
+    /// The metric's heading in a result table, including the unit.
     pub(crate) title: &'static str,
     pub(crate) better: Better,
     pub(crate) decimals: usize,
@@ -31,7 +31,8 @@ const fn lower(key: &'static str, title: &'static str, decimals: usize) -> Metri
     Metric { key, title, better: Better::Lower, decimals }
 }
 
-/// Every key that a table may show. GB = 1e9 bytes, MB = 1e6 bytes of uncompressed record values.
+/// The definitions of all metrics that a result table may show. GB = 1e9 bytes, MB = 1e6 bytes of
+/// uncompressed record values.
 pub(crate) const METRICS: &[Metric] = &[
     higher("mb_s", "MB/s", 0),
     higher("plain_mb_s", "MB/s without transactions", 0),

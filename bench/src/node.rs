@@ -17,7 +17,8 @@ use crate::process::{Broker, complete, now, pause, write_properties};
 /// An arbitrary valid cluster ID.
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// The settling time before the idle measurement, and that measurement's duration.
+/// How long a started broker settles before its idle resource use is measured. `IDLE` is the
+/// duration of that measurement.
 const SETTLE: Duration = Duration::from_secs(3);
 const IDLE: Duration = Duration::from_secs(10);
 

@@ -27,7 +27,7 @@ pub(crate) struct NodeIdentity {
     port: u16,
     /// The controller port. `None` for a broker-only node.
     controller_port: Option<u16>,
-    /// `controller.quorum.voters`.
+    /// The value of `controller.quorum.voters`: the IDs and addresses of the cluster's controllers.
     voters: String,
     /// How many nodes the cluster began with.
     nodes: usize,
@@ -92,7 +92,7 @@ impl NodeIdentity {
         self.cluster_id
     }
 
-    /// The client address.
+    /// The address on which the node accepts Kafka clients.
     pub(crate) fn address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }

@@ -40,26 +40,30 @@ const UNSUPPORTED_VERSION: i16 = 35;
 /// The partition count of a topic that was not created explicitly.
 const PARTITIONS: i32 = 1;
 
-/// Largest request that is read; the benchmark's clients send a few MB.
+/// The largest request that the null broker accepts, in bytes. The benchmark's clients send a few
+/// MB.
 const REQUEST_BYTES_MAX: usize = 128 << 20;
 
 /// Read sizes: `SMALL` for many small requests, `HEAD` for the header of a large one.
 const SMALL: usize = 256 << 10;
 const HEAD: usize = 4 << 10;
 
-/// Above this size, the rest of a request is discarded without copying.
+/// The request size in bytes above which the null broker discards the rest of a request without
+/// copying it.
 const LARGE: usize = 16 << 10;
 
-/// The number of 1 KiB records in the prepared batch, and the maximum batches per fetch.
+/// `BATCH_RECORDS` is the number of 1 KiB records in the pre-encoded batch that fetches return.
+/// `BATCHES_MAX` limits its copies per response.
 const BATCH_RECORDS: usize = 63;
 const BATCHES_MAX: usize = 256;
 
 /// State shared by all connections.
 struct Shared {
     address: SocketAddr,
-    /// Partitions by topic.
+    /// The partition count of each topic, by topic name.
     topics: Mutex<BTreeMap<Vec<u8>, i32>>,
-    /// Copies of the batch in a memfd, the source for `sendfile`.
+    /// An in-memory file (memfd) with copies of the pre-encoded record batch, from which Fetch
+    /// responses are sent with `sendfile`.
     batches: OwnedFd,
     batch_bytes: usize,
 }
@@ -81,7 +85,8 @@ impl Shared {
     }
 }
 
-/// Serves until it is killed.
+/// Runs the null broker, which acknowledges and discards records, on `address` until the process is
+/// killed.
 pub(crate) fn serve(address: SocketAddr) -> anyhow::Result<()> {
     let listener = TcpListener::bind(address).with_context(|| format!("listen on {address}"))?;
     let shared = Arc::new(Shared::new(address)?);
@@ -157,11 +162,13 @@ fn drop_bytes(stream: &TcpStream, nowhere: &mut Vec<u8>, mut count: usize) -> an
     Ok(())
 }
 
-/// Pending responses, and the records that follow the last one.
+/// The encoded responses that a connection has yet to send, and the size of the record data that
+/// follows the last one.
 #[derive(Default)]
 struct Responses {
     bytes: Vec<u8>,
-    /// Bytes of records to send after `bytes`.
+    /// The number of bytes of pre-encoded record batches to send after the response bytes in
+    /// `bytes`.
     records: usize,
 }
 
@@ -377,8 +384,9 @@ fn produce(cursor: &mut Cursor<'_>, version: i16, out: &mut Vec<u8>) -> anyhow::
     Ok(acks != 0)
 }
 
-/// Encodes a fetch response without its records, and returns how many bytes of prepared batches
-/// follow. Supports one partition per request, as the raw driver sends.
+/// Encodes a Fetch response without its records, and returns how many bytes of pre-encoded batches
+/// must follow it. Supports only one partition per request, which is what the benchmark's raw
+/// protocol client sends.
 fn fetch(
     cursor: &mut Cursor<'_>,
     version: i16,

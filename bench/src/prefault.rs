@@ -17,23 +17,25 @@ use crate::server::now;
 
 const PAGE: u64 = 4096;
 
-/// The buddy allocator order of a block.
+/// The order of a 2 MiB block in Linux's buddy allocator: 2⁹ pages of 4 KiB.
 const BLOCK_ORDER: usize = 9;
 const BLOCK: u64 = PAGE << BLOCK_ORDER;
 
-/// The size of the probe file.
+/// The size of the file that is written to measure page cache write throughput.
 const FILE_BYTES: u64 = 128 << 20;
 
-/// Below this write throughput, the file's pages had to be faulted in from the host.
+/// The page cache write throughput in GB/s below which the written pages must have been faulted in
+/// from the virtual machine's host.
 const RECYCLED_GB_S: f64 = 1.0;
 
-/// Maximum number of probe attempts.
+/// The maximum number of timed page cache writes that check whether memory is pre-faulted.
 const ATTEMPTS: usize = 3;
 
 /// Memory reserved beyond a run's declared page cache use, for the programs' heaps.
 const MARGIN: u64 = 3 << 29;
 
-/// The pinned pages that keep their blocks resident.
+/// Keeps pre-faulted memory resident by holding one page of each 2 MiB block. Linux returns only
+/// wholly free blocks to the virtual machine's host.
 #[derive(Debug, Default)]
 pub(crate) struct MemoryReserve(Vec<File>);
 
@@ -42,7 +44,8 @@ pub(crate) struct MemoryReserve(Vec<File>);
 pub(crate) struct Probe(pub(crate) f64);
 
 impl Probe {
-    /// The reason why this result invalidates a run, if it does.
+    /// The reason to discard the benchmark run if the measured page cache throughput is too low, or
+    /// `None`.
     pub(crate) fn void(self) -> Option<String> {
         (self.0 < RECYCLED_GB_S)
             .then(|| format!("page cache writes reached only {:.2} GB/s", self.0))
@@ -50,8 +53,8 @@ impl Probe {
 }
 
 impl MemoryReserve {
-    /// Ensures that `bytes` plus a margin are free and resident, then probes with a file in
-    /// `folder`.
+    /// Pre-faults memory until `bytes` plus a margin are free and resident, then measures the page
+    /// cache write throughput with a file in `folder`.
     pub(crate) fn take(&mut self, bytes: u64, folder: &Path) -> anyhow::Result<Probe> {
         self.keep(bytes + MARGIN)?;
         let mut probe = Probe(0.0);
@@ -94,7 +97,8 @@ pub(crate) fn hold(bytes: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The free bytes in pieces smaller than a block, parsed from `/proc/buddyinfo`.
+/// The bytes of free memory in pieces smaller than 2 MiB, parsed from the text of
+/// `/proc/buddyinfo`.
 fn in_small_blocks(text: &str) -> u64 {
     let of_zone = |line: &str| -> u64 {
         let counts = line.split_whitespace().skip(4).take(BLOCK_ORDER).enumerate();

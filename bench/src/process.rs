@@ -101,7 +101,7 @@ pub(crate) fn complete(mut command: Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes a single-node `server.properties` that both brokers accept.
+/// Writes a single-node `server.properties` that both Keld and Kafka accept.
 pub(crate) fn write_properties(dir: &Path, port: u16, controller: u16) -> anyhow::Result<()> {
     let log = dir.join("log");
     let text = format!(

@@ -91,7 +91,7 @@ impl Memory {
     }
 }
 
-/// A line `Name:   123 kB`, in bytes.
+/// Finds the line `name:   123 kB` in the text of a `/proc` file and returns its value in bytes.
 fn kilobytes(text: &str, name: &str) -> anyhow::Result<u64> {
     let line = text.lines().find(|line| line.starts_with(name)).context("no such line")?;
     let number: u64 = line.split_whitespace().nth(1).context("no number")?.parse()?;

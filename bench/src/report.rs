@@ -66,7 +66,7 @@ pub(crate) fn goals(directory: &Path, scenarios: &[Scenario]) -> anyhow::Result<
     Ok(text)
 }
 
-/// The pages that may contain generated blocks.
+/// The documentation pages that may contain generated blocks of benchmark results.
 fn pages(repository: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut pages = vec![repository.join("README.md")];
     for entry in fs::read_dir(repository.join("docs/benchmarks"))? {
@@ -76,7 +76,8 @@ fn pages(repository: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(pages)
 }
 
-/// The name and text of every block for which there are results.
+/// Renders the generated documentation blocks, such as result tables, as `(name, text)`. Blocks
+/// without results are omitted.
 fn blocks(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<Vec<(String, String)>> {
     let node = json_lines(&directory.join("node.jsonl"))?;
     let tools = json_lines(&directory.join("tools.jsonl"))?;
@@ -91,7 +92,8 @@ fn blocks(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<Vec<(Strin
     Ok(blocks)
 }
 
-/// Replaces the content of each block in a page.
+/// Replaces the content of each generated block in a documentation page with the text of the same
+/// name in `blocks`.
 fn fill(page: &str, blocks: &[(String, String)]) -> anyhow::Result<String> {
     let (mut filled, mut rest) = (String::new(), page);
     while let Some((before, block)) = rest.split_once(BLOCK_START) {

@@ -28,11 +28,11 @@ const FAILURES_MAX: u32 = 2;
 /// Further rounds are skipped once the projected time exceeds the budget by this factor.
 const BUDGET_OVERRUN_MAX: f64 = 1.05;
 
-/// After this many seconds of estimated work, the remaining estimate is scaled by the observed
-/// error.
+/// Once runs estimated at this many seconds have finished, the estimate of the remaining time is
+/// scaled by the ratio of actual to estimated time.
 const CALIBRATION_SECONDS: f64 = 120.0;
 
-/// A benchmark session.
+/// Runs the benchmark scenarios of one invocation, retries invalid runs and records the results.
 #[derive(Debug)]
 pub(crate) struct Runner {
     plan: Plan,
@@ -42,7 +42,8 @@ pub(crate) struct Runner {
     fixed: Map<String, Value>,
     estimates: Estimates,
     began: Instant,
-    /// The estimated seconds of all runs, and of the remaining ones.
+    /// The estimated duration of all runs in seconds. `left` is the estimate for the runs that
+    /// remain.
     planned: f64,
     left: f64,
 }
@@ -227,7 +228,7 @@ impl Runner {
         Ok(())
     }
 
-    /// One line of progress.
+    /// Prints a progress line for a finished run.
     fn print_progress(&self, measurement: &Measurement, case: &Case) {
         let void = measurement.void.as_ref().map_or(String::new(), |why| {
             let kind = if measurement.failed().is_some() { "" } else { "void: " };
@@ -246,7 +247,7 @@ impl Runner {
     }
 }
 
-/// The subjects of a round: forwards in odd rounds, backwards in even ones.
+/// The systems to measure in a round, in order. Even rounds reverse the order of odd ones.
 pub(crate) fn order(case: &Case, round: u32) -> Vec<Subject> {
     let mut subjects: Vec<Subject> = case
         .subjects

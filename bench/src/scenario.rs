@@ -21,14 +21,15 @@ use crate::metric::Metrics;
 use crate::subject::Subject;
 use crate::testbed::Testbed;
 
-/// How thoroughly to measure.
+/// The options that determine how thoroughly the benchmarks measure: volume, repetitions, time
+/// budget and case filter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Plan {
     /// Smoke test mode: small volumes, short warm-up and no retries.
     pub(crate) quick: bool,
-    /// Rounds of every case.
+    /// How often each benchmark case is repeated.
     pub(crate) rounds: u32,
-    /// The soak duration.
+    /// The duration of the soak test in minutes.
     pub(crate) minutes: u32,
     /// The time budget in minutes. Retries and further rounds are skipped to stay within it.
     pub(crate) within: Option<u32>,
@@ -44,12 +45,13 @@ impl Plan {
         cases
     }
 
-    /// An amount (bytes, records, requests), a quarter of it when quick.
+    /// Scales a workload size (bytes, records or requests): `full` normally, and a quarter of it in
+    /// quick mode.
     pub(crate) fn amount(self, full: u64) -> u64 {
         if self.quick { full / 4 } else { full }
     }
 
-    /// A duration in seconds, a third of it when quick.
+    /// Scales a duration in seconds: `full` normally, and a third of it in quick mode.
     pub(crate) fn seconds(self, full: u64) -> u64 {
         if self.quick { full.div_ceil(3) } else { full }
     }
@@ -64,44 +66,45 @@ pub(crate) struct Scenario {
     pub(crate) cases: fn(Plan) -> Vec<Case>,
 }
 
-/// A pair of subjects whose ratio, `ours / theirs`, is computed per round.
+/// Two systems under test whose results are compared as the ratio `ours / theirs` in each round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Comparison {
     pub(crate) ours: Subject,
     pub(crate) theirs: Subject,
 }
 
-/// A target for the ratio of a comparison. It is a minimum or a maximum, depending on the metric's
-/// direction.
+/// A target for the ratio of a metric between two systems. It is a minimum if higher values are
+/// better, and a maximum otherwise.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Goal {
-    /// The index into the case's comparisons.
+    /// The index in `Case::comparisons` of the pair of systems that the goal applies to.
     pub(crate) comparison: usize,
     pub(crate) metric: &'static str,
     pub(crate) ratio: f64,
 }
 
-/// An absolute target for our side of the first comparison.
+/// An absolute target for a metric of the system `ours` in a benchmark case's first comparison.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Limit {
     pub(crate) metric: &'static str,
     pub(crate) value: f64,
 }
 
-/// Runs one subject once.
+/// A function that measures one system under test once and returns the metrics.
 pub(crate) type Run = Box<dyn Fn(&mut Testbed, Subject) -> anyhow::Result<Metrics>>;
 
-/// One row of a table.
+/// A benchmark case: one workload, the systems that it runs on, and its performance targets.
 pub(crate) struct Case {
-    /// Unique within the scenario.
+    /// The case's name, which is unique within its scenario.
     pub(crate) name: String,
-    /// In the order of the first round.
+    /// The systems to measure, in the order in which the first round runs them.
     pub(crate) subjects: Vec<Subject>,
-    /// Subjects measured only in the first round, such as the null broker, which is in no ratio.
+    /// The systems that are measured only in the first round, such as the null broker, which is not
+    /// compared with any other.
     pub(crate) once: Vec<Subject>,
-    /// The comparisons. The first is the like-for-like one.
+    /// The pairs of systems to compare. In the first pair, both are configured alike.
     pub(crate) comparisons: Vec<Comparison>,
-    /// Keys of the metrics that the table shows. The first is the headline.
+    /// The keys of the metrics that the result table shows, with the main metric first.
     pub(crate) metrics: &'static [&'static str],
     pub(crate) goals: Vec<Goal>,
     pub(crate) limits: Vec<Limit>,
@@ -111,7 +114,8 @@ pub(crate) struct Case {
     pub(crate) rounds_max: u32,
     /// The estimated duration of a run, used until there are recorded results.
     pub(crate) run_seconds: u64,
-    /// The number of nodes in each of the testbed's shared clusters.
+    /// The number of nodes in each of the long-running clusters that this case shares with other
+    /// cases.
     pub(crate) nodes: usize,
     /// Whether the case starts its own servers instead of using the testbed's shared ones.
     pub(crate) own_servers: bool,
@@ -120,20 +124,22 @@ pub(crate) struct Case {
     pub(crate) run: Run,
 }
 
-/// Keld with Kafka's default durability, then Keld's own default, both against Kafka's default.
+/// The standard comparisons, both against Kafka's default settings: Keld with Kafka's default
+/// durability, then Keld with its own default.
 pub(crate) const DEFAULTS: [Comparison; 2] = [
     Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka },
     Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka },
 ];
 
-/// Both sides with an fsync before every ack, then Keld's default against Kafka's.
+/// The comparisons for durable writes: Keld and Kafka both with an fsync before every ack, then
+/// Keld's default against Kafka's default.
 pub(crate) const FLUSHED: [Comparison; 2] = [
     Comparison { ours: Subject::KeldFsync, theirs: Subject::KafkaFlush },
     Comparison { ours: Subject::KeldFsync, theirs: Subject::Kafka },
 ];
 
-/// Builds a case with the subjects of `comparisons`, preceded by the null broker if `ceiling` is
-/// set.
+/// Builds a benchmark case that measures the systems in `comparisons`. With `ceiling`, the null
+/// broker runs first to show the client's own limit.
 pub(crate) fn case(
     name: impl Into<String>,
     ceiling: bool,
@@ -169,31 +175,35 @@ pub(crate) fn case(
 }
 
 impl Case {
-    /// Adds a target ratio for `metric` in the first comparison.
+    /// Adds a target for the ratio of `metric` between the two systems of the case's first
+    /// comparison.
     pub(crate) fn goal(mut self, metric: &'static str, ratio: f64) -> Self {
         self.goals.push(Goal { comparison: 0, metric, ratio });
         self
     }
 
-    /// Adds a target ratio in the second comparison.
+    /// Adds a target for the ratio of `metric` between the two systems of the case's second
+    /// comparison.
     pub(crate) fn second_goal(mut self, metric: &'static str, ratio: f64) -> Self {
         self.goals.push(Goal { comparison: 1, metric, ratio });
         self
     }
 
-    /// Adds an absolute target for our side's `metric`.
+    /// Adds an absolute target for `metric`, which applies to the system `ours` of the case's first
+    /// comparison.
     pub(crate) fn limit(mut self, metric: &'static str, value: f64) -> Self {
         self.limits.push(Limit { metric, value });
         self
     }
 
-    /// Runs only this subject, for features that have no counterpart.
+    /// Restricts the case to one system, for features that have no counterpart to compare with.
     pub(crate) fn only(mut self, subject: Subject) -> Self {
         self.subjects = vec![subject];
         self
     }
 
-    /// Runs a slow subject that no goal depends on only once.
+    /// Measures `subject` only in the first round. Use it for a slow system that no goal depends
+    /// on.
     pub(crate) fn once(mut self, subject: Subject) -> Self {
         self.once.push(subject);
         self
@@ -211,18 +221,19 @@ impl Case {
         self
     }
 
-    /// Gives a headline case at least three rounds.
+    /// Marks the case as one of the main published results, which run for at least three rounds.
     pub(crate) fn headline(self) -> Self {
         self.rounds_at_least(3)
     }
 
-    /// The rounds of this case under a plan.
+    /// The number of times that this case is repeated with the options in `plan`.
     pub(crate) fn rounds(&self, plan: Plan) -> u32 {
         let least = if plan.quick { 1 } else { self.rounds_min };
         plan.rounds.min(self.rounds_max).max(least)
     }
 
-    /// Halves the plan's rounds, for slow cases and those without a goal.
+    /// Limits the case to half as many rounds as `plan` specifies. Use it for slow cases and those
+    /// without a goal.
     pub(crate) fn half_the_rounds(self, plan: Plan) -> Self {
         self.rounds_at_most(plan.rounds.div_ceil(2))
     }
@@ -239,7 +250,8 @@ impl Case {
         self
     }
 
-    /// Declares that `run` starts its own servers. The shared ones are stopped first.
+    /// Declares that the case starts its own servers. The servers that other cases share are
+    /// stopped first.
     pub(crate) fn with_own_servers(mut self) -> Self {
         self.own_servers = true;
         self

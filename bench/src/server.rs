@@ -187,7 +187,7 @@ impl Server {
         Pid::from_raw(i32::try_from(self.pid()?)?).context("a process id is above 0")
     }
 
-    /// The log directory.
+    /// The directory in which the server stores its partition logs.
     pub(crate) fn data_directory(&self) -> PathBuf {
         self.directory.path().join("log")
     }

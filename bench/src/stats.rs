@@ -1,6 +1,7 @@
 //! Medians, ratios and confidence intervals.
 
-/// The number of bootstrap resamples. Each 2.5 % tail still has 50.
+/// The number of resamples for a bootstrap confidence interval. It leaves 50 samples in each 2.5 %
+/// tail.
 const RESAMPLES: usize = 2000;
 
 /// The median, minimum and maximum of some values.
@@ -13,7 +14,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// Returns `None` for an empty slice.
+    /// Computes the median, minimum and maximum of `values`. Returns `None` for an empty slice.
     pub(crate) fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -26,7 +27,8 @@ impl Spread {
     }
 }
 
-/// The middle, or the mean of the two in the middle.
+/// The median of `values`, which for an even count is the mean of the two middle values. `None` for
+/// an empty slice.
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -41,7 +43,7 @@ fn median_sorted(sorted: &[f64]) -> Option<f64> {
     Some((sorted.get(sorted.len() / 2 - 1)? + upper) / 2.0)
 }
 
-/// The median of the pairs' ratios with its 95 % interval.
+/// The median ratio between paired measurements of two systems, with its 95 % confidence interval.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Ratio {
     pub(crate) median: f64,
@@ -51,9 +53,9 @@ pub(crate) struct Ratio {
 }
 
 impl Ratio {
-    /// Computes `ours / theirs` for each pair, skipping zero denominators. The interval is a
-    /// percentile bootstrap with a fixed seed, so the output is reproducible. With one pair it is
-    /// that pair's ratio.
+    /// Computes the median of `ours / theirs` over the `(ours, theirs)` pairs, skipping zero
+    /// denominators. The confidence interval is a percentile bootstrap with a fixed seed, so the
+    /// output is reproducible. With a single pair, both bounds equal that pair's ratio.
     pub(crate) fn of(pairs: &[(f64, f64)]) -> Option<Self> {
         let ratios: Vec<f64> = pairs
             .iter()
@@ -79,7 +81,8 @@ impl Ratio {
         })
     }
 
-    /// Whether the interval excludes 1. Otherwise no difference may be claimed.
+    /// Whether the ratio's confidence interval excludes 1. If it includes 1, the results show no
+    /// difference between the systems.
     pub(crate) fn is_significant(self) -> bool {
         self.low > 1.0 || self.high < 1.0
     }

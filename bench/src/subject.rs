@@ -1,13 +1,13 @@
 //! The subjects being compared: a program with a durability setting. Each is a table column.
 
-/// The server program behind a subject. One process serves all its subjects, because they differ
-/// only in topic configs.
+/// A server program that the benchmarks run. One process serves all of its measured configurations
+/// (`Subject` values), because they differ only in topic configs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Program {
     /// The null broker, which acks immediately and discards records.
     NullBroker,
     Keld,
-    /// Keld with an authorizer; its ACLs and quotas are set by the case.
+    /// Keld with an authorizer enabled. The benchmark case sets the ACLs and quotas.
     KeldGuarded,
     /// Apache Kafka with the values of its stock `server.properties`.
     Kafka,
@@ -26,7 +26,8 @@ impl Program {
         }
     }
 
-    /// The overrides of the stock `server.properties`.
+    /// The settings in which this program's configuration differs from Kafka's stock
+    /// `server.properties`.
     pub(crate) fn options(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::KafkaTuned => &[("num.network.threads", "2"), ("num.io.threads", "2")],
@@ -42,7 +43,7 @@ impl Program {
     }
 }
 
-/// A program with a durability.
+/// A system under test: a program and its configuration, such as Keld with fsync.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Subject {
     NullBroker,
@@ -50,7 +51,7 @@ pub(crate) enum Subject {
     KeldFsync,
     /// `keld.durability=replicated`: what Kafka does by default.
     KeldReplicated,
-    /// `keld.durability=memory`.
+    /// Keld with `keld.durability=memory`, its weakest durability level.
     KeldMemory,
     /// `keld.durability=replicated`, with ACL checks and quota accounting.
     KeldGuarded,
@@ -62,7 +63,7 @@ pub(crate) enum Subject {
     KafkaTuned,
     /// An application of `keld-streams` on a node of Keld.
     KeldStreams,
-    /// An application of Kafka Streams on the same node.
+    /// A Kafka Streams application that runs against a Keld node.
     KafkaStreams,
     /// Kafka's MirrorMaker 2, which writes to Keld.
     MirrorMaker,
@@ -127,7 +128,7 @@ impl Subject {
         }
     }
 
-    /// The subject of a name, for reading raw lines.
+    /// Looks up a system under test by its name in the raw results.
     pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|subject| subject.name() == name)
     }
@@ -149,7 +150,7 @@ impl Subject {
         }
     }
 
-    /// The topic configs that select this durability.
+    /// The topic configs that select the durability of this system under test.
     pub(crate) fn topic_options(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::NullBroker

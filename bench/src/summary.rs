@@ -6,7 +6,7 @@ use crate::scenario::{Case, Comparison};
 use crate::stats::{Ratio, Spread};
 use crate::subject::Subject;
 
-/// Formats the metrics of one run that its case reports.
+/// Formats one measurement for the terminal, showing only the metrics that `case` lists.
 pub(crate) fn of_run(case: &Case, measurement: &Measurement) -> String {
     let words: Vec<String> = case
         .metrics
@@ -20,7 +20,8 @@ pub(crate) fn of_run(case: &Case, measurement: &Measurement) -> String {
     words.join(", ")
 }
 
-/// Medians of the subjects and ratios of the comparisons.
+/// Formats a summary of a benchmark case: the medians of each system under test and the ratios
+/// between the compared systems.
 pub(crate) fn of_case(case: &Case, lines: &[Measurement]) -> String {
     let mut text = format!("== {}\n", case.name);
     for subject in &case.subjects {
@@ -54,8 +55,8 @@ pub(crate) fn of_case(case: &Case, lines: &[Measurement]) -> String {
     text
 }
 
-/// The per-round ratio of a metric between two subjects. `lines` must be from one case and session,
-/// with one line per subject and round.
+/// The ratio of metric `key` between two systems, paired by round. `lines` must come from one case
+/// in one invocation of the benchmark, with one measurement per system and round.
 pub(crate) fn ratio(lines: &[Measurement], comparison: Comparison, key: &str) -> Option<Ratio> {
     let theirs: Vec<(u32, f64)> = figures(lines, comparison.theirs, key).collect();
     let pairs: Vec<(f64, f64)> = figures(lines, comparison.ours, key)
@@ -67,7 +68,7 @@ pub(crate) fn ratio(lines: &[Measurement], comparison: Comparison, key: &str) ->
     Ratio::of(&pairs)
 }
 
-/// The round and value of a metric in each of a subject's runs.
+/// The round number and a metric's value for each run of one system under test.
 pub(crate) fn figures(
     lines: &[Measurement],
     subject: Subject,

@@ -24,19 +24,20 @@ use serde_json::json;
 
 const APPEND: usize = 4096;
 const FILES: [usize; 7] = [1, 8, 32, 64, 128, 512, 2000];
-/// How long each combination is measured, and in how many rounds at least.
+/// `TIME` is how long each combination of sync method and file count is measured. `ROUNDS_MIN` is
+/// the minimum number of repetitions.
 const TIME: Duration = Duration::from_secs(2);
 const ROUNDS_MIN: usize = 5;
 /// The write-ahead file wraps around at this size.
 const WAL_BYTES: u64 = 64 << 20;
-/// The dirty data of a simulated neighbouring process.
+/// The bytes of unsynced data that simulate another process writing to the same volume.
 const NEIGHBOUR_BYTES: usize = 64 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Method {
-    /// `fdatasync` from this many threads.
+    /// Calls `fdatasync` on each file, using the given number of threads.
     EachFile(usize),
-    /// `syncfs`.
+    /// Syncs all files with one `syncfs` call on their volume.
     Volume,
     /// `syncfs` while other files of the volume have dirty data.
     VolumeBesideOthers,
@@ -108,7 +109,7 @@ impl Pool {
     }
 }
 
-/// Measures all methods on the volume of `dir`.
+/// Measures every method of syncing many files to disk, on the volume that holds `dir`.
 pub(crate) fn run(dir: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(dir)?;
     println!("{}", json!({ "handoff_us": handoff_us()? }));

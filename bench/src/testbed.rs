@@ -34,20 +34,22 @@ const SETTLING_STEP: Duration = Duration::from_millis(250);
 /// The fraction of a core below which a server counts as idle.
 const IDLE_CPU_MAX: f64 = 0.12;
 
-/// The shared servers: one node or cluster per program, started on demand.
+/// The servers that benchmark cases share: one node or cluster per server program, started on
+/// demand.
 #[derive(Debug)]
 pub(crate) struct Testbed {
     plan: Plan,
     tools: Tools,
-    /// The number of nodes per program.
+    /// The number of nodes in the cluster of each server program.
     nodes: usize,
     servers: BTreeMap<Program, Cluster>,
     /// Topics created by the current run, deleted after it.
     topics: Vec<(Program, String)>,
     topics_made: u64,
-    /// Topics that live as long as a case, by subject and number of partitions.
+    /// The names of the topics that all rounds of the current benchmark case reuse, by system under
+    /// test and partition count.
     kept: BTreeMap<(Subject, u32), String>,
-    /// Held between runs; see `probe`.
+    /// The pre-faulted memory, which stays reserved between benchmark runs.
     reserve: MemoryReserve,
     /// The shared servers' CPU time at the start of the run.
     at_start: BTreeMap<Program, Cpu>,
@@ -76,7 +78,8 @@ impl Testbed {
         &self.tools
     }
 
-    /// Sets the number of nodes per program. Stops the servers if it changes.
+    /// Sets the number of nodes in each server program's cluster. If the number changes, the
+    /// running servers are stopped.
     pub(crate) fn identity(&mut self, nodes: usize) {
         if self.nodes != nodes {
             self.clear();
@@ -84,7 +87,7 @@ impl Testbed {
         }
     }
 
-    /// A subject's cluster, which is started and warmed up on first use.
+    /// The cluster that runs the system under test. It is started and warmed up on first use.
     pub(crate) fn cluster(&mut self, subject: Subject) -> anyhow::Result<&mut Cluster> {
         let program = subject.program();
         if !self.servers.contains_key(&program) {
@@ -95,7 +98,7 @@ impl Testbed {
         self.servers.get_mut(&program).context("just started")
     }
 
-    /// A subject's first node.
+    /// The first node of the cluster that runs the system under test.
     pub(crate) fn server(&mut self, subject: Subject) -> anyhow::Result<&mut Server> {
         Ok(self.cluster(subject)?.first_mut())
     }
@@ -111,7 +114,7 @@ impl Testbed {
         self.kept.clear();
     }
 
-    /// Kills the server of a subject, after which the next run gets a new one.
+    /// Kills the server that runs the system under test, so that the next run gets a new one.
     pub(crate) fn forget(&mut self, subject: Subject) {
         let program = subject.program();
         self.servers.remove(&program);
@@ -191,7 +194,7 @@ impl Testbed {
         Ok((name, true))
     }
 
-    /// Schedules a topic that a client may create for deletion after the run.
+    /// Registers a topic for deletion after the run, in case a client creates it.
     pub(crate) fn expect_topic(&mut self, subject: Subject, name: String) {
         self.topics.push((subject.program(), name));
     }
@@ -229,8 +232,8 @@ impl Testbed {
         rest(most, &|| cluster.cpu())
     }
 
-    /// Waits likewise for the servers that are not being measured. Restarted nodes compile and
-    /// catch up for a while.
+    /// Waits until the servers other than `subject` are idle, because restarted nodes keep
+    /// compiling and catching up for a while. The wait is bounded.
     pub(crate) fn settle_others(&self, subject: Subject) -> anyhow::Result<()> {
         let others = || self.servers.iter().filter(|(one, _)| **one != subject.program());
         rest(self.settling(), &|| {

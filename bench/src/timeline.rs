@@ -7,10 +7,12 @@ use anyhow::{Context, ensure};
 
 use crate::metric::Metrics;
 
-/// The width of one timeline window.
+/// The width of the time windows in which acks are counted around a cluster event, such as a
+/// failover.
 pub(crate) const WINDOW: Duration = Duration::from_millis(100);
 
-/// The timeline starts this long before the event. Its `WINDOWS` extend to 20 s after it.
+/// How long before the cluster event the ack timeline starts. Its `WINDOWS` windows extend to 20 s
+/// after the event.
 pub(crate) const BEFORE: Duration = Duration::from_secs(2);
 const WINDOWS: usize = 220;
 
@@ -22,7 +24,8 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// Reads the times that a client wrote, four bytes each.
+    /// Reads the file of ack times that the producer wrote, four bytes each. `mark_us` is the time
+    /// of the cluster event on the same clock.
     pub(crate) fn read(path: &Path, mark_us: u32) -> anyhow::Result<Self> {
         let bytes = std::fs::read(path).with_context(|| format!("read {}", path.display()))?;
         let (times, rest) = bytes.as_chunks::<4>();
@@ -30,8 +33,8 @@ impl Timeline {
         Ok(Self { times_us: times.iter().map(|time| u32::from_le_bytes(*time)).collect(), mark_us })
     }
 
-    /// The longest gap between acks that ended after the event, and the longest before it, in
-    /// seconds. `None` if no ack followed the event.
+    /// The longest gap between acks that ended after the injected cluster event, and the longest
+    /// gap before that event, in seconds. `None` if no ack followed the event.
     pub(crate) fn gaps(&self) -> Option<(f64, f64)> {
         let (mut after, mut before) = (None, 0);
         for pair in self.times_us.windows(2) {
@@ -47,7 +50,7 @@ impl Timeline {
         Some((seconds(after?), seconds(before)))
     }
 
-    /// Acknowledgements in each window.
+    /// The number of acks in each 100 ms window of the timeline.
     fn windows(&self) -> Vec<u32> {
         let micros = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
         let begin = self.mark_us.saturating_sub(micros(BEFORE));
@@ -63,7 +66,8 @@ impl Timeline {
         windows
     }
 
-    /// Adds `gap_s`, `gap_before_s` and the windows.
+    /// Adds the timeline's metrics to `figures`: the longest gaps between acks (`gap_s`,
+    /// `gap_before_s`) and the ack count of each time window.
     pub(crate) fn describe(&self, figures: &mut Metrics) -> anyhow::Result<()> {
         let (after, before) = self.gaps().context("no record was acknowledged after the event")?;
         figures.insert("gap_s".to_owned(), after);
@@ -75,12 +79,13 @@ impl Timeline {
     }
 }
 
-/// The key of a window's acknowledgements.
+/// The metric key under which the ack count of time window number `at` is stored.
 fn key(at: usize) -> String {
     format!("window_{at:03}_acks")
 }
 
-/// Extracts each window's time relative to the event, in seconds, and its ack count.
+/// Extracts plot points from a run's metrics: each time window's offset from the cluster event in
+/// seconds, and its ack count.
 pub(crate) fn points(figures: &Metrics) -> Vec<(f64, f64)> {
     let counts = (0..).map_while(|at| figures.get(&key(at)).copied());
     counts
@@ -93,7 +98,8 @@ pub(crate) fn points(figures: &Metrics) -> Vec<(f64, f64)> {
 mod tests {
     use super::{Metrics, Timeline, WINDOWS, points};
 
-    /// Every 10 ms for 3 s, then nothing for a second and a half, then every 10 ms for 3 s.
+    /// A test timeline with an ack every 10 ms for 3 s, then none for 1.5 s, then one every 10 ms
+    /// for 3 s.
     fn timeline() -> Timeline {
         let times = (0..300).chain(450..750).map(|at| at * 10_000);
         Timeline { times_us: times.collect(), mark_us: 2_995_000 }

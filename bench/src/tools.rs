@@ -51,7 +51,7 @@ impl Tools {
         Ok(folder)
     }
 
-    /// The command that formats the directories of `properties`.
+    /// Builds the command that formats the log directories listed in the `properties` file.
     pub(crate) fn format(
         &self,
         program: Program,
@@ -149,8 +149,9 @@ impl Tools {
         Ok(command)
     }
 
-    /// A streams application, with the arguments defined in `streams`. The Kafka Streams jars and
-    /// the compiled program are next to Kafka's jars.
+    /// Builds the command that runs the stream processing benchmark with `keld-streams` or Kafka
+    /// Streams. The caller adds the arguments defined in the `streams` module. The Kafka Streams
+    /// jars and the compiled `StreamsLoad` class are in directories next to Kafka's jars.
     pub(crate) fn streams(&self, subject: Subject) -> anyhow::Result<Command> {
         if subject == Subject::KeldStreams {
             return self.own("streams");
@@ -163,7 +164,8 @@ impl Tools {
         Ok(command)
     }
 
-    /// The raw driver: `kind` is one of `keld-bench raw --help`.
+    /// Builds the command that runs the raw protocol client. `kind` is one of the workloads that
+    /// `keld-bench raw --help` lists.
     pub(crate) fn raw(
         &self,
         kind: &str,

@@ -10,14 +10,17 @@ use crate::subject::Program;
 use crate::testbed::run_client;
 use crate::tools::Tools;
 
-/// Kafka's warm-up time. The other programs have no JIT.
+/// How long Kafka is warmed up before measurements, for its JIT compiler. The other server programs
+/// have no JIT.
 const KAFKA: Duration = Duration::from_secs(32);
 const KAFKA_QUICK: Duration = Duration::from_secs(6);
 
-/// A cluster takes longer, because each node compiles separately on the same two cores.
+/// How long a Kafka cluster is warmed up. It takes longer than a single node, because each JVM
+/// compiles separately on the same two cores.
 const KAFKA_CLUSTER: Duration = Duration::from_secs(60);
 
-/// The prefix of the warm-up topics. Each round uses a new one to keep them small.
+/// The name prefix of the warm-up topics. Each warm-up iteration uses a new topic, so that none
+/// grows large.
 const TOPIC: &str = "warming";
 
 /// Produces and consumes small and large batches until the warm-up time has passed, and at least

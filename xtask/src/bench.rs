@@ -14,7 +14,8 @@ use std::process::Command;
 /// Where `keld-test-setup` puts the jars of Kafka's server.
 const JARS: &str = "target/test-deps/kafka-4.4.0";
 
-/// The last artifact that the setup builds: the Kafka Streams application.
+/// The compiled Kafka Streams benchmark application. It is the last artifact that `keld-test-setup`
+/// builds for the benchmarks.
 const PROGRAM: &str = "target/test-deps/programs/StreamsLoad.class";
 
 /// The target directory of the librdkafka client, whose crate is outside the workspace.

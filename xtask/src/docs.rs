@@ -6,7 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 
-/// Runs the command.
+/// Runs `cargo xtask docs`: writes `docs/config.md`, or with `--check` verifies that it is up to
+/// date.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<()> {
     let check = match arguments {
         [] => false,

@@ -11,7 +11,7 @@ use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Cases of each kind in one pass.
+/// The number of random inputs that each fuzz test tries per seed.
 const CASES: &str = "100000";
 
 /// Each package with its test filter.
@@ -23,7 +23,8 @@ const OPTIMIZED: [&str; 4] = ["keld-config", "keld-coordinator", "keld-pipes", "
 /// The unit of CPU times in `/proc` (`USER_HZ`).
 const TICKS_PER_SECOND: u64 = 100;
 
-/// Runs passes until the time is up, and at least one.
+/// Runs the fuzz tests at least once, and repeats them with new seeds until the requested time is
+/// up.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let (minutes, first) = parsed(arguments)?;
     for [package, _] in TESTS {

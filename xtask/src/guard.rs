@@ -17,14 +17,14 @@ use std::process::{Command, Stdio};
 
 const BASELINE: &str = "bench/guard/baseline.tsv";
 
-/// The allowed regression, in percent.
+/// The allowed increase of an operation's instruction count over its baseline, in percent.
 const PERCENT_MAX: u64 = 2;
 
 const HEAD: &str = "\
 # Instructions of one produce and one fetch, step by step: name, count. Written by `cargo xtask guard --renew`.
 ";
 
-/// Instruction counts by step.
+/// Instruction counts by the name of the measured operation.
 type Counts = BTreeMap<String, u64>;
 
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
@@ -61,7 +61,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Builds `bench/guard` and has Callgrind count each of its steps.
+/// Builds `bench/guard` and counts the instructions of each of its operations with Callgrind.
 fn count() -> Result<Counts> {
     let program = build()?;
     let names = output(Command::new(&program))?;
@@ -89,8 +89,8 @@ fn build() -> Result<PathBuf> {
     executables.next_back().context("cargo bench built no program")
 }
 
-/// Counts the instructions that one step executes inside the function `counted`. Addresses and
-/// environment are fixed, because both affect the count.
+/// Counts the instructions that the operation `name` executes inside the benchmark's `counted`
+/// function. Memory addresses and environment variables are fixed, because both affect the count.
 fn count_of(program: &Path, name: &str) -> Result<u64> {
     let file = program.with_extension("callgrind");
     let mut out_file = OsString::from("--callgrind-out-file=");

@@ -25,8 +25,9 @@ const KNOWN: [(&str, &[&str], &str); 1] = [(
     "the committer and the sender of ISR changes hold the partition and call back into it",
 )];
 
-/// The broker's modules, each with its parts, in dependency order. The file of a module comes after
-/// its parts. A module without listed parts counts as one part.
+/// The broker's top-level modules in dependency order, each with its submodules in dependency
+/// order. A module's own file ranks after its submodules. A module with no listed submodules is
+/// ranked as a whole.
 const BROKER: [(&str, &[&str]); 12] = [
     (
         "common",
@@ -53,7 +54,8 @@ const BROKER: [(&str, &[&str]); 12] = [
     ("", &[]),
 ];
 
-/// Broker files that may implement methods on `Node`. They have the same rank as `node`.
+/// The files of the broker crate that may implement methods on `Node`. In the dependency order they
+/// share the position of the `node` module.
 const OF_THE_NODE: [&str; 2] = ["node.rs", "node/observe.rs"];
 
 /// A module path. The crate root is empty.
@@ -202,8 +204,9 @@ fn target(from: &Module, path: &str, files: &BTreeMap<Module, String>) -> Option
     Some(at)
 }
 
-/// Builds the module graph. Unless `is_strict`, a reference between directories counts as one
-/// between their top modules, and references between a module and its descendants are ignored.
+/// Builds a crate's module dependency graph. Unless `is_strict`, a reference between two
+/// directories counts as one between their top-level modules, and references between a module and
+/// its descendants are ignored.
 fn graph(files: &BTreeMap<Module, String>, is_strict: bool) -> Graph {
     let mut graph = Graph::new();
     for (from, code) in files {

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::cargo::packages;
 
-/// Each directory in `crates/`, with the other groups that its crates may depend on.
+/// Each directory in `crates/`, with the other directories whose crates it may depend on.
 pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
     ("keld", &["tools", "services", "node", "sdk", "runtime", "formats"]),
     ("tools", &["services", "sdk", "runtime", "formats"]),
@@ -23,7 +23,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 8] = [
     ("testing", &["tools", "services", "node", "sdk", "runtime", "formats"]),
 ];
 
-/// Each crate with its layer.
+/// Each crate with its layer number. A crate may depend only on crates with a lower number.
 const LAYERS: [(&str, u8); 39] = [
     ("keld-types", 0),
     ("keld-scenario", 0),
@@ -66,7 +66,7 @@ const LAYERS: [(&str, u8); 39] = [
     ("keld-testkit", 11),
 ];
 
-/// Workspace members outside the layers: build tools and benchmarks.
+/// The workspace members that are exempt from the dependency layering: build tools and benchmarks.
 const OUTSIDE: [&str; 3] = ["xtask", "keld-bench", "keld-guard"];
 
 /// Sans-IO crates, by directory name.
@@ -117,7 +117,8 @@ pub(crate) fn crate_directories() -> anyhow::Result<Vec<PathBuf>> {
     Ok(directories)
 }
 
-/// The group of a path in a crate: the component after the last `crates`.
+/// The directory in `crates/` that contains `path`, such as `runtime`: the component after the last
+/// `crates`.
 fn group_of(path: &Value) -> Option<&str> {
     path.as_str()?.rsplit_once("crates/")?.1.split('/').next()
 }

@@ -15,7 +15,8 @@ use std::process::Stdio;
 /// The default test filters.
 const DEFAULT: [&str; 5] = ["cluster::", "quorum::", "programs::", "security::siege::", "killed::"];
 
-/// Runs all passes and prints the summary. Fails if any test failed.
+/// Runs the multi-node tests the requested number of times and prints how often each passed. Fails
+/// if any test failed.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let (passes, filters) = parsed(arguments)?;
     cargo(&["build", "--bin", "keld"])?;
@@ -34,7 +35,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Parses the number of passes and the filters.
+/// Parses the command's arguments: how often to repeat the tests, and the test name filters.
 fn parsed(arguments: &[String]) -> Result<(u32, Vec<&str>)> {
     let (mut passes, mut filters) = (1, Vec::new());
     let mut words = arguments.iter().map(String::as_str);
@@ -55,7 +56,7 @@ fn parsed(arguments: &[String]) -> Result<(u32, Vec<&str>)> {
     Ok((passes, filters))
 }
 
-/// Runs one pass.
+/// Runs the tests that match `filters` once, and adds their results to `tally`.
 fn tests(filters: &[&str], tally: &mut Tally) -> Result<()> {
     let mut command = cargo::command();
     command.args(["test", "-p", "keld-testkit", "-p", "keld-streams", "--no-fail-fast"]);

@@ -20,9 +20,9 @@ use std::fmt;
 /// A range of versions, both ends included; empty when `max < min`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
-    /// The lowest.
+    /// The lowest version in the range.
     pub(crate) min: i16,
-    /// The highest; `i16::MAX` for an open range.
+    /// The highest version in the range, or `i16::MAX` if it has no upper bound.
     pub(crate) max: i16,
 }
 
@@ -86,38 +86,38 @@ impl fmt::Display for Versions {
 /// The type of a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
-    /// `bool`
+    /// The protocol type `bool`: one byte.
     Bool,
-    /// `int8`
+    /// The protocol type `int8`: a signed 8-bit integer.
     Int8,
-    /// `int16`
+    /// The protocol type `int16`: a signed 16-bit integer.
     Int16,
-    /// `uint16`
+    /// The protocol type `uint16`: an unsigned 16-bit integer.
     Uint16,
-    /// `int32`
+    /// The protocol type `int32`: a signed 32-bit integer.
     Int32,
-    /// `uint32`
+    /// The protocol type `uint32`: an unsigned 32-bit integer.
     Uint32,
-    /// `int64`
+    /// The protocol type `int64`: a signed 64-bit integer.
     Int64,
-    /// `float64`
+    /// The protocol type `float64`: a double-precision number.
     Float64,
-    /// `uuid`
+    /// The protocol type `uuid`: 16 bytes.
     Uuid,
-    /// `string`
+    /// The protocol type `string`: UTF-8 text with a length prefix.
     String,
-    /// `bytes`
+    /// The protocol type `bytes`: raw bytes with a length prefix.
     Bytes,
-    /// `records`
+    /// The protocol type `records`: record batches with a length prefix.
     Records,
     /// A struct by name.
     Struct(String),
-    /// An array of one of the above.
+    /// An array whose elements have the given type.
     Array(Box<Type>),
 }
 
 impl Type {
-    /// Parses Kafka's notation.
+    /// Parses a type name from Kafka's message schemas, such as `int32` or `[]FetchTopic`.
     pub(crate) fn parse(text: &str) -> Self {
         if let Some(element) = text.strip_prefix("[]") {
             return Self::Array(Box::new(Self::parse(element)));
@@ -173,49 +173,52 @@ impl fmt::Display for Type {
 /// One field of a struct.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Field {
-    /// Kafka's name, in upper camel case.
+    /// The field's name in Kafka's schema, in upper camel case.
     pub(crate) name: String,
-    /// The type.
+    /// The field's protocol type.
     pub(crate) kind: Type,
     /// In which versions the field exists.
     pub(crate) versions: Versions,
-    /// In which versions it may be null.
+    /// The message versions in which the field may be null.
     pub(crate) nullable: Versions,
-    /// Its tag, when it is a tagged field.
+    /// The field's tag number, if it is a tagged field.
     pub(crate) tag: Option<u32>,
     /// The default as written in the schema, if it differs from the type's implicit one.
     pub(crate) default: Option<String>,
     /// Whether a value is dropped silently in versions that lack the field.
     pub(crate) ignorable: bool,
-    /// Whether the field is part of its element's key.
+    /// Whether the field is part of the key that identifies its struct within an array (`mapKey` in
+    /// Kafka's schemas).
     pub(crate) map_key: bool,
     /// The flexible versions of this field alone, where they differ from the message's.
     pub(crate) flexible: Option<Versions>,
-    /// Fields of the struct defined here.
+    /// The fields of this field's struct type, if the schema defines that struct inline.
     pub(crate) fields: Vec<Field>,
 }
 
 /// A struct that several fields share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shared {
-    /// Its name.
+    /// The struct's name, by which fields refer to it.
     pub(crate) name: String,
-    /// Its versions.
+    /// The message versions in which the struct exists.
     pub(crate) versions: Versions,
-    /// Its fields.
+    /// The struct's fields, in schema order.
     pub(crate) fields: Vec<Field>,
 }
 
-/// One message.
+/// The schema of one Kafka message, such as a request, a response or a metadata record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Message {
-    /// `request`, `response`, `header`, `metadata`, `coordinator-key`, `coordinator-value`, `data`.
+    /// The kind of message: `request`, `response`, `header`, `metadata`, `coordinator-key`,
+    /// `coordinator-value` or `data`.
     pub(crate) kind: String,
-    /// Kafka's name.
+    /// The message's name in Kafka's schema.
     pub(crate) name: String,
-    /// API key of an RPC, type of a record.
+    /// The API key if the message is a request or response, or the record type ID if it is stored
+    /// in a log.
     pub(crate) key: Option<i16>,
-    /// The versions.
+    /// The valid versions of the message.
     pub(crate) versions: Versions,
     /// The flexible versions.
     pub(crate) flexible: Versions,
@@ -223,9 +226,9 @@ pub(crate) struct Message {
     pub(crate) listeners: Vec<String>,
     /// Whether the last version is unstable: known, but not advertised.
     pub(crate) unstable: bool,
-    /// The fields.
+    /// The message's top-level fields, in schema order.
     pub(crate) fields: Vec<Field>,
-    /// Shared structs.
+    /// The structs that the schema defines once for use by several fields.
     pub(crate) shared: Vec<Shared>,
 }
 
@@ -247,7 +250,7 @@ impl Message {
             .or_else(|| self.shared.iter().find_map(|shared| search(&shared.fields, name)))
     }
 
-    /// Serializes the message in our format.
+    /// Serializes the message schema in Keld's line-based text format.
     pub(crate) fn to_text(&self) -> String {
         let mut out = format!("{} {}", self.kind, self.name);
         if let Some(key) = self.key {
@@ -269,7 +272,8 @@ impl Message {
         out
     }
 
-    /// Parses a message in our format. The error quotes the offending line.
+    /// Parses a message schema from Keld's line-based text format. The error quotes the offending
+    /// line.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
         let (head, mut rest) = lines.split_first().ok_or("an empty schema")?;

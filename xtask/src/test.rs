@@ -15,17 +15,21 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// CPU-bound, timing-insensitive background jobs that share the tests' target directory.
+/// The Cargo commands that run in the background during the integration tests and share their
+/// target directory. They are CPU-bound and not sensitive to timing.
 const SHARED_JOBS: &[&[&str]] =
     &[&["test", "--workspace", "--lib", "--bins", "--no-run", "--quiet"], &["xtask", "check"]];
 
-/// Background jobs with their own build directory.
+/// The Cargo commands that run in the background during the integration tests and have their own
+/// build directory.
 const SEPARATE_JOBS: &[&[&str]] = &[&["xtask", "guard"]];
 
-/// How long the tests may print nothing. It is well above the longest test, the simulation.
+/// How long the tests may print nothing before they count as hung. It is well above the duration of
+/// the longest test, the simulation.
 const SILENCE_TIMEOUT: Duration = Duration::from_mins(20);
 
-/// Runs all steps; `arguments` after the verb go to `cargo test` (a filter, for example).
+/// Runs `cargo xtask test`: all tests and checks. `arguments`, such as a test name filter, are
+/// passed to `cargo test`.
 pub(crate) fn run(arguments: &[String]) -> Result<()> {
     let mut done: Vec<(&str, Duration)> = Vec::new();
     step(&mut done, "compile, and install stock clients and Kafka's tools", || {

@@ -30,7 +30,8 @@ const LARGE: [&str; 5] = [
     "tests/",
 ];
 
-/// Markers of unfinished work, each with advice. They are split so that this file passes the check.
+/// The comment markers of unfinished work that are banned in the repository, each with advice. The
+/// strings are split so that this file passes the check.
 const BANNED: [(&str, &str); 6] = [
     (concat!("FIX", "ME"), "fix it, or open an issue and say why it can wait"),
     (concat!("XX", "X:"), "fix it, or open an issue and say why it can wait"),
@@ -55,7 +56,8 @@ const IO_NAMES: [&str; 11] = [
     "SystemTime",
 ];
 
-/// The one exception: a trait that the caller implements.
+/// The only I/O-related import that sans-IO crates may use. It is a trait whose implementation the
+/// caller supplies.
 const ALLOWED_IMPORT: &str = "use ring::rand::SecureRandom;";
 
 pub(crate) fn run() -> anyhow::Result<()> {
@@ -187,7 +189,8 @@ fn check_document(file: &str, text: &str, exists: &dyn Fn(&str) -> bool) -> Vec<
     problems
 }
 
-/// Checks that the tests named as `path::name` exist, and that each guarantee names one.
+/// Checks that every test that a document cites as `path::name` exists, and that each documented
+/// guarantee cites a test.
 fn check_tests(file: &str, text: &str, read: &dyn Fn(&str) -> String) -> Vec<String> {
     let mut problems = Vec::new();
     for quoted in text.split('`').skip(1).step_by(2) {
@@ -207,7 +210,7 @@ fn check_tests(file: &str, text: &str, read: &dyn Fn(&str) -> String) -> Vec<Str
     problems
 }
 
-/// Checks that every third-party dependency has a table row in the document.
+/// Checks that every third-party dependency in the Cargo manifest has a table row in `document`.
 fn check_dependencies(manifest: &str, document: &str) -> Vec<String> {
     let name = Regex::new(r"^([A-Za-z0-9_-]+)\s*=").expect("a constant pattern");
     manifest

@@ -26,9 +26,11 @@ fn acknowledged(number: u64) {
     }
 }
 
-/// The signals received from the harness.
+/// The notifications that the benchmark harness sends on standard input: when the cluster event
+/// happened, and that the run is over.
 struct Signals {
-    /// The time of the last mark in microseconds, or 0.
+    /// When the harness last reported a cluster event with a `mark` line, in microseconds since
+    /// `ZERO`. 0 if it has reported none.
     mark_us: AtomicU64,
     is_over: AtomicBool,
 }
@@ -93,7 +95,8 @@ pub fn run(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// Writes the ack times in microseconds, four bytes each.
+/// Writes the time of each ack to a file for the benchmark harness, in microseconds and four bytes
+/// each.
 fn write_ack_times(job: &Job, all: &[(u64, u32)]) -> Result<()> {
     let Some(path) = &job.times else { return Ok(()) };
     let bytes: Vec<u8> = all.iter().flat_map(|(_, us)| us.to_le_bytes()).collect();

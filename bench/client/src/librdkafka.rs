@@ -17,18 +17,20 @@ const BATCH: usize = 5000;
 pub static ACKNOWLEDGED: AtomicU64 = AtomicU64::new(0);
 pub static FAILED: AtomicU64 = AtomicU64::new(0);
 
-/// The callback for acknowledged messages that have a tag.
+/// The callback that receives the nonzero tag (the number passed to `Producer::send`) of each
+/// acknowledged message.
 static ON_ACKNOWLEDGED: Mutex<Option<fn(u64)>> = Mutex::new(None);
 
 type Result<T> = std::result::Result<T, String>;
 
-/// The version of the library.
+/// The version of the linked librdkafka.
 pub fn version() -> String {
     // SAFETY: the function takes nothing and returns a constant string.
     unsafe { CStr::from_ptr(c::rd_kafka_version_str()) }.to_string_lossy().into_owned()
 }
 
-/// Calls `seen` with the tag of every message that is acknowledged from now on, if it is not 0.
+/// Registers `seen` as the ack callback. From now on it receives the tag (the number passed to
+/// `Producer::send`) of every acknowledged message whose tag is not 0.
 pub fn on_acknowledged(seen: fn(u64)) {
     *ON_ACKNOWLEDGED.lock().expect("nobody panics while holding it") = Some(seen);
 }
@@ -42,7 +44,8 @@ fn name(error: c::rd_kafka_resp_err_t) -> String {
     unsafe { CStr::from_ptr(c::rd_kafka_err2name(error)) }.to_string_lossy().into_owned()
 }
 
-/// Converts the result of a transaction call.
+/// Converts the error pointer that librdkafka's transaction functions return into a `Result`. Null
+/// means success.
 fn checked(error: *mut c::rd_kafka_error_t) -> Result<()> {
     if error.is_null() {
         return Ok(());
@@ -288,7 +291,8 @@ impl Consumer {
         }
     }
 
-    /// The number of records in the first `partitions` partitions, assuming no offset gaps.
+    /// The number of records in the first `partitions` partitions of `topic`, assuming no offset
+    /// gaps.
     pub fn records(&self, topic: &str, partitions: i32) -> Result<u64> {
         let topic = string(topic)?;
         let mut records = 0;
@@ -336,7 +340,7 @@ impl Consumer {
         }
     }
 
-    /// The number of assigned partitions.
+    /// The number of partitions that are assigned to this consumer.
     pub fn assigned(&self) -> usize {
         let mut list = null_mut();
         // SAFETY: the list that is returned without an error is valid until it is destroyed.

@@ -35,7 +35,8 @@ type Result<T> = std::result::Result<T, String>;
 /// A consumer fails after this long without a record.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The maximum warm-up of an open-loop run, during which latencies are not recorded.
+/// The longest warm-up of a fixed-rate (open-loop) run. Latencies are not recorded during the
+/// warm-up.
 const WARMING: Duration = Duration::from_secs(2);
 
 struct Job {
@@ -179,7 +180,8 @@ impl Job {
         all
     }
 
-    /// A record's partition, or `None` to leave it to the partitioner.
+    /// The partition for record number `at`, chosen round-robin. `None` for keyed records, which
+    /// the partitioner places.
     fn partition(&self, at: u64) -> Option<i32> {
         (!self.keyed)
             .then(|| i32::try_from(at % u64::from(self.partitions.unsigned_abs())).unwrap_or(0))
@@ -325,10 +327,11 @@ fn fanout(job: &Job) -> Result<()> {
     Ok(())
 }
 
-/// The time origin of tags. A tag is nanoseconds since then, and 0 means not recorded.
+/// The origin of the client's clock. A latency run tags each record with a time in nanoseconds
+/// since this instant, or with 0 if its latency is not recorded.
 static ZERO: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Latencies in microseconds.
+/// The histogram of the latencies of a fixed-rate run, in microseconds.
 static LATENCIES: LazyLock<Mutex<Histogram<u64>>> = LazyLock::new(|| {
     Mutex::new(Histogram::new_with_bounds(1, 600_000_000, 3).expect("valid bounds"))
 });

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-/// How many different values there are.
+/// The number of distinct record values that are generated for the producer to send.
 pub const COUNT: usize = 4096;
 
 /// Marsaglia's xorshift, the same sequence on every machine.
@@ -30,7 +30,8 @@ impl Random {
     }
 }
 
-/// Values of `size` bytes: random letters, or events in JSON that compress 3 to 5 times.
+/// Generates record values of `size` bytes: random letters or, with `json`, JSON events that
+/// compress 3 to 5 times.
 pub fn values(size: usize, json: bool) -> Vec<Vec<u8>> {
     let mut random = Random::new();
     (0..COUNT)

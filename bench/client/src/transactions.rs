@@ -12,8 +12,9 @@ use hdrhistogram::Histogram;
 use crate::librdkafka::{ACKNOWLEDGED, FAILED};
 use crate::{Job, Result, payload};
 
-/// Delivery reports are served after this many records. With a separate polling thread, a flush
-/// would see the last ack up to 10 ms late.
+/// The number of records that the sending thread produces between two polls for delivery reports.
+/// It polls itself because, with a separate polling thread, a flush would see the last ack up to 10
+/// ms late.
 const POLL_EVERY_RECORDS: u64 = 64;
 
 /// Maximum number of unacknowledged records. At the limit the client waits until half are
@@ -87,9 +88,9 @@ fn waiting(sent: u64) -> u64 {
 /// Transaction latencies in microseconds.
 struct Times {
     commits: u64,
-    /// From the last ack to the completed commit.
+    /// The latencies from a transaction's last ack until its commit completes.
     commit: Histogram<u64>,
-    /// From the begin to the completed commit.
+    /// The latencies from the start of a transaction until its commit completes.
     whole: Histogram<u64>,
 }
 
@@ -105,7 +106,8 @@ impl Times {
         self.whole.saturating_record(us(whole));
     }
 
-    /// The additional JSON fields for a transactional run.
+    /// Formats the transaction count and latency percentiles as extra fields for the JSON result
+    /// line. Empty if no transaction was committed.
     fn text(&self) -> String {
         if self.commit.is_empty() {
             return String::new();

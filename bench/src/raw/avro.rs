@@ -6,7 +6,7 @@ use keld_record::{BatchBuilder, Compression};
 
 use super::requests::{Payload, Random};
 
-/// The schema of the values: a shop visit with its events.
+/// The Avro schema of the generated record values: a visit to a web shop with a list of events.
 pub(crate) const SCHEMA: &str = r#"{"type":"record","name":"Visit","namespace":"shop","fields":[
 {"name":"id","type":"string"},
 {"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
@@ -25,7 +25,8 @@ pub(crate) const SCHEMA: &str = r#"{"type":"record","name":"Visit","namespace":"
 /// prefix must take exactly two bytes.
 const LEFT_MIN: usize = 100;
 
-/// A batch of events of `size` bytes each.
+/// Builds a batch of `records` Avro values of `size` bytes each, for the schema with registry ID
+/// `id`.
 pub(super) fn batch(id: u32, records: usize, size: usize, now_ms: i64) -> anyhow::Result<Bytes> {
     let mut random = Random::new();
     let mut builder = BatchBuilder::new(Compression::None);
@@ -56,7 +57,7 @@ fn value(id: u32, size: usize, now_ms: i64, random: &mut Random) -> anyhow::Resu
     Ok(value)
 }
 
-/// An event, of less than 60 bytes.
+/// Appends one random Avro-encoded shop event, which takes less than 60 bytes.
 fn event(to: &mut Vec<u8>, random: &mut Random) {
     long(to, below(random, 4));
     long(to, below(random, 1_000_000));

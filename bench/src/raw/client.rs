@@ -80,7 +80,7 @@ impl Client {
         }
     }
 
-    /// Sets options of a topic.
+    /// Sets configs of a topic.
     pub(crate) fn alter_topic(
         &mut self,
         topic: &str,
@@ -94,7 +94,7 @@ impl Client {
         self.alter(Resource::Broker, &id.to_string(), options)
     }
 
-    /// Sets options of a group.
+    /// Sets configs of a consumer group.
     pub(super) fn alter_group(
         &mut self,
         group: &str,
@@ -205,7 +205,8 @@ impl Client {
         }
     }
 
-    /// The end offsets, or `None` while any partition is not served.
+    /// The end offsets of the given partitions, or `None` if the broker does not serve all of them
+    /// as leader yet.
     pub(crate) fn ends(
         &mut self,
         topic: &str,
@@ -255,8 +256,8 @@ impl Client {
         }
     }
 
-    /// Retries a prepared offset commit until the coordinator has loaded its partition and accepts
-    /// it.
+    /// Retries a pre-encoded OffsetCommit request until the group coordinator has loaded its
+    /// partition and accepts the commit.
     pub(super) fn wait_for_commit(
         &mut self,
         frame: &[u8],
@@ -275,14 +276,14 @@ impl Client {
         }
     }
 
-    /// Produces a prepared frame; the error code and the base offset.
+    /// Sends a pre-encoded Produce request, and returns the response's error code and base offset.
     pub(crate) fn produce(&mut self, frame: &[u8]) -> anyhow::Result<(i16, i64)> {
         let answer = self.exchange(frame)?;
         responses::produce(answer.get(4..).context("a short response")?)
     }
 }
 
-/// The error count and first error of a batched request.
+/// The number of errors, and the first of them, in the response to a request for several topics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct RequestError {
     pub(crate) count: usize,
@@ -305,14 +306,15 @@ impl RequestError {
     }
 }
 
-/// The startup milestones of a node.
+/// The times that a starting node took to accept a connection, report a leader and acknowledge a
+/// record.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct FirstAck {
-    /// Until a connection was accepted.
+    /// The time from the node's start until it accepted a connection.
     pub(crate) connected: Duration,
-    /// Until the topic's metadata had a leader.
+    /// The time from the node's start until its metadata showed a leader for the topic.
     pub(crate) metadata: Duration,
-    /// Until a record was acknowledged.
+    /// The time from the node's start until it acknowledged a record.
     pub(crate) acknowledged: Duration,
 }
 

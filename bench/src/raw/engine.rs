@@ -26,35 +26,36 @@ const SILENCE_MAX: Duration = Duration::from_mins(2);
 
 /// A workload: supplies requests and handles responses.
 pub(super) trait Load {
-    /// Prepares the connection's next request, scheduled for `due`, and returns its index for
-    /// [`Load::frame`]. Returns `None` if there is nothing to send now.
+    /// Prepares the next request of `connection`, scheduled for `due`, and returns the request's
+    /// index for [`Load::frame`]. Returns `None` if there is nothing to send now.
     fn next(&mut self, connection: usize, due: Instant) -> Option<usize>;
 
-    /// The prepared request.
+    /// The encoded bytes of the request whose index `Load::next` returned for `connection`.
     fn frame(&self, connection: usize, request: usize) -> &[u8];
 
     /// Handles a response body and returns its error code. `due` is the request's scheduled time.
     fn answer(&mut self, connection: usize, body: &[u8], due: Instant) -> anyhow::Result<i16>;
 
-    /// The connection's server, if it differs from the plan's.
+    /// The address that a connection uses instead of the run's default broker address, if any.
     fn place(&self, _connection: usize) -> Option<SocketAddr> {
         None
     }
 
-    /// Whether this is an auxiliary connection, which sends whenever it can, outside the plan's
-    /// count and rate.
+    /// Whether a connection is a background one, which sends whenever it can and does not count
+    /// towards the run's request total or rate.
     fn is_background(&self, _connection: usize) -> bool {
         false
     }
 
-    /// Whether the auxiliary connections are done. Checked once all planned requests have
-    /// completed.
+    /// Whether the workload's background connections have finished. It is checked once all requests
+    /// of the other connections have completed.
     fn is_complete(&self) -> bool {
         true
     }
 }
 
-/// How requests are sent.
+/// The settings of a load run: target address, connections, pipelining depth, request count, rate
+/// and duration.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {
     pub(super) address: SocketAddr,
@@ -63,7 +64,8 @@ pub(super) struct Plan {
     pub(super) depth: usize,
     /// The total number of requests.
     pub(super) requests: u64,
-    /// Requests per second over all connections. `None` means a closed loop.
+    /// The target rate in requests per second over all connections. `None` sends as fast as
+    /// responses allow (a closed loop).
     pub(super) rate: Option<f64>,
     /// Sending ends after this long at the latest.
     pub(super) duration: Duration,
@@ -87,7 +89,8 @@ struct Connection {
     due: Vec<Instant>,
     correlation_id: u32,
     in_flight: usize,
-    /// The request being written. `head` holds its first bytes and `written` the progress.
+    /// The index of the request that is partly written to the socket, if any. `head` holds its
+    /// first bytes, and `written` counts the bytes sent.
     writing: Option<usize>,
     head: [u8; HEAD_LENGTH],
     written: usize,
@@ -104,11 +107,12 @@ struct Engine<'a, L> {
     began: Instant,
     sent: u64,
     outcome: Outcome,
-    /// Nothing more to send.
+    /// Whether the workload has no more requests to send.
     drained: bool,
-    /// A request is due and no connection has room for it.
+    /// Whether a request is due while every connection is at its in-flight limit.
     full: bool,
-    /// Where the search for a free connection begins.
+    /// The index of the connection at which the next round-robin search for a free connection
+    /// begins.
     turn: usize,
 }
 
@@ -200,13 +204,13 @@ impl<L: Load> Engine<'_, L> {
         }
     }
 
-    /// The number of planned requests in flight.
+    /// The number of in-flight requests, excluding those of background connections.
     fn planned_in_flight(&self) -> usize {
         let planned = |(index, _): &(usize, &Connection)| !self.load.is_background(*index);
         self.connections.iter().enumerate().filter(planned).map(|(_, one)| one.in_flight).sum()
     }
 
-    /// When the next request is due, in open loop.
+    /// The scheduled send time of the next request at a fixed `rate` of requests per second.
     fn due(&self, rate: f64) -> Instant {
         self.began + Duration::from_secs_f64(self.sent as f64 / rate)
     }
@@ -274,7 +278,8 @@ impl<L: Load> Engine<'_, L> {
         Ok(())
     }
 
-    /// Starts a request on a connection with room for one.
+    /// Starts sending the next request on connection `index`, which must be below its in-flight
+    /// limit.
     fn start(&mut self, index: usize, due: Instant) -> anyhow::Result<bool> {
         let connection = &mut self.connections[index];
         if connection.writing.is_some() || connection.in_flight >= self.plan.depth {

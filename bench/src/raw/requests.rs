@@ -27,10 +27,12 @@ use keld_wire::messages::{
 };
 use keld_wire::{Records, Request, Rpc, Str, encode_request};
 
-/// The prefix that the sender rewrites: length, API key, version and correlation ID.
+/// The length of the request prefix (size, API key, version and correlation ID) that is copied for
+/// each send to set the correlation ID.
 pub(super) const HEAD_LENGTH: usize = 12;
 
-/// Placeholder for the offset in a template. No length, epoch or name has these bytes.
+/// The placeholder that marks where the offset is in a pre-encoded request. No length, epoch or
+/// name has these bytes.
 const OFFSET_MARK: i64 = 0x0123_4567_89ab_cdef;
 
 pub(super) const PRODUCE_VERSION: i16 = 8;
@@ -167,7 +169,7 @@ pub(super) fn produce_each(topic: &str, partitions: &[i32], batch: &Bytes) -> Pr
     }
 }
 
-/// A frame with an offset to fill in.
+/// A pre-encoded request whose offset field is overwritten before each send.
 #[derive(Clone, Debug)]
 pub(super) struct Template {
     pub(super) bytes: Vec<u8>,
@@ -284,7 +286,7 @@ pub(crate) enum Replicas {
 #[derive(Clone, Debug)]
 pub(crate) struct NewTopic {
     pub(crate) name: String,
-    /// With [`Replicas::On`], this equals the number of assignments.
+    /// The topic's partition count. With [`Replicas::On`], it equals the number of replica lists.
     pub(crate) partitions: i32,
     pub(crate) replicas: Replicas,
     pub(crate) configs: Vec<(String, String)>,
@@ -372,7 +374,7 @@ pub(super) fn delete_topics(topics: &[String]) -> DeleteTopicsRequest {
     }
 }
 
-/// The key of a coordinator lookup.
+/// The group or transactional producer whose coordinator a FindCoordinator request looks up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Coordinated<'a> {
     Group(&'a str),

@@ -12,7 +12,8 @@ use super::requests::Template;
 use super::responses;
 use crate::server::now;
 
-/// Cycles through pre-encoded frames: Produce for each partition, Metadata or ApiVersions.
+/// A workload that cycles through pre-encoded requests: one Produce request per partition, a
+/// Metadata request or an ApiVersions request.
 #[derive(Debug)]
 pub(super) struct Prepared {
     pub(super) frames: Vec<Vec<u8>>,
@@ -23,7 +24,7 @@ pub(super) struct Prepared {
 /// How responses are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Checks the error code of the single partition.
+    /// Checks the error code of the only partition in a Produce response.
     Produce,
     /// Accepts any response.
     Unread,
@@ -48,9 +49,10 @@ impl Load for Prepared {
     }
 }
 
-/// Builds each frame while sending, for workloads in which every request is different.
+/// A workload that encodes each request just before sending it, because every request is different.
 pub(super) struct Generated<F> {
-    /// One frame per connection, rebuilt for each request, so only one request can be in flight.
+    /// One request buffer per connection. It is overwritten for each request, so a connection can
+    /// have only one request in flight.
     pub(super) frames: Vec<Vec<u8>>,
     pub(super) make: F,
 }
@@ -70,14 +72,16 @@ impl<F: FnMut(&mut Vec<u8>)> Load for Generated<F> {
     }
 }
 
-/// Reads partitions from start to end. An idle connection takes the next partition.
+/// A workload that fetches partitions from start to end. An idle connection takes the next unread
+/// partition.
 #[derive(Debug)]
 pub(super) struct Fetches {
     pub(super) waiting: VecDeque<Template>,
     pub(super) reading: Vec<Option<FetchCursor>>,
     pub(super) bytes: u64,
     pub(super) records: u64,
-    /// Restarts at offset 0 after reaching the end, so that reading never finishes.
+    /// Whether to restart at offset 0 after reaching a partition's end, so that reading never
+    /// finishes.
     pub(super) again: bool,
 }
 
@@ -142,7 +146,7 @@ impl Load for Fetches {
 /// Commits offsets round-robin over the partitions, with one group per connection.
 #[derive(Debug)]
 pub(super) struct Commits {
-    /// Indexed by connection, then by partition.
+    /// The pre-encoded OffsetCommit requests, indexed by connection and then by partition.
     pub(super) templates: Vec<Vec<Template>>,
     pub(super) offset: i64,
 }

@@ -16,7 +16,8 @@ use crate::server::pause;
 /// A node's ID and address.
 pub(crate) type NodeAddress = (i32, SocketAddr);
 
-/// Retries one record per partition until each is acknowledged with `acks=all`.
+/// Detects when partitions accept writes, by retrying one record per partition until each is
+/// acknowledged with `acks=all`.
 #[derive(Debug)]
 pub(crate) struct WriteProbe {
     topic: String,
@@ -62,7 +63,8 @@ impl WriteProbe {
         }
     }
 
-    /// Produces to the pending partitions that a node leads, and returns those that acknowledged.
+    /// Sends a record to each partition that node `id` leads and that has not acknowledged one yet.
+    /// Returns the partitions that acknowledged.
     fn ask(&self, (id, address): NodeAddress) -> anyhow::Result<BTreeSet<i32>> {
         let mut client = Client::connect(address)?;
         let mut partitions = client.led_by(&self.topic, id)?;

@@ -9,12 +9,13 @@ use crate::stats::{Ratio, Spread};
 use crate::subject::Subject;
 use crate::summary;
 
-/// A case with the runs that count.
+/// A benchmark case together with the measurements that are selected for the report.
 pub(crate) struct CaseResult {
     pub(super) case: Case,
-    /// At most one run per subject and round, all from one session.
+    /// The selected measurements: at most one per system and round, all from the same invocation of
+    /// the benchmark.
     pub(super) lines: Vec<Measurement>,
-    /// Subjects that have only invalid runs.
+    /// The systems under test whose runs were all invalid.
     pub(super) noisy: Vec<Subject>,
     /// Runs whose last attempt failed, as `(subject, round, reason)`.
     pub(super) failed: Vec<(Subject, u32, String)>,
@@ -50,9 +51,9 @@ pub(super) fn results_of(case: Case, lines: &[Measurement]) -> Option<CaseResult
 /// Whether a goal was reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// The median and the whole interval reach the goal.
+    /// The median and its whole confidence interval meet the performance goal.
     Reached,
-    /// The median reaches the goal, but part of the interval does not.
+    /// The median meets the performance goal, but part of its confidence interval does not.
     Barely,
     Missed,
 }
@@ -67,11 +68,13 @@ impl Verdict {
     }
 }
 
-/// A goal or limit, with the measured result.
+/// A performance target of a benchmark case, either a ratio or an absolute limit, and whether the
+/// results meet it.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct GoalResult {
     pub(super) metric: &'static Metric,
-    /// The subject, if it is not Keld's side of the first comparison.
+    /// The system that the goal applies to, or `None` if it is the Keld configuration of the case's
+    /// first comparison.
     pub(super) other: Option<Subject>,
     /// The target, such as `≥ 1.60×` or `≤ 0.05 s`.
     pub(super) wanted: String,
@@ -79,7 +82,8 @@ pub(super) struct GoalResult {
 }
 
 impl GoalResult {
-    /// The metric's title, followed by the subject if it is not the default one.
+    /// The goal's label: the metric's title, followed by the name of the system in `other` if that
+    /// is set.
     pub(super) fn title(&self) -> String {
         let other = self.other.map_or(String::new(), |other| format!(", {}", other.name()));
         format!("{}{other}", self.metric.title)
@@ -87,7 +91,8 @@ impl GoalResult {
 }
 
 impl CaseResult {
-    /// The subjects that have a run, in table order: the null broker, Keld, Kafka.
+    /// The systems under test that have a measurement, in table order: the null broker, Keld,
+    /// Kafka.
     pub(super) fn subjects(&self) -> Vec<Subject> {
         let has = |subject: &Subject| self.lines.iter().any(|line| line.subject == *subject);
         Subject::ALL.into_iter().filter(has).collect()
@@ -103,12 +108,13 @@ impl CaseResult {
         summary::ratio(&self.lines, comparison, key)
     }
 
-    /// The like-for-like comparison.
+    /// The benchmark case's first comparison, in which both systems are configured alike.
     pub(super) fn first(&self) -> Option<Comparison> {
         self.case.comparisons.first().copied()
     }
 
-    /// Evaluates the ratio goals, then the limits.
+    /// Checks the measurements against the case's targets: first the ratio goals, then the absolute
+    /// limits.
     pub(super) fn goal_results(&self) -> Vec<GoalResult> {
         let Some(comparison) = self.first() else { return Vec::new() };
         let ratios = self.case.goals.iter().filter_map(|goal| {

@@ -10,7 +10,7 @@ use super::standalone::node_spread;
 use crate::metric::{Better, Metric, metric};
 use crate::scenario::{Comparison, DEFAULTS};
 
-/// A row: its label, scenario, case and metric.
+/// A row of the summary table: its label, scenario ID, case name and metric key.
 type Headline = (&'static str, &'static str, &'static str, &'static str);
 
 const SMALL_BATCHES: &str = "librdkafka, 64 KiB batches, acks=all";
@@ -56,7 +56,7 @@ const MATCHED_ROWS: [Headline; 5] = [
 
 const HEAD: &str = "| Workload | Kafka | Keld | Keld ÷ Kafka |\n|---|---|---|---|\n";
 
-/// Both systems with their default settings.
+/// Renders the summary table that compares Keld and Kafka with their default settings.
 pub(super) fn defaults(all: &[ScenarioResult], node: &[Value]) -> String {
     let mut text = String::from(HEAD);
     text.extend(DEFAULT_ROWS.iter().filter_map(|line| row(all, line, Some(DEFAULTS[1]))));
@@ -73,13 +73,14 @@ pub(super) fn defaults(all: &[ScenarioResult], node: &[Value]) -> String {
     text
 }
 
-/// Both systems with the same durability.
+/// Renders the summary table that compares Keld and Kafka at the same durability.
 pub(super) fn matched(all: &[ScenarioResult]) -> String {
     let rows: String = MATCHED_ROWS.iter().filter_map(|line| row(all, line, None)).collect();
     format!("{HEAD}{rows}")
 }
 
-/// Renders a row, if it was measured. The default comparison is the case's first.
+/// Renders one row of a summary table, or returns `None` if it was not measured. Without `pair`,
+/// the benchmark case's first comparison is used.
 fn row(all: &[ScenarioResult], headline: &Headline, pair: Option<Comparison>) -> Option<String> {
     let (label, scenario, name, key) = *headline;
     let result = all.iter().find(|result| result.scenario.id == scenario)?;

@@ -41,7 +41,7 @@ pub(super) fn write(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<
     Ok(())
 }
 
-/// The colour of a subject in every plot.
+/// The colour that represents a system under test in every plot.
 fn colour(subject: Subject) -> RGBColor {
     match subject {
         Subject::NullBroker => RGBColor(150, 150, 150),
@@ -73,7 +73,7 @@ fn ticks(low: f64, high: f64) -> Vec<f64> {
         .collect()
 }
 
-/// One latency percentile curve per case and subject.
+/// Builds one latency percentile curve per benchmark case and system under test.
 fn percentiles(results: &ScenarioResult) -> Vec<Curve> {
     let mut curves = Vec::new();
     for (at, case) in results.cases.iter().enumerate() {
@@ -95,7 +95,8 @@ fn percentiles(results: &ScenarioResult) -> Vec<Curve> {
     curves
 }
 
-/// One curve per subject and kind of case. The kind is the case's name without its partition count.
+/// Builds curves of the results over the partition count, one per system under test and group of
+/// cases. Cases whose names differ only in the partition count form a group.
 fn by_partitions(results: &ScenarioResult) -> Vec<Curve> {
     let mut curves: Vec<Curve> = Vec::new();
     let mut kinds: Vec<String> = Vec::new();

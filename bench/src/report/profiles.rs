@@ -2,10 +2,11 @@
 
 use serde_json::Value;
 
-/// The number of functions shown. The raw results have more.
+/// The number of functions that a CPU profile lists in the documentation. The raw results have
+/// more.
 const FUNCTIONS_SHOWN: usize = 5;
 
-/// Returns the block's name and text.
+/// Renders a CPU profile as a generated documentation block, and returns the block's name and text.
 pub(super) fn block(profile: &Value) -> (String, String) {
     let [id, title] = ["id", "title"].map(|key| profile[key].as_str().unwrap_or_default());
     let mut text = format!("[Flame graph](data/{id}-flame.svg) of {title}.\n\n");

@@ -4,7 +4,8 @@ use serde_json::Value;
 
 use crate::stats::Spread;
 
-/// The spread of a metric over one system's runs in `node.jsonl`.
+/// The median, minimum and maximum of metric `key` over the `runs` of one system, which come from
+/// `node.jsonl`.
 pub(super) fn node_spread(runs: &[Value], system: &str, key: &str) -> Option<Spread> {
     let runs = runs.iter().filter(|run| run["system"] == system);
     Spread::of(&runs.filter_map(|run| run[key].as_f64()).collect::<Vec<_>>())

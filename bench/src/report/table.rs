@@ -11,7 +11,7 @@ use crate::metric::metric;
 use crate::scenario::Comparison;
 use crate::subject::Subject;
 
-/// Metrics that are left to the raw results, to keep the tables short.
+/// The keys of the metrics that appear only in the raw results, to keep the report's tables short.
 const DETAILS: [&str; 9] = [
     "user_s_gb",
     "sys_s_gb",
@@ -24,7 +24,8 @@ const DETAILS: [&str; 9] = [
     "descriptors",
 ];
 
-/// One row per case and metric, with columns for the subjects and then the ratios.
+/// Renders a scenario's result table: one row per case and metric, with a column for each system
+/// under test and then for each ratio.
 pub(super) fn render(result: &ScenarioResult) -> String {
     let measured =
         |subject: &Subject| result.cases.iter().any(|case| case.subjects().contains(subject));
@@ -67,7 +68,8 @@ fn rows(case: &CaseResult, subjects: &[Subject], comparisons: &[Comparison]) -> 
     text
 }
 
-/// The command, the machine, and any reason to distrust a result.
+/// Renders the note below a result table: the command, the machine, and any reason to distrust a
+/// result.
 fn footer(result: &ScenarioResult) -> String {
     let runs = || result.cases.iter().flat_map(|case| &case.lines);
     let distinct = |describe: fn(&Measurement) -> String, separator: &str| {

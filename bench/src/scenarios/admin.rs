@@ -101,8 +101,8 @@ fn requests_case(
         .memory(64 << 20)
 }
 
-/// Gives `__consumer_offsets` the subject's durability. Kafka does not fsync it, but Keld does by
-/// default.
+/// Configures `__consumer_offsets` with the durability of the system under test. Kafka does not
+/// fsync that topic, but Keld does by default.
 fn set_offsets_durability(address: SocketAddr, subject: Subject) -> anyhow::Result<()> {
     let options = subject.topic_options();
     if options.is_empty() {

@@ -16,7 +16,8 @@ const READ: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_g
 const COLD: &[&str] =
     &["mb_s", "disk_mb_s", "of_disk", "p50_ms", "p99_ms", "p999_ms", "cpu_s", "rss_mb"];
 
-/// Durability does not affect reads, so one comparison is enough.
+/// The only pair of systems that the catch-up benchmark compares. Durability does not affect reads,
+/// so one pair is enough.
 const COMPARISON: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 

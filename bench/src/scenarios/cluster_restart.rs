@@ -33,10 +33,11 @@ const METRICS: &[&str] = &[
 const SAME_DURABILITY: [Comparison; 1] =
     [Comparison { ours: Subject::KeldReplicated, theirs: Subject::Kafka }];
 
-/// Timeout for each wait.
+/// The longest time that this scenario waits for the cluster to reach an expected state.
 const TIMEOUT: Duration = Duration::from_mins(3);
 
-/// How long a large cluster settles between events, and how long idle CPU is sampled.
+/// How long a large cluster is left to settle between node failures and restarts, and how long its
+/// idle CPU use is sampled.
 const SETTLE: Duration = Duration::from_secs(5);
 
 /// Shutdown timeout when all nodes stop at once and so lose their quorum.

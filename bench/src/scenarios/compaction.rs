@@ -25,10 +25,12 @@ const SAME_DURABILITY: [Comparison; 1] =
 
 const TOPIC: &str = "compacted";
 
-/// Compaction is finished after this long without activity. It exceeds the cleaner's backoff.
+/// Compaction counts as finished once the partition's files have not changed for this long. The
+/// value exceeds the log cleaner's backoff.
 const IDLE_AFTER: Duration = Duration::from_secs(6);
 
-/// Timeout for each wait, including the whole compaction.
+/// The longest time that the compaction benchmark waits for any step, including the whole
+/// compaction.
 const TIMEOUT: Duration = Duration::from_mins(3);
 
 const STEP: Duration = Duration::from_millis(10);
@@ -92,7 +94,8 @@ fn compact(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow::Res
     Ok(figures)
 }
 
-/// Returns the seconds and CPU time from now until the last cleaner activity.
+/// Waits for compaction to finish. Returns the seconds and the server's CPU time from this call
+/// until the log cleaner's last file change.
 fn watch(server: &Server) -> anyhow::Result<(f64, Cpu)> {
     let data = server.data_directory();
     let before = server.cpu()?;

@@ -28,7 +28,7 @@ use crate::server::{Server, now, pause};
 use crate::subject::{Program, Subject};
 use crate::testbed::{Testbed, derive, describe};
 
-/// The pipes scenario.
+/// The benchmark scenario for pipes, Keld's built-in connectors.
 pub(crate) const SCENARIO: Scenario = Scenario { id: "events", title: "Connectors", cases };
 
 const DEBEZIUM: [Comparison; 1] =
@@ -36,7 +36,7 @@ const DEBEZIUM: [Comparison; 1] =
 const RSYSLOG: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::Rsyslog }];
 
-/// Timeout for each wait.
+/// The longest time that the connector benchmark waits for any one step.
 const TIMEOUT: Duration = Duration::from_mins(5);
 const STEP: Duration = Duration::from_millis(2);
 
@@ -95,7 +95,7 @@ fn node(testbed: &mut Testbed) -> anyhow::Result<Server> {
     Server::start(Program::Keld, testbed.tools(), &options)
 }
 
-/// Creates a pipe.
+/// Creates a pipe (a built-in connector) on the node.
 fn declare(
     testbed: &Testbed,
     node: &Server,
@@ -116,7 +116,8 @@ fn end(client: &mut Client, topic: &str) -> u64 {
     ends.into_iter().next().and_then(|end| u64::try_from(end).ok()).unwrap_or_default()
 }
 
-/// Measures from the first record after offset `from` until `records` records have been added.
+/// Measures a connector's ingestion into a topic, from the first record after offset `from` until
+/// `records` records have been added.
 fn measure_ingestion(
     node: &Server,
     worker: u32,
@@ -142,7 +143,8 @@ fn measure_ingestion(
     Ok(figures)
 }
 
-/// Each sender waits for its response, so it takes many senders to overload the node.
+/// The number of threads that send low-priority events. Each waits for its response, so it takes
+/// many to overload the node.
 const DEBUG_SENDERS: u32 = 48;
 
 /// Low-priority events per request body.
@@ -153,7 +155,7 @@ const BODY_EVENTS: u64 = 500;
 struct EventCounts {
     sent: u64,
     written: u64,
-    /// Sampled or shed.
+    /// The number of events that the node dropped by sampling or load shedding.
     left_out: u64,
 }
 
@@ -209,7 +211,7 @@ fn under_debug_load<T>(
     })
 }
 
-/// Critical events per second, and the number of senders that take turns.
+/// `CRITICAL` is the rate of critical events per second. `SENDERS` threads take turns sending them.
 const CRITICAL: u64 = 100;
 const SENDERS: usize = 8;
 

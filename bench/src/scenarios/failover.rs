@@ -25,10 +25,10 @@ const SAME_DURABILITY: [Comparison; 1] =
 /// Timeout for the cluster to detect a failure or readmit a node.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// How long records flow before the event and after recovery.
+/// How long the producer runs undisturbed before the injected failure and after the recovery.
 const STEADY_TIME: Duration = Duration::from_secs(2);
 
-/// How long a leader hangs.
+/// How long the partition leader is suspended in the case that simulates a hang.
 const HANG: Duration = Duration::from_secs(15);
 
 /// The injected failure.
@@ -42,7 +42,8 @@ enum Event {
 }
 
 impl Event {
-    /// Returns the replicas, leader first, and the node to fail.
+    /// Returns the test partition's replica assignment, leader first, and the ID of the node to
+    /// fail.
     fn places(self, controller: i32) -> (Vec<i32>, i32) {
         let ids = 1..=i32::try_from(NODES).unwrap_or(i32::MAX);
         let mut others: Vec<i32> = ids.filter(|id| *id != controller).collect();

@@ -68,7 +68,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases
 }
 
-/// The throughput lost relative to `plain`, in percent. A gain counts as 0.
+/// The throughput that the `idempotent` run loses relative to the `plain` run, in percent. A gain
+/// counts as 0.
 pub(super) fn loss(plain: &Metrics, idempotent: &Metrics) -> f64 {
     let rate = |figures: &Metrics| figures.get("mb_s").copied().unwrap_or(0.0);
     ((1.0 - rate(idempotent) / rate(plain).max(1e-9)) * 100.0).max(0.0)

@@ -23,7 +23,7 @@ pub(crate) const SCENARIO: Scenario = Scenario { id: "links", title: "Cluster li
 const COMPARISON: [Comparison; 1] =
     [Comparison { ours: Subject::KeldFsync, theirs: Subject::MirrorMaker }];
 
-/// Timeout for each wait.
+/// The longest time that the mirroring benchmark waits for any one step.
 const TIMEOUT: Duration = Duration::from_mins(2);
 const STEP: Duration = Duration::from_millis(2);
 const TOPIC: &str = "mirrored";

@@ -109,7 +109,7 @@ fn run_on_existing_topic(
     testbed.measure(subject, client)
 }
 
-/// A topic shared by all rounds, with records in every partition.
+/// Returns a topic with records in every partition, which all rounds of the benchmark case reuse.
 fn existing_topic(
     testbed: &mut Testbed,
     subject: Subject,

@@ -52,7 +52,8 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases
 }
 
-/// A raw driver workload of `requests` requests, each with a batch of `records` records.
+/// A workload for the raw protocol client: `requests` Produce requests, each with a batch of
+/// `records` records.
 pub(super) fn raw_load(records: u64, requests: u64) -> Raw {
     Raw {
         partitions: 1,

@@ -7,15 +7,15 @@ use crate::metric::Metrics;
 use crate::subject::Subject;
 use crate::testbed::Testbed;
 
-/// The metrics in produce tables.
+/// The keys of the metrics that the result tables of producer benchmarks show.
 pub(crate) const METRICS: &[&str] =
     &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "client_s_gb", "rss_mb"];
 
-/// The metrics in raw driver tables.
+/// The keys of the metrics that result tables show for workloads of the raw protocol client.
 pub(crate) const RAW_METRICS: &[&str] =
     &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "p50_ms", "p99_ms", "client_s_gb"];
 
-/// The metrics in small request tables.
+/// The keys of the metrics that result tables show for workloads of small requests.
 pub(crate) const REQUEST_METRICS: &[&str] =
     &["requests_s", "cpu_us_request", "p50_ms", "p99_ms", "p999_ms"];
 
@@ -38,7 +38,7 @@ impl Librdkafka {
         testbed.measure(subject, client)
     }
 
-    /// The client command for an existing topic.
+    /// Builds the command line that runs this librdkafka workload against an existing topic.
     pub(crate) fn command(
         self,
         testbed: &mut Testbed,
@@ -65,12 +65,14 @@ impl Librdkafka {
 /// Kafka's `ProducerPerformance`, writing 1 KiB records to a fresh single-partition topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Java {
-    /// The first third is JIT warm-up and is excluded from the rate.
+    /// The number of records to produce. The first third serves as JIT warm-up and is excluded from
+    /// the measured rate.
     pub(crate) records: u64,
 }
 
 impl Java {
-    /// A script that converts the tool's summary line into JSON metrics.
+    /// A shell script that converts the summary line of Kafka's `ProducerPerformance` into JSON
+    /// metrics.
     const FIGURES: &str = r#"set -o pipefail; "$@" | awk -v n="$0" '/steady state records sent/ {
         printf "{\"records\":%.0f,\"bytes\":%.0f,\"mb_s\":%f}\n", n, n * 1024, $6 * 1024 / 1e6 }'"#;
 
@@ -103,7 +105,8 @@ impl Java {
     }
 }
 
-/// A raw driver workload of pre-encoded batches.
+/// A produce workload for the raw protocol client, which sends pre-encoded batches without a Kafka
+/// client library.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Raw {
     pub(crate) partitions: u32,
@@ -116,7 +119,7 @@ pub(crate) struct Raw {
     pub(crate) size: u64,
     pub(crate) connections: u64,
     pub(crate) depth: u64,
-    /// 1, or -1 for all.
+    /// The `acks` value of the Produce requests: 1, or -1 for all.
     pub(crate) acks: i16,
 }
 
@@ -128,7 +131,8 @@ impl Raw {
         testbed.measure(subject, client)
     }
 
-    /// The driver command for an existing topic.
+    /// Builds the command line that runs this workload with the raw protocol client against an
+    /// existing topic.
     pub(crate) fn command(
         self,
         testbed: &mut Testbed,

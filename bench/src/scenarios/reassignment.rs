@@ -27,10 +27,10 @@ const SAME_DURABILITY: [Comparison; 1] =
 const TOPIC: &str = "moved";
 const PARTITIONS: u8 = 9;
 
-/// The ID of the new node.
+/// The ID of the broker that joins the cluster and receives the reassigned partitions.
 const NEW_BROKER_ID: i32 = 4;
 
-/// The throttle in bytes per second.
+/// The replication throttle for the reassignment, in bytes per second.
 const THROTTLE: u32 = 125_000_000;
 
 /// Timeout for the reassignment, which takes 80 s at the throttled rate.
@@ -113,7 +113,7 @@ fn throttle(cluster: &Cluster) -> anyhow::Result<()> {
     cluster.client()?.alter_topic(TOPIC, &all)
 }
 
-/// The total size of the segments on the new node.
+/// The bytes reassigned so far: the total size of the log segments on the newly added broker.
 fn moved(cluster: &Cluster) -> anyhow::Result<u64> {
     let data = cluster.node(NEW_BROKER_ID)?.data_directory();
     (0..PARTITIONS)

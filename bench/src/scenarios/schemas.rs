@@ -34,7 +34,7 @@ const REGISTRY: &[&str] = &[
 
 const VALIDATION: &[&str] = &["mb_s", "cpu_s_gb", "user_s_gb", "sys_s_gb", "p50_ms", "p99_ms"];
 
-/// Timeout for each wait.
+/// The longest time that the Schema Registry benchmark waits for any one step.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
 const TOPIC: &str = "visits";
@@ -65,7 +65,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     cases
 }
 
-/// A case that runs only on Keld.
+/// Builds a benchmark case that runs only on Keld.
 fn alone(
     name: impl Into<String>,
     subject: Subject,

@@ -7,7 +7,7 @@ use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "small-records", title: "Produce 100-byte records", cases };
 
-/// The metrics in the small record tables.
+/// The keys of the metrics that the result tables of the small-record benchmark show.
 const METRICS: &[&str] =
     &["records_s", "cpu_s_gb", "cpu_us_record", "user_s_gb", "sys_s_gb", "client_s_gb"];
 

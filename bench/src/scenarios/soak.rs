@@ -33,8 +33,8 @@ const METRICS: &[&str] = &[
 
 const TOPIC: &str = "soak";
 
-/// Allowed variation in open files, caused by segments being rolled or deleted. Each five-second
-/// retention check finds about fifteen.
+/// The allowed variation in the number of open files during the soak test, caused by segments being
+/// rolled or deleted. Each five-second retention check finds about fifteen segments.
 const DESCRIPTORS: f64 = 24.0;
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -98,7 +98,7 @@ fn soak(testbed: &mut Testbed, subject: Subject, minutes: u32) -> anyhow::Result
     Ok(figures)
 }
 
-/// Produces with `acks=all`, in an open loop at `rate` or else in a closed loop.
+/// Produces with `acks=all`, at the fixed `rate` if one is given and otherwise as fast as possible.
 fn load(
     testbed: &Testbed,
     server: &Server,
@@ -115,7 +115,8 @@ fn load(
     run_client(client)
 }
 
-/// Combines the windows into totals, medians and drift, and keeps each window's metrics.
+/// Combines the metrics of the soak test's time windows into totals, medians and drift over time,
+/// and also keeps each window's own metrics.
 fn summary(windows: &[Metrics]) -> Metrics {
     let column = |key: &str| -> Vec<f64> {
         windows.iter().filter_map(|window| window.get(key).copied()).collect()
@@ -143,8 +144,8 @@ fn summary(windows: &[Metrics]) -> Metrics {
     figures
 }
 
-/// The percentage by which the median of the last third exceeds that of the first third. The first
-/// window is ignored.
+/// The percentage by which the median of the last third of `values` exceeds that of the first
+/// third. The first value is ignored.
 fn drift(values: &[f64]) -> Option<f64> {
     let rest = values.get(1..)?;
     let third = (rest.len() / 3).max(1);

@@ -17,7 +17,7 @@ use crate::testbed::{Testbed, run_client};
 pub(crate) const SCENARIO: Scenario =
     Scenario { id: "startup", title: "Startup and shutdown", cases };
 
-/// Timeout for each wait.
+/// The longest time that the startup benchmark waits for any one step.
 const TIMEOUT: Duration = Duration::from_mins(4);
 
 const EMPTY: &[&str] = &["start_s", "restart_s", "crash_s", "stop_s", "rss_mb"];
@@ -86,7 +86,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-/// A formatted server that has not been started.
+/// Formats the storage of a new server, without starting it.
 fn prepare(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Server> {
     Server::prepare(subject.program(), testbed.tools(), &[])
 }
@@ -115,7 +115,7 @@ fn empty(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<Metrics> {
     Ok(figures)
 }
 
-/// Runs the case with `topics` topics of 1,000 partitions each.
+/// Measures startup and shutdown with `topics` topics of 1,000 partitions each.
 fn partitions(testbed: &mut Testbed, subject: Subject, topics: usize) -> anyhow::Result<Metrics> {
     let mut server = prepare(testbed, subject)?;
     let names = names("many-", topics);
@@ -226,7 +226,8 @@ fn unflushed(testbed: &mut Testbed, subject: Subject, records: u64) -> anyhow::R
     Ok(figures)
 }
 
-/// Adds the process's CPU time since its last start, and its footprint, to `figures`.
+/// Adds the server's CPU time since its last start, and its memory, thread and file descriptor use,
+/// to `figures`.
 fn describe(server: &Server, figures: &mut Metrics) -> anyhow::Result<()> {
     crate::testbed::describe(server.footprint()?, server.cpu()?, figures);
     Ok(())

@@ -25,7 +25,8 @@ const LARGE: &[&str] = &["seconds", "client_peak_rss_mb", "again_s"];
 const KEYS: u64 = 10_000;
 const VALUE_BYTES: u64 = 100;
 
-/// Calls of the last operator that show that all partitions are being processed.
+/// The number of calls of the topology's last operator after which all partitions count as being
+/// processed.
 const PROGRESS_CALLS: u64 = 2 * PARTITIONS as u64;
 
 fn cases(plan: Plan) -> Vec<Case> {
@@ -67,7 +68,7 @@ fn cases(plan: Plan) -> Vec<Case> {
     ]
 }
 
-/// An application with its topics and state directory.
+/// A stream processing application under test, with its topics and state directory.
 struct Job<'a> {
     task: Task,
     application: String,
@@ -163,8 +164,8 @@ fn restore(testbed: &mut Testbed, subject: Subject, keys: u64) -> anyhow::Result
     testbed.measure(subject, command)
 }
 
-/// Writes the changelog directly, because both libraries would take minutes to write the same
-/// records.
+/// Measures the restoration of a state store with `keys` keys. The changelog topic is filled
+/// directly, because `keld-streams` and Kafka Streams would take minutes to write the same records.
 fn restore_large(testbed: &mut Testbed, subject: Subject, keys: u64) -> anyhow::Result<Metrics> {
     let input = testbed.fresh_topic(subject, PARTITIONS, &[])?;
     let folder = tempfile::tempdir_in(&testbed.tools().scratch)?;

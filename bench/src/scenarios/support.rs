@@ -17,7 +17,7 @@ use crate::testbed::{Testbed, last_object, run_client};
 /// The number of 1 KiB records in a batch just below 64 KiB.
 pub(super) const BATCH: u64 = 63;
 
-/// Writes `records` 1 KiB records with the raw driver, without measuring.
+/// Fills a topic with `records` 1 KiB records, using the raw protocol client. Nothing is measured.
 pub(super) fn fill(
     testbed: &mut Testbed,
     subject: Subject,
@@ -123,7 +123,7 @@ pub(super) fn left(began: Instant, timeout: Duration) -> anyhow::Result<Duration
     Ok(left)
 }
 
-/// Inserts a duration in seconds.
+/// Stores `time` in seconds as the metric `key`.
 pub(super) fn put(figures: &mut Metrics, key: &str, time: Duration) {
     figures.insert(key.to_owned(), time.as_secs_f64());
 }

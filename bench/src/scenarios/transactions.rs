@@ -19,7 +19,8 @@ const PACED: &[&str] =
 const FAST: &[&str] =
     &["loss_percent", "mb_s", "plain_mb_s", "operations_s", "commit_p50_ms", "cpu_s_gb"];
 
-/// Records per small transaction, and the interval between transactions.
+/// The number of records in each small transaction. `TXN_INTERVAL_MS` is the interval between those
+/// transactions.
 const RECORDS_PER_TXN: u64 = 10;
 const TXN_INTERVAL_MS: u64 = 10;
 
@@ -54,9 +55,9 @@ fn cases(plan: Plan) -> Vec<Case> {
 #[derive(Clone, Copy, Debug)]
 struct Load {
     records: u64,
-    /// The commit interval, or 0 for no transactions.
+    /// The commit interval in milliseconds, or 0 to produce without transactions.
     every_ms: u64,
-    /// Records per transaction, or 0 for as many as fit in the interval.
+    /// The number of records per transaction, or 0 for as many as fit in the commit interval.
     each: u64,
 }
 
@@ -82,8 +83,9 @@ impl Load {
     }
 }
 
-/// Sends the same records without, with, with and without transactions, so that drift in the
-/// machine's speed favours neither.
+/// Measures the throughput cost of transactions with four runs of the same records. The middle two
+/// use transactions and the outer two do not, so that drift in the machine's speed favours neither
+/// kind.
 fn with_and_without(
     testbed: &mut Testbed,
     subject: Subject,
@@ -126,8 +128,8 @@ fn joined(runs: &[Metrics]) -> Metrics {
     figures
 }
 
-/// Gives `__transaction_state` the subject's durability. Kafka does not fsync it, but Keld does by
-/// default.
+/// Configures `__transaction_state` with the durability of the system under test. Kafka does not
+/// fsync that topic, but Keld does by default.
 fn set_transaction_log_durability(testbed: &mut Testbed, subject: Subject) -> anyhow::Result<()> {
     let mut client = Client::connect(testbed.address(subject)?)?;
     client.wait_for_coordinator(Coordinated::Producer("bench"), Duration::from_mins(1))?;

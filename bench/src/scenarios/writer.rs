@@ -12,13 +12,15 @@ use crate::testbed::last_object;
 use crate::timeline::Timeline;
 use crate::tools::Tools;
 
-/// Records per second.
+/// The background producer's rate in records per second.
 pub(super) const RATE: u32 = 10_000;
 
-/// The client's maximum run time, which exceeds every timeout.
+/// The background producer's maximum run time in seconds, which exceeds every timeout of the
+/// scenarios that use it.
 const SECONDS_MAX: u32 = 300;
 
-/// A running client; killed when dropped.
+/// A producer process that writes at a steady rate during a cluster event, such as a failover. It
+/// is killed when dropped.
 #[derive(Debug)]
 pub(super) struct Writer {
     child: Child,
@@ -52,12 +54,13 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Tells the client that the event happens now.
+    /// Notifies the producer process that the cluster event, such as a leader failure, is happening
+    /// now.
     pub(super) fn mark(&mut self) -> anyhow::Result<()> {
         Ok(writeln!(self.input.as_ref().context("the writer was already stopped")?, "mark")?)
     }
 
-    /// Stops the client and returns its metrics, including the ack timeline.
+    /// Stops the producer process and returns its metrics, including the ack counts over time.
     pub(super) fn finish(mut self) -> anyhow::Result<Metrics> {
         drop(self.input.take());
         let lines: Vec<String> = self.output.by_ref().lines().collect::<Result<_, _>>()?;

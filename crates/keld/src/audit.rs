@@ -19,7 +19,7 @@ use keld_types::{ErrorCode, TopicName};
 use crate::own_client::own_client;
 
 const TOPIC: &str = "_keld_audit";
-/// Replication factor of the topic, if there are enough brokers.
+/// The replication factor of the audit log topic, if there are enough brokers.
 const REPLICAS: usize = 3;
 /// Backoff after a failed write.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
@@ -68,7 +68,8 @@ pub(crate) async fn flush(node: &Node, env: &Env) {
     }
 }
 
-/// The file is reopened for each batch, so log rotation can rename it.
+/// Appends `text` to the audit log file. The file is reopened on each call, so that log rotation
+/// can rename it.
 fn append(file: &Path, text: &[u8]) -> io::Result<()> {
     OpenOptions::new().append(true).create(true).mode(0o640).open(file)?.write_all(text)
 }
@@ -127,7 +128,7 @@ async fn write_topic(client: Client, log: Arc<AuditLog>) {
     }
 }
 
-/// Returns the producer. The first call creates the topic and the producer.
+/// Returns the producer for the audit log topic. The first call creates the topic and the producer.
 async fn ready<'a>(
     client: &Client,
     topic: &TopicName,
@@ -157,7 +158,7 @@ async fn create_topic(client: &Client, topic: &TopicName) -> Result<(), ClientEr
     }
 }
 
-/// Produces the batch and returns the error, if any, of each line.
+/// Produces a batch of audit events to `topic`, and returns for each event its error, if any.
 async fn send(producer: &Producer, topic: &TopicName, batch: &AuditBatch) -> Vec<Option<String>> {
     let mut deliveries = Vec::with_capacity(batch.lines.len());
     for line in &batch.lines {

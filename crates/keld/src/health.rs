@@ -26,7 +26,8 @@ const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The last line of an OpenMetrics exposition.
 const END: &str = "# EOF\n";
 
-/// Starts the endpoint on every configured address and returns the bound addresses.
+/// Starts the HTTP endpoint for health checks and metrics on every configured address, and returns
+/// the bound addresses.
 pub(crate) async fn serve(
     node: &Arc<Node>,
     env: &Env,
@@ -68,7 +69,8 @@ async fn ready(State(node): State<Arc<Node>>) -> Response {
     })
 }
 
-/// A node with damaged partitions is still ready. They are listed before the status.
+/// Formats the body of a successful readiness probe: one line per damaged partition, then `ready`.
+/// Damaged partitions do not make a node unready.
 fn ready_text(troubled: &[(TopicPartition, String)]) -> String {
     let lines =
         troubled.iter().map(|(partition, reason)| format!("damaged: {partition}: {reason}\n"));
@@ -107,7 +109,8 @@ async fn client_instances(State(node): State<Arc<Node>>) -> String {
     pushes.iter().map(|(id, metrics)| format!("{id} {}\n", metrics.len())).collect()
 }
 
-/// An instance's latest push, decompressed: OTLP `MetricsData` in Protobuf.
+/// Responds with the metrics that a client instance pushed last (KIP-714), decompressed, as OTLP
+/// `MetricsData` in Protobuf.
 async fn client_metrics(State(node): State<Arc<Node>>, Path(instance): Path<String>) -> Response {
     let pushed = node.client_metrics().into_iter().find(|(id, _)| id.to_string() == instance);
     match pushed {

@@ -80,7 +80,7 @@ pub(crate) fn file_of(options: &str) -> Option<&str> {
 #[derive(Debug)]
 pub(crate) enum JaasFile {
     Missing,
-    /// No listener took a login from it.
+    /// The JAAS file was read, but none of its login modules applies to a listener.
     Unused {
         has_server_section: bool,
     },

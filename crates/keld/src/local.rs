@@ -58,7 +58,8 @@ pub(crate) struct NodePorts {
     pub(crate) controller_port: u16,
 }
 
-/// The configuration of `node` in a cluster of `all`, each with both roles. `options` override it.
+/// Builds the configuration of `node` in a local cluster of the nodes `all`, each of which is both
+/// broker and controller. `options` override the generated values.
 pub(crate) fn properties(
     node: &NodePorts,
     all: &[NodePorts],

@@ -21,13 +21,15 @@ use crate::local::{NodePorts, properties};
 use crate::output::print_status;
 use crate::storage::format_for;
 
-/// More nodes on one machine would not demonstrate anything new.
+/// The maximum size of a local cluster. More nodes on one machine would not demonstrate anything
+/// new.
 pub(crate) const NODES_MAX: i64 = 9;
 
 /// How long the nodes may take to form a cluster.
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// How long a node may take to stop. It exceeds a clean shutdown without a quorum.
+/// How long a node may take to stop. It is longer than a clean shutdown takes when the node has
+/// lost its quorum.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval between checks of the processes or the cluster.
@@ -86,7 +88,8 @@ impl NodeDirectory {
 }
 
 impl LocalCluster {
-    /// `nodes` nodes below `directory`, the first on `port` and the others on the next ones.
+    /// Describes a local cluster of `nodes` nodes with their data below `directory`, listening on
+    /// consecutive ports from `port`.
     pub(crate) fn new(
         directory: PathBuf,
         port: u16,

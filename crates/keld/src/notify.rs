@@ -7,7 +7,7 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
-/// A state to report.
+/// A service state that the node reports to systemd.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum State {
     /// The node serves clients.
@@ -15,7 +15,7 @@ pub(crate) enum State {
     Stopping,
 }
 
-/// Reports the state. Does nothing if `NOTIFY_SOCKET` is not set.
+/// Reports the node's state to systemd. Does nothing if `NOTIFY_SOCKET` is not set.
 pub(crate) fn report(state: State) {
     let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
         return;

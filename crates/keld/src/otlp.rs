@@ -20,14 +20,15 @@ use keld_transport::https::{Endpoint, Request};
 use crate::pipes::NodePipes;
 use settings::{Settings, Signal};
 
-/// Maximum spans per export request, and how long they are batched.
+/// `SPANS_MAX` is the maximum number of OpenTelemetry trace spans per export request.
+/// `SPAN_BATCH_INTERVAL` is how long spans are collected for one request.
 const SPANS_MAX: usize = 512;
 const SPAN_BATCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Maximum number of response bytes to read.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
-/// Export counters of one signal.
+/// The counters of OpenTelemetry exports for either metrics or traces.
 #[derive(Debug, Default)]
 struct Counts {
     sent: AtomicU64,
@@ -39,7 +40,7 @@ struct Counts {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exporter(Option<Arc<(Counts, Counts)>>);
 
-/// Exports one signal.
+/// Sends either metrics or traces to the OpenTelemetry collector.
 struct Sender {
     env: Env,
     endpoint: Endpoint,
@@ -53,9 +54,9 @@ struct Sender {
 /// The outcome of an export request.
 enum ExportOutcome {
     Accepted,
-    /// The collector rejected it permanently.
+    /// The OpenTelemetry collector rejected the export request permanently, so it is not retried.
     Rejected,
-    /// It failed, or its outcome is unknown, and it can be retried.
+    /// The export request failed or its outcome is unknown, and it can be retried.
     Retriable,
 }
 

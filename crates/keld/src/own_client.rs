@@ -6,7 +6,8 @@ use keld_client::{Client, ClientConfig, ConnectionProtection};
 use keld_config::NodeConfig;
 use keld_env::{Address, Env};
 
-/// `None` on a node without the broker role.
+/// Creates a Kafka client that connects to this node's own inter-broker listener. Returns `None` on
+/// a node without the broker role.
 pub(crate) fn own_client(node: &Node, env: &Env, client_id: &str) -> Option<Client> {
     let config = node.config();
     let own = config.inter_broker_listener_name.as_str();
@@ -19,8 +20,8 @@ pub(crate) fn own_client(node: &Node, env: &Env, client_id: &str) -> Option<Clie
     Some(Client::lazy(env.clone(), client))
 }
 
-/// The inter-broker settings without host name verification: the certificate does not name the
-/// bound address.
+/// The TLS and SASL settings with which a node connects to itself: the inter-broker ones without
+/// host name verification, because the certificate does not name the bound address.
 fn own_protection(config: &NodeConfig) -> ConnectionProtection {
     let mut protection = config.protection.to_brokers.clone();
     protection.ssl.checks_host_names = false;

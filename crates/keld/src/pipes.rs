@@ -13,14 +13,16 @@ use keld_types::TopicName;
 
 use crate::own_client::own_client;
 
-/// How often to check whether the topic of pipe declarations exists.
+/// How often to check whether the internal topic that stores the definitions of pipes (built-in
+/// connectors) exists.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The node's pipe runtime, if it has one.
+/// The worker that runs pipes (built-in connectors) on this node, if it runs any.
 #[derive(Clone, Debug)]
 pub(crate) struct NodePipes(Option<(PipeWorker, WorkerContext)>);
 
-/// Runs the cluster's pipes on a node that has `keld.pipes.enable`.
+/// Starts running the cluster's pipes (built-in connectors) on this node, if `keld.pipes.enable` is
+/// set.
 pub(crate) fn start(node: &Arc<Node>, env: &Env) -> NodePipes {
     let config = node.config();
     let client = config.pipes.is_enabled.then(|| own_client(node, env, "keld-pipes")).flatten();

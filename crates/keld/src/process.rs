@@ -5,15 +5,16 @@ use std::fmt::Write as _;
 use std::fs;
 use std::sync::{Mutex, PoisonError};
 
-/// Keld's workers are both network and request handler threads, so Kafka's idle metrics share one
-/// value.
+/// The names of Kafka's idle-ratio metrics for network and request handler threads. Keld's worker
+/// threads do both jobs, so all of these report the same value.
 const IDLE_NAMES: [&str; 3] = [
     "kafka_network_socketserver_networkprocessoravgidle_percent",
     "kafka_network_socketserver_networkprocessoravgidlepercent",
     "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
 ];
 
-/// The time of the last scrape, and the workers' average busy seconds at that time.
+/// The state for computing the worker threads' idle ratio: the time of the last metrics scrape, and
+/// their average busy seconds at that time.
 #[derive(Debug, Default)]
 pub(crate) struct Workers(Mutex<Option<(Monotonic, f64)>>);
 

@@ -33,7 +33,8 @@ struct LazyRegistry {
 }
 
 impl LazyRegistry {
-    /// `None` on a node without the broker role.
+    /// Creates the Schema Registry for `node` without starting it. Returns `None` on a node without
+    /// the broker role.
     fn of(node: &Node, env: &Env) -> Option<Self> {
         let client = own_client(node, env, "keld-registry")?;
         let about = ServerInfo {

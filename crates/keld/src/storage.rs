@@ -17,7 +17,8 @@ use keld_security::sasl::scram::ScramHash;
 use crate::start;
 pub(crate) use tool::HELP;
 
-/// Runs the tool with the arguments after its name.
+/// Runs `keld storage`, the equivalent of `kafka-storage`, with the arguments that follow the
+/// command's name.
 pub(crate) fn run(arguments: &[String]) -> anyhow::Result<ExitCode> {
     let env = start::runtime()?.env();
     let rest = arguments.get(1..).unwrap_or_default();

@@ -17,10 +17,10 @@ use crate::test::print_line;
 const DIRECTORY: &str = "target/bench/tools";
 const RESULTS: &str = "docs/benchmarks/data/tools.jsonl";
 
-/// The default topic size.
+/// The default size in GB of the topic on which the command-line tools are benchmarked.
 const GIGABYTES: u64 = 5;
 
-/// The disk's idle time before each command that writes.
+/// How long the benchmark lets the disk rest before each measured command that writes.
 const DISK_IDLE_TIME: Duration = Duration::from_secs(30);
 
 /// A dedicated broker, killed on drop.

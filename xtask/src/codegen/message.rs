@@ -156,7 +156,8 @@ impl Layout<'_> {
         text
     }
 
-    /// The condition that `version` is in `range`, or `None` when it always is.
+    /// Generates a Rust condition that tests whether `version` is in `range`. Returns `None` if it
+    /// would always be true.
     fn condition(&self, range: Versions) -> Option<String> {
         let range = range.intersect(self.versions);
         if range.covers(self.versions) {
@@ -170,7 +171,8 @@ impl Layout<'_> {
         })
     }
 
-    /// `true`, `false`, or a condition on `version`.
+    /// Generates a Rust expression for whether `version` is in `range`: `true`, `false` or a
+    /// comparison.
     fn truth(&self, range: Versions) -> String {
         if range.intersect(self.versions).is_empty() {
             return "false".to_owned();

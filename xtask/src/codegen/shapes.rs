@@ -6,10 +6,11 @@ use std::fmt::Write as _;
 use super::Groups;
 use crate::schema::{Field, Message, Type, Versions};
 
-/// Selects the records of a table.
+/// A predicate that selects the record schemas that belong in one generated table.
 type Member = fn(&Message) -> bool;
 
-/// Each table's name, doc comment, schema group and record filter.
+/// The generated tables of record schemas, each with its name, doc comment, schema directory and
+/// filter.
 const TABLES: [(&str, &str, &str, Member); 9] = [
     ("METADATA_RECORDS", "The records of `__cluster_metadata`.", "metadata_records", |_| true),
     ("OFFSETS_KEYS", "Keys of `__consumer_offsets`.", "coordinator_records", |message| {
@@ -56,7 +57,7 @@ fn is_share_state(message: &Message) -> bool {
     message.name.starts_with("ShareSnapshot") || message.name.starts_with("ShareUpdate")
 }
 
-/// Generates the file with all tables.
+/// Generates `shapes.rs`, which lists the record schemas as tables that are available at runtime.
 pub(crate) fn shapes(groups: &Groups) -> String {
     let mut out = "//! The schemas of records as tables.\n\n\
         use crate::VersionRange;\nuse crate::shape::{FieldShape, Kind, Shape};\n\n\

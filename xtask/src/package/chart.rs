@@ -123,7 +123,7 @@ mod tests {
         fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     }
 
-    /// The dotted paths of all values, derived from indentation.
+    /// The dotted paths of all keys in a Helm values file, derived from their indentation.
     fn names(yaml: &str) -> BTreeSet<String> {
         let line = Regex::new("^( *)([A-Za-z]+):").expect("a pattern");
         let (mut above, mut found) = (Vec::new(), BTreeSet::new());

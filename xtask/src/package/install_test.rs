@@ -11,7 +11,7 @@ use super::tree::Tree;
 use super::{Content, DIRECTORY, Pack, chart, deb, finish, image, output, rpm};
 use crate::test::print_line;
 
-/// The version that packages are upgraded to.
+/// The fictitious newer version to which the installation test upgrades the packages.
 const NEXT: &str = "999.0.0";
 
 /// Runs a script in its own mount, network and PID namespaces.

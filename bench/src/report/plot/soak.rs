@@ -25,7 +25,8 @@ const COLOURS: [RGBColor; 2] = [RGBColor(210, 80, 30), RGBColor(0, 90, 160)];
 /// A curve's name and its points.
 type Curve = (&'static str, Vec<(f64, f64)>);
 
-/// Writes the plot if the soak test has at least two windows.
+/// Writes the soak test's plot if the test has at least two measurement windows. Returns whether it
+/// was written.
 pub(super) fn write(path: &Path, results: &ScenarioResult) -> anyhow::Result<bool> {
     let Some(line) = results.cases.first().and_then(|case| case.lines.first()) else {
         return Ok(false);
@@ -45,7 +46,7 @@ pub(super) fn write(path: &Path, results: &ScenarioResult) -> anyhow::Result<boo
     Ok(true)
 }
 
-/// A metric's `(minute, value)` in every window.
+/// The `(minute, value)` points of metric `key`, one per measurement window of a soak test.
 fn points(line: &crate::measurement::Measurement, key: &str, minutes: f64) -> Vec<(f64, f64)> {
     let values: Vec<f64> =
         (1..).map_while(|at| line.figures.get(&format!("window_{at:02}_{key}")).copied()).collect();

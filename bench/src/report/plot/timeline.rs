@@ -15,14 +15,15 @@ use crate::timeline::{BEFORE, points};
 const WIDTH: u32 = 1000;
 const HEIGHT: u32 = 200;
 
-/// Upper limit of the y axis. The backlog is acknowledged in one burst, which would flatten the
-/// rest of the curve.
+/// The upper limit of the y axis in the failover plot. After a failover the backlog is acknowledged
+/// in one burst, which would flatten the rest of the curve.
 const ACKS_MAX: f64 = 3000.0;
 
 /// A curve's name, its colour and its points.
 type Curve = (&'static str, RGBColor, Vec<(f64, f64)>);
 
-/// Plots the first round of each case, if any case has a timeline.
+/// Plots acks over time for the first round of each benchmark case. Writes nothing and returns
+/// `false` if no case recorded ack times.
 pub(super) fn write(path: &Path, results: &ScenarioResult) -> anyhow::Result<bool> {
     let parts: Vec<(&str, Vec<Curve>)> = results
         .cases

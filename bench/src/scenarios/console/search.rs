@@ -17,11 +17,12 @@ const SEARCHED: &str = "searched";
 const WRITTEN: &str = "written";
 const NEEDLE: &str = "needle-in-the-hay";
 
-/// Windows with and without a search. The median counts, because one disk stall determines a
-/// window's p99.
+/// The number of time windows in which producer latency is measured, with and without a console
+/// search running. The median is reported, because one disk stall determines a window's p99.
 const WINDOWS: usize = 21;
 
-/// The distance between hits, and from the last hit to the end.
+/// The bytes of topic data between two records that match the search, and from the last match to
+/// the end of the topic.
 const MATCH_INTERVAL_BYTES: u64 = 100_000_000;
 
 pub(super) fn run(testbed: &mut Testbed, bytes: u64) -> anyhow::Result<Metrics> {
@@ -69,7 +70,8 @@ pub(super) fn run(testbed: &mut Testbed, bytes: u64) -> anyhow::Result<Metrics> 
     Ok(figures.map(|(name, value)| (name.to_owned(), value)).into())
 }
 
-/// Writes a topic with `hits` matches and flushes it to disk.
+/// Fills the topic to be searched, including `hits` records that match the search, and flushes it
+/// to disk.
 fn fill(testbed: &Testbed, server: &Server, hits: u64) -> anyhow::Result<()> {
     let mut admin = Admin::connect(server.address())?;
     admin.create_topic(SEARCHED, 4, 1, &[])?;

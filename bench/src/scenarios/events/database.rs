@@ -16,12 +16,13 @@ use crate::server::{now, pause};
 
 const PASSWORD: &str = "measured";
 
-/// Startup timeout.
+/// The timeout for PostgreSQL to start.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A running PostgreSQL server and its data directory.
 pub(super) struct Database {
-    /// Declared first, so that the server stops before its directory is deleted.
+    /// The PostgreSQL process. This field is declared first, so that the server stops before its
+    /// directory is deleted.
     server: Option<ChildProcess>,
     programs: PathBuf,
     folder: TempDir,
@@ -29,8 +30,8 @@ pub(super) struct Database {
 }
 
 impl Drop for Database {
-    /// On SIGQUIT the server reaps its children, so their CPU time is not counted as noise from
-    /// other processes.
+    /// Stops PostgreSQL with SIGQUIT. It then reaps its children, so their CPU time is not counted
+    /// as noise from other processes.
     fn drop(&mut self) {
         if let Some(ChildProcess(server)) = &mut self.server
             && kill_process(Pid::from_child(server), Signal::QUIT).is_ok()
@@ -104,7 +105,8 @@ impl Database {
         Ok(())
     }
 
-    /// Connection properties. `names` holds the keys for host, port, user, password and database.
+    /// Formats the properties that a connector needs to connect to this database. `names` holds the
+    /// keys for host, port, user, password and database.
     pub(super) fn settings(&self, prefix: &str, names: [&str; 5]) -> String {
         let port = self.port.to_string();
         let values = ["127.0.0.1", &port, "keld", PASSWORD, "postgres"];

@@ -12,14 +12,16 @@ use keld_types::{Offset, TopicPartition};
 use crate::condition::RegexOptions;
 use crate::search::Search;
 
-/// The limit on the compiled size of all patterns of a search. Matching time per byte grows with
-/// that size.
+/// The limit on the total compiled size of a search's regular expressions, in bytes. Matching time
+/// per byte of input grows with that size.
 const PATTERNS_BYTES_MAX: usize = 128 * 1024;
 
-/// The largest record that is evaluated. Parsed as JSON, it may take forty times its size.
+/// The largest record (key plus value) that the broker tests against a search. Parsed as JSON, a
+/// record may take forty times its size.
 const RECORD_BYTES_MAX: usize = 256 * 1024;
 
-/// Filters the batches of one partition with an untrusted search.
+/// Applies a client's untrusted record search to the batches of one partition, so that the broker
+/// can omit batches without a match.
 #[derive(Debug)]
 pub struct BatchFilter {
     search: Search,
@@ -29,11 +31,12 @@ pub struct BatchFilter {
 }
 
 impl BatchFilter {
-    /// The largest batch that is scanned, stored or decompressed. It is twice the size that
-    /// producers create.
+    /// The largest batch that the filter scans, whether measured as stored or decompressed. It is
+    /// twice the size that producers create.
     pub const BATCH_BYTES_MAX: usize = 2 << 20;
 
-    /// Compiles a search. Returns `None` if it is invalid or exceeds the size limit.
+    /// Compiles a filter from regular expressions and conditions. Returns `None` if any is invalid
+    /// or a compiled expression exceeds the size limit.
     pub fn new<T: AsRef<str>>(
         (patterns, conditions): (&[T], &[T]),
         ignore_case: bool,
@@ -52,8 +55,8 @@ impl BatchFilter {
         header.base_offset >= self.offsets.end
     }
 
-    /// Returns the number of bytes scanned if the batch can be omitted, or `None` if it must be
-    /// sent.
+    /// Tests a batch against the search. Returns the number of bytes scanned if no record matches
+    /// and the broker can omit the batch, or `None` if it must send the batch.
     pub fn leaves_out(&mut self, header: &BatchHeader, batch: &[u8]) -> Option<usize> {
         let payload = batch.get(HEADER_LENGTH..)?;
         let is_whole =

@@ -25,7 +25,8 @@ use crate::json_path::JsonPath;
 /// The maximum nesting depth, which bounds stack use.
 const DEPTH_MAX: usize = 100;
 
-/// The names of record parts, for error messages.
+/// The names by which a filter condition refers to the parts of a record, such as `key` and
+/// `value`, for error messages.
 const PARTS: [&str; 8] =
     ["key", "value", "topic", "partition", "offset", "timestamp", "size", "header"];
 
@@ -55,7 +56,7 @@ pub struct RecordView<'a> {
 /// A borrowed record value: raw bytes or parsed JSON.
 #[derive(Clone, Copy, Debug)]
 pub enum Content<'a> {
-    /// A tombstone.
+    /// A null value, as in a tombstone record.
     Nothing,
     /// Raw bytes, as stored in a topic.
     Bytes(&'a [u8]),
@@ -72,7 +73,8 @@ enum Expression {
     Any(Vec<Expression>),
     All(Vec<Expression>),
     Not(Box<Expression>),
-    /// The part exists and is not null.
+    /// True if the given part of the record, such as a header or JSON field, exists and is not
+    /// null.
     Has(Part),
     Compared(Part, Operator, Literal),
     Matches(Part, Regex),
@@ -112,7 +114,8 @@ enum Operator {
 enum Literal {
     Null,
     Text(String),
-    /// A number and its source text, which is compared with non-numeric parts.
+    /// A number literal, and its original text for comparisons with record parts that are not
+    /// numeric.
     Number(Number, String),
 }
 
@@ -158,7 +161,8 @@ struct LazyRecord<'a, 'b> {
     parts: &'a RecordView<'b>,
     key: OnceCell<Value>,
     value: OnceCell<Value>,
-    /// The serialized form of a value that was given as JSON.
+    /// The record's value as JSON text, serialized on first use if the value was supplied as parsed
+    /// JSON.
     text: OnceCell<Vec<u8>>,
 }
 
@@ -222,7 +226,8 @@ impl PartValue<'_> {
         }
     }
 
-    /// Compares with a string. A missing part is unordered.
+    /// Compares this part of a record with the string `text`. Returns `None` if the record lacks
+    /// the part.
     fn with_text(&self, text: &str) -> Option<Ordering> {
         let text = text.as_bytes();
         match self {
@@ -300,7 +305,7 @@ impl Condition {
         }
     }
 
-    /// Whether the condition refers to a JSON field of the value.
+    /// Whether the condition refers to a JSON field of the record's value.
     pub(crate) fn reads_value_fields(&self) -> bool {
         self.0.reads_value_fields()
     }

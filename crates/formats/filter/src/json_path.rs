@@ -15,11 +15,12 @@ enum Segment {
     Item(usize),
 }
 
-/// The maximum number of segments, which bounds how many dotted names are tried.
+/// The maximum number of segments in a JSON path. Field names may contain dots, so this bounds the
+/// number of candidate names that a lookup tries.
 const SEGMENTS_MAX: usize = 16;
 
 impl JsonPath {
-    /// Parses a path.
+    /// Parses a JSON path of dotted field names and array indexes.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut steps = Vec::new();
         let mut rest = text;
@@ -82,8 +83,8 @@ impl JsonPath {
         follow(value, &steps)
     }
 
-    /// Sets the value at this path, creating missing objects. Fails if a segment meets the wrong
-    /// type or a short array.
+    /// Stores `new` at this path in `value`, creating missing objects. Fails if the path leads
+    /// through a value of the wrong type or past the end of an array.
     pub fn put(&self, value: &mut Value, new: Value) -> Result<(), String> {
         let mut place = value;
         for step in &self.0 {
@@ -147,7 +148,8 @@ fn find<'a>(value: &'a Value, steps: &[Segment]) -> Option<&'a Value> {
     }
 }
 
-/// Resolves dotted field names against `value`, and returns the exact segments.
+/// Works out which dots in a path are part of a field name in `value`, and returns the path with
+/// one segment per actual field or index.
 fn located(value: &Value, steps: &[Segment]) -> Option<Vec<Segment>> {
     let before = |step: Segment, mut rest: Vec<Segment>| {
         rest.insert(0, step);

@@ -10,15 +10,17 @@ use regex::bytes::Regex;
 
 use crate::condition::{Condition, Content, InvalidCondition, RecordView, RegexOptions};
 
-/// Syntax that may be an anchor or word boundary. False positives, such as `^` in `[^a]`, only
-/// disable the batch scan.
+/// Regex syntax that may be an anchor or word boundary. A pattern that contains it is tested only
+/// against single records, not a whole batch's bytes, so false positives such as `^` in `[^a]` cost
+/// only speed.
 const LOOKS_AROUND: [&str; 8] = ["^", "$", "\\b", "\\B", "\\A", "\\z", "\\<", "\\>"];
 
 /// A record search. A record must match all patterns and conditions.
 #[derive(Debug, Default)]
 pub struct Search {
     patterns: Vec<Regex>,
-    /// How many leading `patterns` can be tested against whole batches.
+    /// The number of entries at the start of `patterns` that have no anchors, and so can be tested
+    /// against the raw bytes of a whole batch.
     plain: usize,
     conditions: Vec<Condition>,
 }
@@ -33,7 +35,8 @@ pub struct BatchScan {
 }
 
 impl Search {
-    /// Compiles patterns and conditions.
+    /// Compiles a record search from regular expressions (`patterns`) and filter expressions
+    /// (`conditions`).
     pub fn new<T: AsRef<str>>(
         patterns: &[T],
         conditions: &[T],
@@ -54,12 +57,13 @@ impl Search {
         })
     }
 
-    /// Whether a condition refers to a JSON field of the value.
+    /// Whether any of the search's conditions refers to a JSON field of the record's value.
     pub fn reads_value_fields(&self) -> bool {
         self.conditions.iter().any(Condition::reads_value_fields)
     }
 
-    /// Scans a batch's payload, decompressing at most `bytes_max` bytes.
+    /// Tests the search's unanchored patterns against a batch's raw record bytes, to find out
+    /// whether any record can match. Decompresses at most `bytes_max` bytes.
     pub fn scan_batch(
         &self,
         (header, payload): (&BatchHeader, &[u8]),
@@ -79,7 +83,8 @@ impl Search {
         Ok(BatchScan { bytes: bytes.len(), may_have: plain.all(|pattern| pattern.is_match(bytes)) })
     }
 
-    /// Whether any pattern can rule out a whole batch.
+    /// Whether the search has a pattern without anchors, which can rule out a whole batch without
+    /// decoding its records.
     pub fn has_plain_patterns(&self) -> bool {
         self.plain > 0
     }

@@ -13,7 +13,7 @@ pub enum TimestampType {
 }
 
 impl TimestampType {
-    /// The name in `message.timestamp.type`.
+    /// The timestamp type's name as a value of the `message.timestamp.type` config.
     pub const fn name(self) -> &'static str {
         match self {
             Self::CreateTime => "CreateTime",

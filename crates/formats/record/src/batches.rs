@@ -29,7 +29,7 @@ pub struct Batches {
 }
 
 impl Batches {
-    /// The next batch, and how many bytes it took.
+    /// Parses the next batch, and returns it with the number of input bytes that it occupied.
     fn parse_next(&self) -> Result<(RecordBatch, usize), BatchError> {
         match RecordBatch::parse(&self.rest) {
             Err(BatchError::OldMagic { .. }) if self.accepts_legacy => {

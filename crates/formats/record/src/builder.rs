@@ -31,10 +31,10 @@ pub enum BuildError {
         /// The batch's last offset so far.
         last_offset: Offset,
     },
-    /// The codec failed.
+    /// Compressing the batch's records failed.
     #[error("compressing with {codec} failed: {reason}")]
     Compress {
-        /// The codec.
+        /// The compression codec that failed.
         codec: Compression,
         /// The codec's error message.
         reason: String,

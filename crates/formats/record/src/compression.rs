@@ -141,7 +141,7 @@ impl Compression {
 
     /// Like [`decompress_over`](Self::decompress_over), and also writes to `ends` the end position
     /// of each block that [`decompress_pieces_over`](Self::decompress_pieces_over) can skip. Only
-    /// LZ4 has several blocks.
+    /// LZ4 payloads are split into several blocks.
     pub fn decompress_over_in_pieces(
         self,
         input: &[u8],
@@ -215,9 +215,9 @@ impl fmt::Display for Compression {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{codec} has no compression level {level}")]
 pub struct CompressionLevel {
-    /// The codec.
+    /// The codec that does not support the requested compression level.
     pub codec: Compression,
-    /// The level.
+    /// The unsupported compression level.
     pub level: i32,
 }
 
@@ -239,7 +239,7 @@ impl CompressionWithLevel {
         if fits { Ok(Self { codec, level }) } else { Err(CompressionLevel { codec, level }) }
     }
 
-    /// The codec.
+    /// The compression codec, without its level.
     pub const fn codec(self) -> Compression {
         self.codec
     }

@@ -8,19 +8,19 @@ use keld_types::Offset;
 /// The type of a control record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ControlRecordType {
-    /// 0: a producer's transaction was aborted.
+    /// Control record type 0: a producer's transaction was aborted.
     Abort,
-    /// 1: a producer's transaction was committed.
+    /// Control record type 1: a producer's transaction was committed.
     Commit,
-    /// 2: the quorum has a new leader.
+    /// Control record type 2: the KRaft quorum has a new leader.
     LeaderChange,
-    /// 3: the first record of a snapshot.
+    /// Control record type 3: the first record of a KRaft snapshot.
     SnapshotHeader,
-    /// 4: the last record of a snapshot.
+    /// Control record type 4: the last record of a KRaft snapshot.
     SnapshotFooter,
-    /// 5: the `kraft.version` of the quorum.
+    /// Control record type 5: the `kraft.version` of the KRaft quorum.
     KRaftVersion,
-    /// 6: the set of voters.
+    /// Control record type 6: the set of voters in the KRaft quorum.
     KRaftVoters,
     /// A type from a later Kafka release, which is skipped.
     Unknown(i16),
@@ -55,7 +55,7 @@ impl ControlRecordType {
         }
     }
 
-    /// The key: version 0 and the type, both i16.
+    /// Encodes the key of a control record of this type: version 0 and the type ID, both as `i16`.
     pub fn key(self) -> Bytes {
         let mut key = BytesMut::with_capacity(4);
         key.put_i16(0);
@@ -63,7 +63,8 @@ impl ControlRecordType {
         key.freeze()
     }
 
-    /// Reads a key; later versions are read as version 0, as they only add fields.
+    /// Parses the type from a control record's key. Later key versions are read as version 0,
+    /// because they only add fields.
     pub fn parse_key(key: &[u8]) -> Result<Self, ControlRecordError> {
         let Some([v0, v1, t0, t1]) = key.first_chunk::<4>() else {
             return Err(ControlRecordError::ShortKey { length: key.len() });
@@ -116,7 +117,8 @@ impl EndTxnMarker {
         ControlRecord { record_type, value: value.freeze() }
     }
 
-    /// Reads a control record; `None` when it is of another type.
+    /// Parses a transaction marker from a control record. Returns `None` if the record is neither a
+    /// commit nor an abort marker.
     pub fn from_control_record(record: &ControlRecord) -> Result<Option<Self>, ControlRecordError> {
         let committed = match record.record_type {
             ControlRecordType::Abort => false,
@@ -148,7 +150,7 @@ pub enum ControlRecordError {
         /// The record's offset.
         offset: Offset,
     },
-    /// A key of fewer than four bytes.
+    /// The control record's key is shorter than four bytes.
     #[error(
         "Invalid value size found for control record key. Must have at least 4 bytes, but found only {length}"
     )]
@@ -156,16 +158,16 @@ pub enum ControlRecordError {
         /// The key's length.
         length: usize,
     },
-    /// A marker's value of fewer than six bytes.
+    /// The transaction marker's value is shorter than six bytes.
     #[error("end transaction marker has {length} bytes, fewer than 6")]
     ShortValue {
         /// The value's length.
         length: usize,
     },
-    /// A negative version.
+    /// The control record's key or value has a negative version.
     #[error("Invalid version found for control record: {version}. May indicate data corruption")]
     Version {
-        /// The version.
+        /// The negative version found in the control record.
         version: i16,
     },
 }

@@ -9,27 +9,27 @@ pub enum BatchError {
     /// The bytes end inside the batch.
     #[error("record batch is cut off: {available} bytes of {needed}")]
     Incomplete {
-        /// Bytes available.
+        /// The number of bytes of the truncated batch that are present.
         available: usize,
         /// Bytes that the batch needs.
         needed: usize,
     },
-    /// The length field is impossible for any magic.
+    /// The batch's length field is below the minimum of every message format version (magic).
     #[error("Record size {size} is less than the minimum record overhead ({minimum})")]
     SizeTooSmall {
-        /// The length field.
+        /// The value of the batch's length field.
         size: i32,
-        /// The smallest possible one.
+        /// The smallest valid value of a batch's length field.
         minimum: i32,
     },
-    /// The length field is impossible for magic 2.
+    /// The batch's length field is too small for the header of a magic 2 batch.
     #[error(
         "Record batch is corrupt (the size {size} is smaller than the minimum allowed overhead {minimum})"
     )]
     SizeBelowHeader {
         /// Size of the batch by its length field.
         size: i64,
-        /// The header's length.
+        /// The size of a batch header in bytes, which is the minimum size of a batch.
         minimum: usize,
     },
     /// An unknown magic byte.
@@ -74,7 +74,7 @@ pub enum RecordError {
     /// Decompression failed.
     #[error("Failed to decompress record stream: {codec}: {reason}")]
     Decompress {
-        /// The codec.
+        /// The compression codec that failed.
         codec: Compression,
         /// The codec's error message.
         reason: String,
@@ -82,19 +82,19 @@ pub enum RecordError {
     /// The decompressed records exceed the size limit.
     #[error("the records decompress to more than {bytes_max} bytes")]
     TooLarge {
-        /// The limit in bytes.
+        /// The limit on a batch's decompressed size, in bytes.
         bytes_max: u64,
     },
     /// The record count in the header is negative.
     #[error("Found invalid record count {count} in magic v2 batch")]
     InvalidCount {
-        /// The header's count.
+        /// The negative record count in the batch header.
         count: i32,
     },
-    /// There are more bytes than the counted records.
+    /// Bytes remain after the number of records that the batch header declares.
     #[error("Incorrect declared batch size, records still remaining in file")]
     BytesLeft,
-    /// There are fewer bytes than the counted records.
+    /// The batch ends before the number of records that its header declares.
     #[error("Incorrect declared batch size, premature EOF reached")]
     Truncated,
     /// A record's length disagrees with its content.
@@ -114,19 +114,19 @@ pub enum RecordError {
     SizeBeyondEnd {
         /// The record's length field.
         expected: i64,
-        /// The remaining bytes.
+        /// The number of bytes left in the batch.
         available: usize,
     },
     /// A negative or impossible number of headers.
     #[error("Found invalid number of record headers {count}")]
     HeaderCount {
-        /// The count.
+        /// The invalid number of headers that the record declares.
         count: i32,
     },
     /// A header without a key.
     #[error("Invalid negative header key size {size}")]
     HeaderKeySize {
-        /// The size.
+        /// The negative key length that the record header declares.
         size: i32,
     },
     /// A varint is too long, or a field extends beyond its record.

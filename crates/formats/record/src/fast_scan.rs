@@ -13,8 +13,8 @@ pub(crate) fn scan_metadata(bytes: &[u8]) -> Option<RecordMetadata> {
     scan_short_record(bytes).or_else(|| scan_any_record(bytes))
 }
 
-/// Handles the common case: no varint longer than two bytes and no headers. Everything before the
-/// key length then fits in one 64-bit word.
+/// Scans one record's metadata in the common case: no varint longer than two bytes and no headers.
+/// All fields before the key length then fit in one 64-bit word.
 #[inline(always)]
 fn scan_short_record(bytes: &[u8]) -> Option<RecordMetadata> {
     let mut word = Word::at(bytes, 0)?;
@@ -57,7 +57,8 @@ impl Word {
         self.end += count as usize;
     }
 
-    /// Decodes a varint of one or two bytes. The caller consumes at most eight bytes in total.
+    /// Decodes a varint of one or two bytes from the 64-bit word. The caller must not consume more
+    /// than the word's eight bytes in total.
     #[inline(always)]
     fn varint(&mut self) -> Option<i32> {
         let bits = self.bits;
@@ -82,7 +83,8 @@ impl Word {
     }
 }
 
-/// Handles any well-formed record.
+/// Scans the metadata of any well-formed record, including those that `scan_short_record` cannot
+/// handle.
 fn scan_any_record(bytes: &[u8]) -> Option<RecordMetadata> {
     let mut start = 0;
     let length = usize::try_from(varint(bytes, &mut start)?).ok()?;
@@ -191,7 +193,7 @@ mod tests {
     use bytes::BytesMut;
     use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof};
 
-    /// Parses the same bytes with the slow path.
+    /// Parses a record's metadata with the general parser, for comparison with the fast scan.
     fn slowly(bytes: &[u8]) -> Result<RecordMetadata, RecordError> {
         read_metadata(&mut SliceSource::new(bytes))
     }

@@ -12,7 +12,7 @@ pub const HEADER_LENGTH: usize = 61;
 pub const LOG_OVERHEAD: usize = 12;
 /// The only magic that Keld writes and accepts from clients.
 pub const MAGIC: i8 = 2;
-/// The first byte the CRC covers.
+/// The position within a batch of the first byte that the CRC covers.
 pub const CRC_START: usize = 21;
 
 /// Position of the magic byte in every message format.

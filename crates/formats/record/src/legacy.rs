@@ -30,7 +30,8 @@ use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 /// The first byte that the CRC of an old message covers.
 pub(crate) const LEGACY_CRC_START: usize = 16;
-/// Uncompressed messages are merged into one batch up to about this size.
+/// The approximate size in bytes up to which uncompressed legacy messages (magic 0 and 1) are
+/// merged into one converted batch.
 const GROUP_BYTES: usize = 64 << 10;
 
 impl BatchHeader {
@@ -150,7 +151,7 @@ impl Message {
         }
     }
 
-    /// The messages inside a compressed one.
+    /// Decompresses a legacy wrapper message and returns its inner messages as records.
     fn unpack(&self, codec: Compression) -> Result<Vec<Record>, BatchError> {
         let mut packed = self.value.clone().unwrap_or_default();
         if self.magic == 0 && codec == Compression::Lz4 {

@@ -37,7 +37,7 @@ pub struct Record {
 pub struct Header {
     /// The key's raw bytes. Kafka assumes UTF-8 but never validates it.
     pub key: Bytes,
-    /// The value; `None` is null.
+    /// The header's value, or `None` for a null value.
     pub value: Option<Bytes>,
 }
 
@@ -190,7 +190,8 @@ impl RecordParts<'_> {
         i32::try_from(length).ok()
     }
 
-    /// Encodes the record. `body_length` must be the result of the method of that name.
+    /// Encodes the record into `out`. `body_length` must be the value that `self.body_length()`
+    /// returned.
     pub(crate) fn write(&self, body_length: i32, out: &mut BytesMut) {
         put_varint(out, body_length);
         out.put_i8(0);
@@ -223,7 +224,8 @@ fn put_field(out: &mut BytesMut, field: Option<&[u8]>) {
     }
 }
 
-/// A length that `body_length` has found to fit.
+/// The length of `items` as an `i32`. `RecordParts::body_length` must already have checked that it
+/// fits.
 fn length_of<T>(items: &[T]) -> i32 {
     i32::try_from(items.len()).expect("body_length checked that every length fits an i32")
 }

@@ -115,9 +115,10 @@ impl ByteSource for SliceSource<'_> {
     }
 }
 
-/// A larger decompression buffer is not reused for the next batch.
+/// The largest decompression buffer, in bytes, that is kept for reuse by the next batch.
 const CACHED_BYTES_MAX: usize = 1 << 20;
-/// Allocation step for copied record bytes.
+/// The number of bytes by which a buffer grows at a time while a decompressed record is copied into
+/// it.
 const CHUNK_BYTES: usize = 64 << 10;
 
 thread_local! {
@@ -130,7 +131,8 @@ thread_local! {
 pub(crate) struct StreamSource {
     codec: Compression,
     decoder: Decoder,
-    /// The current chunk is `start..end`. Bytes after it are stale.
+    /// The buffer of decompressed data. The unread bytes are at `start..end`, and those after `end`
+    /// are stale.
     window: Vec<u8>,
     start: usize,
     end: usize,

@@ -12,17 +12,18 @@ use crate::header::{
 };
 use keld_types::{LeaderEpoch, Offset};
 
-/// Writes the base offset.
+/// Overwrites the base offset in an encoded batch.
 pub fn stamp_base_offset(batch: &mut [u8], base_offset: Offset) {
     put(batch, 0, &base_offset.get().to_be_bytes());
 }
 
-/// Writes the partition leader epoch.
+/// Overwrites the partition leader epoch in an encoded batch.
 pub fn stamp_leader_epoch(batch: &mut [u8], epoch: LeaderEpoch) {
     put(batch, LEADER_EPOCH_POSITION, &epoch.get().to_be_bytes());
 }
 
-/// Writes timestamp type and max timestamp, and the CRC if that changed anything.
+/// Overwrites the timestamp type and max timestamp in an encoded batch, and recomputes the CRC if
+/// either changed.
 pub fn stamp_max_timestamp(batch: &mut [u8], timestamp_type: TimestampType, max_timestamp: i64) {
     let Some(header) = batch.first_chunk::<HEADER_LENGTH>() else { return };
     let mut bits = [0; 2];

@@ -19,7 +19,8 @@ pub fn stored_crc(batch: &[u8]) -> u32 {
 pub struct StoredCrc(Digest);
 
 impl StoredCrc {
-    /// Starts with the first chunk, which must include the header bytes that the checksum skips.
+    /// Starts an incremental checksum with the first chunk of a stored batch. `head` must include
+    /// all leading header bytes that the checksum does not cover.
     pub fn of(head: &[u8]) -> Self {
         let (algorithm, start) = if is_legacy(head) {
             (CrcAlgorithm::Crc32IsoHdlc, LEGACY_CRC_START)
@@ -31,7 +32,7 @@ impl StoredCrc {
         crc
     }
 
-    /// Adds the next chunk.
+    /// Adds the next chunk of the batch to the checksum.
     pub fn update(&mut self, piece: &[u8]) {
         self.0.update(piece);
     }

@@ -48,15 +48,17 @@ pub struct ValidateOptions<'a> {
     pub origin: AppendOrigin,
     /// Wall-clock time in milliseconds.
     pub now_ms: i64,
-    /// `compression.type`.
+    /// The topic's `compression.type`, which decides whether batches are recompressed.
     pub compression: CompressionTarget,
     /// Whether `cleanup.policy` has `compact`: keys are required then.
     pub compacted: bool,
-    /// `message.timestamp.type`.
+    /// The topic's `message.timestamp.type`: whether the producer or the broker sets timestamps.
     pub timestamp_type: TimestampType,
-    /// `message.timestamp.before.max.ms`.
+    /// The topic's `message.timestamp.before.max.ms`: how far a record's timestamp may lie before
+    /// the broker's clock.
     pub timestamp_before_max_ms: i64,
-    /// `message.timestamp.after.max.ms`.
+    /// The topic's `message.timestamp.after.max.ms`: how far a record's timestamp may lie after the
+    /// broker's clock.
     pub timestamp_after_max_ms: i64,
     /// `max.message.bytes`, or `None` for no limit.
     pub message_bytes_max: Option<i32>,
@@ -85,9 +87,10 @@ impl<'a> ValidateOptions<'a> {
     }
 }
 
-/// A batch that may be appended.
+/// A batch that has passed validation and may be appended to the log.
 ///
-/// Invariant: `header.crc` covers `header` and `payload`; base offset and leader epoch lie outside.
+/// Invariant: `header.crc` matches `header` and `payload`. The CRC does not cover the base offset
+/// or the leader epoch.
 #[derive(Clone, Debug)]
 pub struct Validated {
     /// The header to write: leader epoch, timestamp type, max timestamp and CRC are final, the base
@@ -163,7 +166,7 @@ pub enum ValidateError {
     /// The request's version does not support zstd. UNSUPPORTED_COMPRESSION_TYPE.
     #[error("Produce requests with version {version} are not allowed to use ZStandard compression")]
     UnsupportedCompression {
-        /// The request's version.
+        /// The API version of the Produce request.
         version: i16,
     },
     /// Larger than `max.message.bytes`. MESSAGE_TOO_LARGE.
@@ -306,7 +309,7 @@ fn check_frame(batch: &RecordBatch, options: &ValidateOptions<'_>) -> Result<(),
         .map_err(|error| ValidateError::Corrupt { error, partition: options.partition.clone() })
 }
 
-/// The limit, if `size` is above it.
+/// Returns the topic's `max.message.bytes` if `size` exceeds it, and `None` otherwise.
 fn exceeded(size: usize, options: &ValidateOptions<'_>) -> Option<i32> {
     options.message_bytes_max.filter(|limit| i32::try_from(size).is_ok_and(|size| size > *limit))
 }

@@ -44,12 +44,12 @@ pub(crate) fn unzigzag64(raw: u64) -> i64 {
     (raw >> 1).cast_signed() ^ -((raw & 1).cast_signed())
 }
 
-/// The sequence `increment` after `sequence`; after 2³¹ − 1 comes 0.
+/// Adds `increment` to a producer sequence number, wrapping from 2³¹ − 1 to 0.
 pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
     wrap(i64::from(sequence) + i64::from(increment))
 }
 
-/// The sequence `decrement` before `sequence`; before 0 comes 2³¹ − 1.
+/// Subtracts `decrement` from a producer sequence number, wrapping from 0 to 2³¹ − 1.
 pub fn decrement_sequence(sequence: i32, decrement: i32) -> i32 {
     wrap(i64::from(sequence) - i64::from(decrement))
 }

@@ -3,16 +3,16 @@
 /// The `acks` of a Produce request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RequiredAcks {
-    /// 0: no response is sent.
+    /// `acks=0`: the broker sends no response.
     None,
-    /// 1: the leader appended it.
+    /// `acks=1`: the broker responds once the leader has appended the records.
     Leader,
-    /// −1 (`all`): every in-sync replica has it.
+    /// `acks=all` (−1): the broker responds once every in-sync replica has the records.
     AllInSync,
 }
 
 impl RequiredAcks {
-    /// Converts the request's value. Returns `None` for anything but −1, 0 and 1.
+    /// Converts the `acks` field of a Produce request. Returns `None` for anything but −1, 0 and 1.
     pub const fn from_i16(acks: i16) -> Option<Self> {
         match acks {
             0 => Some(Self::None),

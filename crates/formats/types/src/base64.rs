@@ -4,7 +4,8 @@ use ::base64::alphabet::{STANDARD, URL_SAFE};
 use ::base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use ::base64::{Engine as _, prelude};
 
-/// Java's decoders accept missing padding and ignore unused trailing bits.
+/// Base64 decoder settings that match Java's, which accept missing padding and ignore unused
+/// trailing bits.
 const LIKE_JAVA: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent)
     .with_decode_allow_trailing_bits(true);

@@ -28,16 +28,17 @@ integer_newtype! {
 }
 
 impl LeaderEpoch {
-    /// "Not known", −1 in every Kafka format.
+    /// The value for an unknown epoch, which is −1 in every Kafka format.
     pub const NONE: Self = Self::new(-1);
 }
 
 impl ProducerEpoch {
-    /// "No producer", −1 in every Kafka format.
+    /// The producer epoch that means "no producer", which is −1 in every Kafka format.
     pub const NONE: Self = Self::new(-1);
 }
 
 impl Generation {
-    /// "No generation", −1: commits from outside a group.
+    /// The generation −1, which consumers send when they commit offsets without being members of
+    /// the group.
     pub const NONE: Self = Self::new(-1);
 }

@@ -20,7 +20,7 @@ impl ErrorCode {
         Self(code)
     }
 
-    /// Whether this is NONE.
+    /// Whether this is the code `NONE` (0), which means success.
     pub const fn is_none(self) -> bool {
         self.0 == 0
     }
@@ -318,7 +318,7 @@ impl ErrorCode {
     pub const CONTROLLER_ID_NOT_REGISTERED: Self = Self(136);
 }
 
-/// Code, name, retriable.
+/// Every known Kafka error as `(code, name, whether it is retriable)`.
 const NAMES: &[(i16, &str, bool)] = &[
     (-1, "UNKNOWN_SERVER_ERROR", false),
     (0, "NONE", false),

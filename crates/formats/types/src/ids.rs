@@ -43,11 +43,12 @@ impl ProducerId {
 pub struct DirectoryId(Uuid);
 
 impl DirectoryId {
-    /// Not yet assigned by the broker (KIP-858).
+    /// The directory ID of a replica that the broker has not yet assigned to a log directory
+    /// (KIP-858).
     pub const UNASSIGNED: Self = Self(Uuid::from_parts(0, 0));
     /// A directory that is offline (KIP-858).
     pub const LOST: Self = Self(Uuid::from_parts(0, 1));
-    /// The replica existed before directories had ids (KIP-858).
+    /// The directory ID of a replica that was created before log directories had IDs (KIP-858).
     pub const MIGRATING: Self = Self(Uuid::from_parts(0, 2));
 
     /// Wraps a UUID as a directory ID.

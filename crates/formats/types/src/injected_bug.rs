@@ -18,21 +18,22 @@ pub enum InjectedBug {
     DivergenceNotReported,
     /// An ISR shrink takes effect before the controller confirms it.
     ShrinkCountsEarly,
-    /// One follower is enough for the high watermark.
+    /// The high watermark advances as soon as one follower has the records, instead of all in-sync
+    /// replicas.
     AnyFollowerCommits,
     /// The leader counts its unsynced records as durable.
     LeaderCountsUnsynced,
-    /// A follower reports records that it has not synced.
+    /// A follower reports records to the leader as durable before it has synced them to disk.
     FollowerTellsUnsynced,
-    /// A flush ends without a sync.
+    /// A log flush completes without syncing to disk.
     FlushWithoutSync,
     /// Duplicate batches from producer retries are not detected.
     RetryNotRecognized,
-    /// Any replica that is alive is elected.
+    /// The controller elects any live replica as leader, even one that is not in sync.
     AnyReplicaElected,
     /// A voter grants its vote to every candidate.
     VotesTwice,
-    /// A vote is not synced.
+    /// A quorum voter does not sync its vote to disk.
     VoteNotSynced,
     /// The quorum leader counts its unsynced records as durable.
     ControllerCountsUnsynced,
@@ -40,13 +41,15 @@ pub enum InjectedBug {
     AbortedNotReported,
     /// A transaction marker is not retried if the partition rejects it.
     MarkerGivenUp,
-    /// A link trusts the source leader's end offset without asking the other source brokers.
+    /// A cluster link trusts the end offset that the source cluster's leader reports, without
+    /// asking the other source brokers.
     SourceLeaderTrusted,
-    /// A link confirms a topic that has more partitions at the source than in the mirror.
+    /// A cluster link's check against the source cluster passes although the source topic has more
+    /// partitions than its mirror.
     AddedPartitionsIgnored,
-    /// A link's status omits the partitions that no broker is fetching.
+    /// A cluster link's status omits the partitions that no broker is fetching.
     UnfollowedPartitionsSkipped,
-    /// A link reports unknown lag as zero.
+    /// A cluster link reports unknown lag as zero.
     UnknownLagIsZero,
     /// A cluster link overwrites the offsets of a group that has committed on the mirror.
     LinkOverwritesOffsets,

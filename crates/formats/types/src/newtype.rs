@@ -40,7 +40,7 @@ macro_rules! string_newtype {
                 Self(value.into())
             }
 
-            /// The text.
+            /// The wrapped string.
             pub fn as_str(&self) -> &str {
                 &self.0
             }

@@ -23,7 +23,8 @@ impl Offset {
 
 impl Add<i64> for Offset {
     type Output = Self;
-    /// Saturates at the largest offset: offsets come from hostile input too.
+    /// Advances the offset by `count`. It saturates instead of overflowing, because offsets may
+    /// come from untrusted input.
     fn add(self, count: i64) -> Self {
         Self::new(self.get().saturating_add(count))
     }

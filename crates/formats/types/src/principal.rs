@@ -55,9 +55,10 @@ pub enum AuthMethod {
     /// No authentication: the listener accepts any client.
     #[default]
     None,
-    /// With its own credentials: a certificate or SASL.
+    /// The client authenticated with its own credentials, by certificate or SASL.
     Own,
-    /// With a delegation token, which may have been passed on by its owner.
+    /// The client authenticated with a delegation token, which it may have received from the
+    /// token's owner.
     Token,
 }
 

@@ -20,7 +20,7 @@ integer_newtype! {
 pub struct TopicId(Uuid);
 
 impl TopicId {
-    /// "No id": requests by name.
+    /// The all-zero topic ID, which means "no ID" in requests that identify a topic by name.
     pub const ZERO: Self = Self(Uuid::ZERO);
     /// The id of `__cluster_metadata`.
     pub const METADATA: Self = Self(Uuid::ONE);
@@ -119,7 +119,7 @@ impl TopicPartition {
 }
 
 impl fmt::Display for TopicPartition {
-    /// `topic-N`, also the name of the partition's directory.
+    /// Formats as `topic-N`, which is also the name of the partition's directory.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.topic, self.partition)
     }

@@ -20,7 +20,7 @@ impl Uuid {
         Self(bytes)
     }
 
-    /// From the two halves, as Java's constructor takes them.
+    /// Creates a UUID from its most and least significant 64 bits, like Java's `UUID` constructor.
     pub const fn from_parts(most: u64, least: u64) -> Self {
         Self((((most as u128) << 64) | least as u128).to_be_bytes())
     }
@@ -62,7 +62,7 @@ impl Uuid {
         u128::from_be_bytes(self.0) as u64
     }
 
-    /// Whether this is "no id".
+    /// Whether this is the all-zero UUID, which Kafka uses for "no ID".
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }

@@ -5,28 +5,33 @@
 use crate::messages::{EnvelopeRequest, EnvelopeResponse};
 use bytes::Bytes;
 
-/// Far above Kafka's tags, which count up from 0.
+/// The number of the tagged field that carries Keld's audit report extension. It is far above
+/// Kafka's own tags, which count up from 0.
 const TAG: u32 = 10_000;
 
 impl EnvelopeRequest {
-    /// Requests an audit report of the changes.
+    /// Asks the controller to report what this forwarded request changes, for the broker's audit
+    /// log.
     pub fn request_audit_report(&mut self) {
         self.unknown_tagged_fields.insert(TAG, Bytes::new());
     }
 
-    /// Whether an audit report is requested.
+    /// Whether the forwarding broker asked the controller to report the request's changes for its
+    /// audit log.
     pub fn wants_audit_report(&self) -> bool {
         self.unknown_tagged_fields.get(TAG).is_some()
     }
 }
 
 impl EnvelopeResponse {
-    /// Attaches the encoded audit report.
+    /// Attaches the controller's encoded report of what the forwarded request changed, for the
+    /// broker's audit log.
     pub fn set_audit_report(&mut self, account: Bytes) {
         self.unknown_tagged_fields.insert(TAG, account);
     }
 
-    /// The encoded audit report, which only Keld controllers send.
+    /// The controller's encoded report of what the forwarded request changed, for the audit log.
+    /// Only Keld controllers send one.
     pub fn account(&self) -> Option<&Bytes> {
         self.unknown_tagged_fields.get(TAG)
     }

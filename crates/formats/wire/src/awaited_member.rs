@@ -6,21 +6,23 @@
 use crate::messages::describe_groups_response::DescribedGroupMember;
 use bytes::Bytes;
 
-/// Far above Kafka's tags, which count up from 0.
+/// The number of the tagged field that marks a group member that a rebalance is waiting for. It is
+/// far above Kafka's own tags, which count up from 0.
 const TAG: u32 = 27_501;
 
 impl DescribedGroupMember {
-    /// The first DescribeGroups version that can carry the mark.
+    /// The first DescribeGroups version that has tagged fields, and so can mark the members that a
+    /// rebalance is waiting for.
     pub const AWAITED_VERSION_MIN: i16 = 5;
 
-    /// Marks the member as one that the group waits for.
+    /// Marks this consumer group member as one that the current rebalance is waiting for.
     #[must_use]
     pub fn awaited(mut self) -> Self {
         self.unknown_tagged_fields.insert(TAG, Bytes::new());
         self
     }
 
-    /// Whether the broker reports that the group is waiting for this member.
+    /// Whether the broker reports that the group's rebalance is waiting for this member.
     pub fn is_awaited(&self) -> bool {
         self.unknown_tagged_fields.get(TAG).is_some()
     }

@@ -22,10 +22,12 @@ const ELEMENTS_MAX: usize = 1_000_000;
 /// Maximum number of tagged fields in a struct, as in Kafka 4.4.
 const TAGS_MAX: u32 = 10_000;
 
-/// The base memory budget for array elements, enough for legitimate messages of any shape.
+/// The fixed part of the memory that decoded array elements may use per message, in bytes. It is
+/// enough for legitimate messages of any shape.
 const ELEMENT_BYTES_BASE: usize = 16 << 20;
 
-/// Additional budget per input byte. Legitimate elements have content and need less than 4.
+/// The bytes of memory that decoded array elements may use per byte of input, on top of
+/// `ELEMENT_BYTES_BASE`. Legitimate elements have content and need less than 4.
 const ELEMENT_BYTES_FACTOR: usize = 8;
 
 /// A zero-copy cursor that decodes Kafka protocol types from a buffer.
@@ -33,7 +35,7 @@ const ELEMENT_BYTES_FACTOR: usize = 8;
 pub struct Decoder {
     bytes: Bytes,
     position: usize,
-    /// Where `bytes` begins in the whole input, for errors.
+    /// The position of `bytes` within the whole message, used to report positions in errors.
     base: usize,
     /// The remaining memory budget for array elements, in bytes.
     budget: usize,
@@ -95,47 +97,47 @@ impl Decoder {
         Ok(self.bytes.slice(begin..self.position))
     }
 
-    /// `bool`: any byte but zero is true.
+    /// Reads a `bool`. Any byte but zero is true.
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
         Ok(self.i8()? != 0)
     }
 
-    /// `int8`.
+    /// Reads an `int8`.
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
         self.array().map(i8::from_be_bytes)
     }
 
-    /// `int16`.
+    /// Reads a big-endian `int16`.
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
         self.array().map(i16::from_be_bytes)
     }
 
-    /// `uint16`.
+    /// Reads a big-endian `uint16`.
     pub fn u16(&mut self) -> Result<u16, DecodeError> {
         self.array().map(u16::from_be_bytes)
     }
 
-    /// `int32`.
+    /// Reads a big-endian `int32`.
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
         self.array().map(i32::from_be_bytes)
     }
 
-    /// `uint32`.
+    /// Reads a big-endian `uint32`.
     pub fn u32(&mut self) -> Result<u32, DecodeError> {
         self.array().map(u32::from_be_bytes)
     }
 
-    /// `int64`.
+    /// Reads a big-endian `int64`.
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
         self.array().map(i64::from_be_bytes)
     }
 
-    /// `float64`.
+    /// Reads a big-endian `float64`.
     pub fn f64(&mut self) -> Result<f64, DecodeError> {
         self.array().map(f64::from_be_bytes)
     }
 
-    /// `uuid`.
+    /// Reads a 16-byte `uuid`.
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         self.array().map(Uuid::from_bytes)
     }
@@ -155,7 +157,8 @@ impl Decoder {
         Err(DecodeError::VarintTooLong { position })
     }
 
-    /// A length or count in either format; `None` is null.
+    /// Reads a length or element count, in the compact format if `flexible` and in the fixed-width
+    /// one otherwise. `None` means null.
     pub(crate) fn length(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         if flexible {
             Ok(self.unsigned_varint()?.checked_sub(1).map(|length| length as usize))
@@ -176,13 +179,13 @@ impl Decoder {
             .map_err(|error| DecodeError::InvalidUtf8 { field, valid: error.valid_up_to() })
     }
 
-    /// `string`.
+    /// Reads a non-null `string`, in the compact format if `flexible`. `field` names it in errors.
     pub fn string(&mut self, flexible: bool, field: &'static str) -> Result<Str, DecodeError> {
         let length = self.string_length(flexible)?;
         self.text(length.ok_or(DecodeError::UnexpectedNull { field })?, field)
     }
 
-    /// `string` that is null in some versions.
+    /// Reads a `string` field that some API versions allow to be null.
     pub fn string_or_null(
         &mut self,
         flexible: bool,
@@ -193,13 +196,14 @@ impl Decoder {
         or_null(length, nullable, field)?.map(|length| self.text(length, field)).transpose()
     }
 
-    /// `bytes`.
+    /// Reads a non-null `bytes` field, in the compact format if `flexible`. `field` names it in
+    /// errors.
     pub fn bytes(&mut self, flexible: bool, field: &'static str) -> Result<Bytes, DecodeError> {
         let length = self.length(flexible)?.ok_or(DecodeError::UnexpectedNull { field })?;
         self.slice(length, field)
     }
 
-    /// `bytes` that are null in some versions.
+    /// Reads a `bytes` field that some API versions allow to be null.
     pub fn bytes_or_null(
         &mut self,
         flexible: bool,
@@ -210,12 +214,12 @@ impl Decoder {
         or_null(length, nullable, field)?.map(|length| self.slice(length, field)).transpose()
     }
 
-    /// `records`: one slice of the input.
+    /// Reads a non-null `records` field as a slice of the input, without copying.
     pub fn records(&mut self, flexible: bool, field: &'static str) -> Result<Records, DecodeError> {
         self.bytes(flexible, field).map(Records::from)
     }
 
-    /// `records` that are null in some versions.
+    /// Reads a `records` field that some API versions allow to be null.
     pub fn records_or_null(
         &mut self,
         flexible: bool,
@@ -253,7 +257,8 @@ impl Decoder {
         T::decode(self, version).map(Some)
     }
 
-    /// Takes `count` elements of `size` bytes from the budget.
+    /// Deducts the memory for `count` array elements of `size` bytes from the decoder's memory
+    /// budget. Fails if too little is left.
     fn charge(
         &mut self,
         count: usize,
@@ -408,7 +413,8 @@ impl Decoder {
         Ok(Some((tag, Self { bytes, position: 0, base, budget: self.budget })))
     }
 
-    /// Finishes a tagged field. Fails unless `value` was decoded to its end.
+    /// Finishes the tagged field `tag`. Fails unless `value`, the field's own decoder, has consumed
+    /// all of its bytes.
     pub fn finish_tag(&mut self, tag: u32, value: &Self) -> Result<(), DecodeError> {
         self.budget = value.budget;
         match value.remaining() {

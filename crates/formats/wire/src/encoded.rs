@@ -14,11 +14,12 @@ pub struct Encoded {
 pub enum EncodedPart {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A file range that the sender identifies by `handle` (see [`crate::RecordsPart::External`]).
+    /// A file range that is not held in memory. The code that sends the message identifies it by
+    /// `handle` (see [`crate::RecordsPart::External`]).
     External {
-        /// The sender's identifier for the range.
+        /// The identifier by which the code that sends the message finds the file range.
         handle: u32,
-        /// Its length in bytes.
+        /// The length of the file range in bytes.
         length: usize,
     },
 }
@@ -39,8 +40,8 @@ impl Encoded {
         self.parts.iter().map(EncodedPart::length).sum()
     }
 
-    /// Returns the message as one buffer, or `None` if a part is external. A single part is not
-    /// copied.
+    /// Returns the message as one buffer, or `None` if any part is a file range instead of bytes in
+    /// memory. A single part is not copied.
     pub fn to_bytes(&self) -> Option<Bytes> {
         match self.parts.as_slice() {
             [] => Some(Bytes::new()),

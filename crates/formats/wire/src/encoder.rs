@@ -12,7 +12,8 @@ use crate::{
     TaggedFields,
 };
 
-/// Records below this length are copied into the buffer: cheaper than one more part to send.
+/// Record data shorter than this many bytes is copied into the encoder's buffer, which is cheaper
+/// than sending it as a separate part.
 const COPY_BYTES_MAX: usize = 512;
 
 /// The largest length or count a 32-bit field can hold.
@@ -21,7 +22,8 @@ const LENGTH_MAX: usize = i32::MAX as usize;
 /// A writer of Kafka protocol types that builds an encoded message.
 #[derive(Debug, Default)]
 pub struct Encoder {
-    /// The finished parts. Buffers stay mutable so that the frame length can be filled in last.
+    /// The finished parts of the message. Their buffers stay mutable so that the frame length can
+    /// be filled in last.
     parts: Vec<Part>,
     buffer: BytesMut,
 }
@@ -37,12 +39,13 @@ enum Part {
 #[derive(Debug)]
 pub struct TagWriter<'a> {
     unknown: &'a TaggedFields,
-    /// The number of unknown fields written so far.
+    /// The number of the struct's unknown tagged fields that have been written so far.
     next: usize,
-    /// The buffer position of the field count.
+    /// The position in the encoder's buffer where the count of tagged fields belongs.
     start: usize,
     count: u32,
-    /// Where the value of the open field begins.
+    /// The position in the encoder's buffer where the value of the tagged field being written
+    /// begins.
     value: usize,
 }
 
@@ -73,12 +76,13 @@ impl Encoder {
         encoded
     }
 
-    /// Returns the encoded message as one buffer. Fails if it has external records.
+    /// Returns the encoded message as one buffer. Fails if any of its records are file ranges
+    /// instead of bytes in memory.
     pub fn finish_bytes(self) -> Result<Bytes, EncodeError> {
         self.finish().to_bytes().ok_or(EncodeError::External)
     }
 
-    /// How many bytes were written, external ones included.
+    /// The number of bytes encoded so far, including records that are file ranges.
     pub fn length(&self) -> usize {
         let parts = self.parts.iter().map(|part| match part {
             Part::Buffer(buffer) => buffer.len(),
@@ -104,47 +108,47 @@ impl Encoder {
         Ok(())
     }
 
-    /// `bool`.
+    /// Writes a `bool` as one byte.
     pub fn bool(&mut self, value: bool) {
         self.buffer.put_u8(u8::from(value));
     }
 
-    /// `int8`.
+    /// Writes an `int8`.
     pub fn i8(&mut self, value: i8) {
         self.buffer.put_i8(value);
     }
 
-    /// `int16`.
+    /// Writes a big-endian `int16`.
     pub fn i16(&mut self, value: i16) {
         self.buffer.put_i16(value);
     }
 
-    /// `uint16`.
+    /// Writes a big-endian `uint16`.
     pub fn u16(&mut self, value: u16) {
         self.buffer.put_u16(value);
     }
 
-    /// `int32`.
+    /// Writes a big-endian `int32`.
     pub fn i32(&mut self, value: i32) {
         self.buffer.put_i32(value);
     }
 
-    /// `uint32`.
+    /// Writes a big-endian `uint32`.
     pub fn u32(&mut self, value: u32) {
         self.buffer.put_u32(value);
     }
 
-    /// `int64`.
+    /// Writes a big-endian `int64`.
     pub fn i64(&mut self, value: i64) {
         self.buffer.put_i64(value);
     }
 
-    /// `float64`.
+    /// Writes a big-endian `float64`.
     pub fn f64(&mut self, value: f64) {
         self.buffer.put_f64(value);
     }
 
-    /// `uuid`.
+    /// Writes a 16-byte `uuid`.
     pub fn uuid(&mut self, value: Uuid) {
         self.buffer.put_slice(value.as_bytes());
     }
@@ -155,7 +159,8 @@ impl Encoder {
         self.buffer.put_slice(&bytes[..length]);
     }
 
-    /// A length or count in either format.
+    /// Writes a length or element count, in the compact format for flexible API versions and in the
+    /// fixed-width one otherwise.
     fn put_length(
         &mut self,
         length: usize,
@@ -190,7 +195,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// `string`.
+    /// Writes a non-null `string` field with its length prefix.
     pub fn string(
         &mut self,
         value: &Str,
@@ -210,7 +215,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// `string` that is null in some versions.
+    /// Writes a `string` field that some API versions allow to be null.
     pub fn string_or_null(
         &mut self,
         value: Option<&Str>,
@@ -228,7 +233,7 @@ impl Encoder {
         }
     }
 
-    /// `bytes`.
+    /// Writes a non-null `bytes` field with its length prefix.
     pub fn bytes(
         &mut self,
         value: &Bytes,
@@ -240,7 +245,7 @@ impl Encoder {
         Ok(())
     }
 
-    /// `bytes` that are null in some versions.
+    /// Writes a `bytes` field that some API versions allow to be null.
     pub fn bytes_or_null(
         &mut self,
         value: Option<&Bytes>,
@@ -254,7 +259,7 @@ impl Encoder {
         }
     }
 
-    /// `records`.
+    /// Writes a non-null `records` field with its length prefix.
     pub fn records(
         &mut self,
         value: &Records,
@@ -283,7 +288,7 @@ impl Encoder {
         self.parts.push(part);
     }
 
-    /// `records` that are null in some versions.
+    /// Writes a `records` field that some API versions allow to be null.
     pub fn records_or_null(
         &mut self,
         value: Option<&Records>,
@@ -440,7 +445,8 @@ impl Encoder {
         Ok(())
     }
 
-    /// Ends the tagged fields: the rest of the unknown ones, and the count.
+    /// Ends a struct's tagged fields: writes the remaining unknown tagged fields, and fills in the
+    /// number of fields.
     pub fn end_tags(&mut self, mut tags: TagWriter<'_>) -> Result<(), EncodeError> {
         self.unknown_tags(&mut tags, None)?;
         match u8::try_from(tags.count) {

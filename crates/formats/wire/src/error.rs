@@ -6,29 +6,29 @@ pub enum DecodeError {
     /// The input ends within a value of fixed width.
     #[error("input ends at byte {position}: {needed} bytes needed, {remaining} left")]
     Truncated {
-        /// Where the value begins, counted from the beginning of the input.
+        /// The position in the input at which the truncated value begins.
         position: usize,
-        /// How many bytes the value takes.
+        /// The number of bytes that the truncated value needs.
         needed: usize,
-        /// How many bytes are left.
+        /// The number of bytes left in the input.
         remaining: usize,
     },
     /// A length is larger than the rest of the input.
     #[error("{field} has length {length}, but only {remaining} bytes are left")]
     LengthBeyondEnd {
-        /// `Struct.Field`.
+        /// The name of the field being decoded, as `Struct.Field`.
         field: &'static str,
-        /// The length as sent.
+        /// The length that the input declares for the field.
         length: usize,
-        /// How many bytes are left.
+        /// The number of bytes left in the input.
         remaining: usize,
     },
     /// A string is longer than the protocol allows.
     #[error("{field} has length {length}, more than a string's 32767")]
     StringTooLong {
-        /// `Struct.Field`.
+        /// The name of the field being decoded, as `Struct.Field`.
         field: &'static str,
-        /// The length as sent.
+        /// The length that the input declares for the string.
         length: usize,
     },
     /// An array counts more elements than the rest of the input can hold.
@@ -36,34 +36,34 @@ pub enum DecodeError {
         "{field} counts {count} elements of at least {element} bytes, but only {remaining} bytes are left"
     )]
     CountBeyondEnd {
-        /// `Struct.Field`.
+        /// The name of the array being decoded, as `Struct.Field`.
         field: &'static str,
-        /// The count as sent.
+        /// The number of elements that the input declares for the array.
         count: usize,
         /// The minimum encoded length of one element.
         element: usize,
-        /// How many bytes are left.
+        /// The number of bytes left in the input.
         remaining: usize,
     },
     /// An array exceeds Kafka's element limit, or its elements would use far more memory than their
     /// encoded size.
     #[error("{field} has too many elements ({count})")]
     TooManyElements {
-        /// `Struct.Field`.
+        /// The name of the array being decoded, as `Struct.Field`.
         field: &'static str,
-        /// The count as sent.
+        /// The number of elements that the input declares for the array.
         count: usize,
     },
     /// A non-nullable field is null.
     #[error("non-nullable field {field} is null")]
     UnexpectedNull {
-        /// `Struct.Field`.
+        /// The name of the field that is null, as `Struct.Field`.
         field: &'static str,
     },
     /// A string is not UTF-8.
     #[error("{field} is not UTF-8 after its first {valid} bytes")]
     InvalidUtf8 {
-        /// `Struct.Field`.
+        /// The name of the field with invalid UTF-8, as `Struct.Field`.
         field: &'static str,
         /// The length of the valid UTF-8 prefix.
         valid: usize,
@@ -77,25 +77,25 @@ pub enum DecodeError {
     /// More tagged fields are announced than the rest of the input can hold.
     #[error("{count} tagged fields announced, but only {remaining} bytes are left")]
     TagCountBeyondEnd {
-        /// The count as sent.
+        /// The number of tagged fields that the input declares.
         count: u32,
-        /// How many bytes are left.
+        /// The number of bytes left in the input.
         remaining: usize,
     },
     /// A tagged field is known, but not in this version.
     #[error("tag {tag} is not valid in version {version} of {message}")]
     TagNotInVersion {
-        /// The struct.
+        /// The name of the struct that contains the tagged field.
         message: &'static str,
-        /// The tag.
+        /// The number of the tagged field.
         tag: u32,
-        /// The version.
+        /// The message version that was being decoded.
         version: i16,
     },
-    /// A tagged field is longer than its value.
+    /// A tagged field's declared length is larger than its decoded value.
     #[error("tagged field {tag} has {left} bytes after its value")]
     TagLength {
-        /// The tag.
+        /// The number of the tagged field.
         tag: u32,
         /// The unread bytes in the field.
         left: usize,
@@ -103,15 +103,15 @@ pub enum DecodeError {
     /// The message does not exist in this version.
     #[error("version {version} of {message} is not supported")]
     UnsupportedVersion {
-        /// The message.
+        /// The name of the message type.
         message: &'static str,
-        /// The version.
+        /// The unsupported message version.
         version: i16,
     },
     /// The API key is unknown to this release.
     #[error("unknown API key {api_key}")]
     UnknownApi {
-        /// The key as sent.
+        /// The unknown API key.
         api_key: i16,
     },
 }
@@ -122,29 +122,29 @@ pub enum EncodeError {
     /// The message does not exist in this version.
     #[error("version {version} of {message} is not supported")]
     UnsupportedVersion {
-        /// The message.
+        /// The name of the message type.
         message: &'static str,
-        /// The version.
+        /// The unsupported message version.
         version: i16,
     },
     /// A non-ignorable field is set, but does not exist in this version.
     #[error("{field} is set, but does not exist in version {version}")]
     NotInVersion {
-        /// `Struct.Field`.
+        /// The name of the field that this message version lacks, as `Struct.Field`.
         field: &'static str,
-        /// The version.
+        /// The message version that was being encoded.
         version: i16,
     },
     /// A field is null where it may not be.
     #[error("non-nullable field {field} is null")]
     Null {
-        /// `Struct.Field`.
+        /// The name of the field that is null, as `Struct.Field`.
         field: &'static str,
     },
     /// A string, array or byte sequence does not fit its length field.
     #[error("{field} has length {length}, more than {limit}")]
     TooLong {
-        /// `Struct.Field`.
+        /// The name of the field that is too long, as `Struct.Field`.
         field: &'static str,
         /// The value's length.
         length: usize,
@@ -154,18 +154,19 @@ pub enum EncodeError {
     /// Unknown tagged fields are set on a version without tagged fields.
     #[error("{message} has unknown tagged fields, which version {version} cannot carry")]
     TagsNotSupported {
-        /// The struct.
+        /// The name of the struct that has the unknown tagged fields.
         message: &'static str,
-        /// The version.
+        /// The message version that was being encoded.
         version: i16,
     },
     /// An unknown tagged field uses the tag of a known one.
     #[error("unknown tagged field {tag} has the tag of a known field")]
     TagTaken {
-        /// The tag.
+        /// The tag number that both fields use.
         tag: u32,
     },
-    /// A message with external records cannot be encoded as a single buffer.
+    /// The message cannot be encoded as a single buffer, because some of its records are file
+    /// ranges instead of bytes in memory.
     #[error("external records in a message that must be plain bytes")]
     External,
 }

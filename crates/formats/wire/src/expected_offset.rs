@@ -9,11 +9,13 @@ use crate::messages::produce_request::PartitionProduceData;
 use bytes::Bytes;
 use keld_types::Offset;
 
-/// Far above Kafka's tags, which count up from 0.
+/// The number of the tagged field that carries a produced batch's expected offset. It is far above
+/// Kafka's own tags, which count up from 0.
 const TAG: u32 = 27_500;
 
 impl PartitionProduceData {
-    /// Makes the broker append the batch at this offset or not at all; from version 9.
+    /// Makes the broker append the batch only if it would get this base offset. Requires Produce
+    /// version 9 or later.
     #[must_use]
     pub fn with_expected_offset(mut self, offset: Offset) -> Self {
         let value = Bytes::copy_from_slice(&offset.get().to_be_bytes());

@@ -15,10 +15,12 @@ use crate::messages::fetch_response::PartitionData;
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Str};
 use keld_types::Offset;
 
-/// Far above Kafka's tags, which count up from 0.
+/// The number of the tagged field that carries Keld's fetch filter extension. It is far above
+/// Kafka's own tags, which count up from 0.
 const TAG: u32 = 27_500;
 
-/// A longer filter is ignored. This exceeds hand-typed filters and limits what a broker compiles.
+/// The size limit of a fetch filter in bytes, above which the broker ignores the filter. It is
+/// enough for hand-typed filters and bounds what a broker compiles.
 const FILTER_BYTES_MAX: usize = 1024;
 
 /// A broker-side fetch filter, in the syntax of `keld consume --grep` and `--where`.
@@ -44,7 +46,8 @@ pub struct SkippedRecords {
 }
 
 impl FetchRequest {
-    /// Allows the broker to skip non-matching records below offset `until`.
+    /// Attaches a filter to the Fetch request, which allows the broker to skip non-matching records
+    /// below offset `until`.
     pub fn seek(&mut self, sought: &FetchFilter, until: Offset) {
         let encode = || {
             let mut out = Encoder::new();

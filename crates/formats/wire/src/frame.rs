@@ -18,16 +18,16 @@ pub const FRAME_LENGTH_BYTES: usize = 4;
 /// An invalid frame length prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// A length below zero.
+    /// The frame's length prefix is negative.
     #[error("invalid frame length {length}")]
     Negative {
-        /// The length as sent.
+        /// The value of the frame's length prefix.
         length: i32,
     },
-    /// A length above the limit.
+    /// The frame's length prefix exceeds the size limit.
     #[error("frame length {length} is larger than {limit}")]
     TooLong {
-        /// The length as sent.
+        /// The value of the frame's length prefix.
         length: i32,
         /// The size limit, such as `socket.request.max.bytes`.
         limit: usize,

@@ -25,10 +25,10 @@ impl ApiKey {
     }
 }
 
-/// A request's header with its API resolved.
+/// A decoded request header, with its numeric API key converted to an `ApiKey`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestPreamble {
-    /// The API.
+    /// The Kafka API that the request calls.
     pub api_key: ApiKey,
     /// The header as received. Its API version may be unsupported.
     pub header: RequestHeader,

@@ -23,7 +23,8 @@ pub trait Decode: Sized {
 pub trait Message: Encode + Decode + Default {
     /// The message's name in Kafka.
     const NAME: &'static str;
-    /// The API key of an RPC, the type of a record; `None` for other data.
+    /// The API key if the message is a request or response, or the record type ID if it is stored
+    /// in a log. `None` for other messages.
     const KEY: Option<i16>;
     /// The versions this release reads and writes.
     const VALID_VERSIONS: VersionRange;
@@ -42,14 +43,14 @@ pub trait Message: Encode + Decode + Default {
 
 /// A request type with its API key and response type, for clients.
 pub trait Rpc: Message + Into<Request> {
-    /// The API.
+    /// The Kafka API that this request type belongs to.
     const API_KEY: ApiKey;
-    /// The response.
+    /// The type of the response to this request.
     type Response: Message + Into<Response>;
 }
 
-/// Encodes a message without a header or frame, for example as a record key or value. It must not
-/// have external records.
+/// Encodes a message without a header or frame, for example as a record key or value. Any records
+/// in it must be in memory, not file ranges.
 pub fn encode_message<M: Encode>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let mut out = Encoder::new();
     message.encode(&mut out, version)?;

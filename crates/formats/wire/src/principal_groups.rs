@@ -4,7 +4,8 @@
 use crate::messages::DefaultPrincipalData;
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Str};
 
-/// Far above Kafka's tags, which count up from 0.
+/// The number of the tagged field that carries the groups of a forwarded request's principal. It is
+/// far above Kafka's own tags, which count up from 0.
 const TAG: u32 = 10_000;
 const FIELD: &str = "DefaultPrincipalData.Groups";
 

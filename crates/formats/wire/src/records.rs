@@ -16,9 +16,9 @@ pub enum RecordsPart {
     Bytes(Bytes),
     /// A file range that is sent without being read into memory.
     External {
-        /// An identifier for the range that only the sender interprets.
+        /// An identifier for the file range, which only the code that sends the message interprets.
         handle: u32,
-        /// Its length in bytes.
+        /// The length of the file range in bytes.
         length: usize,
     },
 }
@@ -67,8 +67,8 @@ impl Records {
         self.parts.is_empty()
     }
 
-    /// Returns the records as one buffer, or `None` if a part is external. A single part is not
-    /// copied.
+    /// Returns the records as one buffer, or `None` if any part is a file range instead of bytes in
+    /// memory. A single part is not copied.
     pub fn to_bytes(&self) -> Option<Bytes> {
         match self.parts.as_slice() {
             [] => Some(Bytes::new()),

@@ -42,31 +42,31 @@ pub struct FieldShape {
 /// The type of a field.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// `bool`
+    /// The protocol type `bool`: one byte.
     Bool,
-    /// `int8`
+    /// The protocol type `int8`: a signed 8-bit integer.
     Int8,
-    /// `int16`
+    /// The protocol type `int16`: a signed 16-bit integer.
     Int16,
-    /// `uint16`
+    /// The protocol type `uint16`: an unsigned 16-bit integer.
     Uint16,
-    /// `int32`
+    /// The protocol type `int32`: a signed 32-bit integer.
     Int32,
-    /// `uint32`
+    /// The protocol type `uint32`: an unsigned 32-bit integer.
     Uint32,
-    /// `int64`
+    /// The protocol type `int64`: a signed 64-bit integer.
     Int64,
-    /// `float64`
+    /// The protocol type `float64`: a double-precision number.
     Float64,
-    /// `uuid`
+    /// The protocol type `uuid`: 16 bytes.
     Uuid,
-    /// `string`
+    /// The protocol type `string`: UTF-8 text with a length prefix.
     String,
-    /// `bytes` and `records`
+    /// The protocol types `bytes` and `records`: raw bytes with a length prefix.
     Bytes,
-    /// An array of one of the others.
+    /// An array whose elements have the given type.
     Array(&'static Kind),
-    /// A struct by its fields.
+    /// A nested struct with the given fields.
     Struct(&'static [FieldShape]),
 }
 

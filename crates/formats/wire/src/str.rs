@@ -30,7 +30,7 @@ impl Str {
         Ok(Self(bytes))
     }
 
-    /// The text.
+    /// Borrows the text as a `&str`.
     pub fn as_str(&self) -> &str {
         #[expect(unsafe_code, reason = "checking the same immutable bytes at every look is waste")]
         // SAFETY: every constructor checks or takes UTF-8, and `Bytes` never change.

@@ -4,7 +4,8 @@
 use crate::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use bytes::Bytes;
 
-/// Far above Kafka's tags, which count up from 0.
+/// The number of the tagged field that lists a log directory's unhealthy replicas. It is far above
+/// Kafka's own tags, which count up from 0.
 const TAG: u32 = 10_000;
 
 impl DescribeLogDirsResult {

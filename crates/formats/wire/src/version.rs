@@ -12,7 +12,7 @@ pub struct VersionRange {
 }
 
 impl VersionRange {
-    /// No version.
+    /// The empty range, which contains no version.
     pub const NONE: Self = Self { min: 0, max: -1 };
 
     /// From `min` to `max`.

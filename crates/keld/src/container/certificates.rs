@@ -13,13 +13,15 @@ use super::variables::Variables;
 /// Bitnami's certificate directories; the last is the documented mount point.
 const BITNAMI: [&str; 2] = ["/opt/bitnami/kafka/config/certs", "/bitnami/kafka/config/certs"];
 
-/// Variables that name a store, and their options.
+/// The environment variables that name the keystore and truststore files, each with the broker
+/// option that it sets.
 const STORES: [(&str, &str); 2] = [
     ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
     ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
 ];
 
-/// Variables that name a password file, and their options.
+/// The environment variables that name a TLS password file, each with the broker option that it
+/// sets.
 const PASSWORDS: [(&str, &str); 3] = [
     ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
     ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
@@ -31,10 +33,11 @@ const TRUSTSTORE: &str = "KAFKA_TLS_TRUSTSTORE_FILE";
 const PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
 const CLIENT_AUTH: &str = "KAFKA_TLS_CLIENT_AUTH";
 
-/// Bitnami's variables for the stores.
+/// The environment variables with which Bitnami's Kafka image configures the keystore and
+/// truststore.
 const BITNAMI_STORES: [&str; 4] = [TYPE, TRUSTSTORE, PASSWORD, "KAFKA_CERTIFICATE_PASSWORD_FILE"];
 
-/// Whether this module applies or reports the variable.
+/// Whether `name` is one of the TLS environment variables that this module applies or warns about.
 pub(super) fn reads(name: &str) -> bool {
     STORES.iter().chain(&PASSWORDS).any(|(variable, _)| *variable == name)
         || BITNAMI_STORES.contains(&name)
@@ -47,7 +50,8 @@ fn client_auth_listener(name: &str) -> Option<&str> {
     name.strip_prefix("KAFKA_TLS_")?.strip_suffix("_CLIENT_AUTH")
 }
 
-/// Applies the variables of the Apache and Confluent images.
+/// Sets the TLS options from the environment variables of the Apache and Confluent images, which
+/// name files in the secrets directory.
 pub(super) fn of_secrets(variables: &Variables<'_>, settings: &mut Settings) -> anyhow::Result<()> {
     for (name, option) in STORES {
         settings.derive(name, option, variables.file(name).map(|path| path.display().to_string()));
@@ -58,7 +62,8 @@ pub(super) fn of_secrets(variables: &Variables<'_>, settings: &mut Settings) -> 
     Ok(())
 }
 
-/// Applies Bitnami's variables. With `is_bitnami`, that image's defaults apply too.
+/// Sets the TLS options from the environment variables of Bitnami's Kafka image. With `is_bitnami`,
+/// that image's defaults apply too.
 pub(super) fn of_bitnami(
     variables: &Variables<'_>,
     settings: &mut Settings,

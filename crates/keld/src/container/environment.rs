@@ -33,13 +33,14 @@ const INTERNAL_REPLICATION: [&str; 5] = [
     "share.coordinator.state.topic.min.isr",
 ];
 
-/// The node that the environment describes.
+/// A node's configuration and formatting arguments, as derived from the container's environment
+/// variables.
 #[derive(Debug)]
 pub(super) struct NodeSpec {
     /// The options, with config provider references resolved.
     pub(super) properties: Properties,
     pub(super) config: NodeConfig,
-    /// `None` if no variable sets one.
+    /// The cluster ID, or `None` if no environment variable sets one.
     pub(super) cluster_id: Option<String>,
     /// Whether the cluster id on the volume overrides the variables, as in Bitnami's image.
     pub(super) prefers_stored_id: bool,
@@ -51,7 +52,8 @@ pub(super) struct NodeSpec {
     pub(super) warnings: Vec<String>,
 }
 
-/// Reads the variables and the files that they name, and merges them over the options in `file`.
+/// Builds the node's configuration from the environment variables and the files that they name.
+/// They override the options in `file`.
 pub(super) fn read(
     variables: &BTreeMap<String, String>,
     file: Properties,
@@ -115,8 +117,9 @@ pub(super) fn read(
     })
 }
 
-/// Bitnami's image starts from Kafka's sample file, which gives internal topics one replica. With
-/// three or more controllers, Kafka's safer defaults can usually be met, and so they are kept.
+/// Defaults the internal topics to one replica, as Bitnami's image does by starting from Kafka's
+/// sample config. With three or more controllers, Kafka's safer defaults can usually be met, so
+/// they are kept.
 fn default_to_one_replica(settings: &mut Settings) {
     let given = &settings.properties;
     let voters = given.get("controller.quorum.voters");
@@ -134,7 +137,8 @@ fn default_to_one_replica(settings: &mut Settings) {
     INTERNAL_REPLICATION.into_iter().for_each(|option| settings.set_default(option, "1"));
 }
 
-/// Bitnami's image can take these options from the output of a shell command.
+/// Rejects the `*_COMMAND` variables, with which Bitnami's image takes the node ID or the voters
+/// from a shell command, unless the option is set another way.
 fn reject_commands(variables: &Variables<'_>, settings: &mut Settings) {
     for (name, options) in [
         ("KAFKA_NODE_ID", ["node.id", "broker.id"]),
@@ -203,7 +207,8 @@ fn report_replaced(settings: &mut Settings) {
     }
 }
 
-/// `KAFKA_SECURITY_PROTOCOL` is a client setting. It is a mistake unless a listener has that protocol.
+/// Reports that `KAFKA_SECURITY_PROTOCOL`, a client setting, has no effect. On a broker it is an
+/// error if it names a secured protocol that no listener uses.
 fn check_security_protocol(
     variables: &Variables<'_>,
     config: &NodeConfig,
@@ -218,7 +223,8 @@ fn check_security_protocol(
     settings.report.add(NAME, reason, !is_met && config.roles.broker);
 }
 
-/// The arguments for formatting. A static quorum has no use for those that set up a dynamic one.
+/// The extra arguments for `keld storage format`. Those that set up a dynamic quorum are left out
+/// if the quorum is static.
 fn format_arguments(
     variables: &Variables<'_>,
     config: &NodeConfig,

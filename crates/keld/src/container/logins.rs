@@ -16,14 +16,15 @@ use crate::jaas_file::{
     sasl_listeners,
 };
 
-/// The default mechanisms, as in Bitnami's image.
+/// The SASL mechanisms that are enabled by default, as in Bitnami's image.
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
 /// Where Bitnami's image finds a JAAS file without `KAFKA_OPTS`.
 const BITNAMI_JAAS_FILES: [&str; 2] =
     ["/bitnami/kafka/config/kafka_jaas.conf", "/opt/bitnami/kafka/config/kafka_jaas.conf"];
 
-/// A JVM property in Kafka, and an option in Keld.
+/// The name of the allowlist of OAuth provider URLs, which is a JVM property in Kafka and a broker
+/// option in Keld.
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 
 /// Variables with user names and passwords. Each also has a `_FILE` variant.
@@ -36,7 +37,8 @@ const CREDENTIALS: [&str; 6] = [
     "KAFKA_INTER_BROKER_PASSWORD",
 ];
 
-/// Whether this module applies or reports the variable.
+/// Whether `name` is one of the authentication environment variables that this module applies or
+/// warns about.
 pub(super) fn reads(name: &str) -> bool {
     CREDENTIALS.contains(&name.strip_suffix("_FILE").unwrap_or(name))
 }
@@ -208,7 +210,8 @@ impl Users {
         })
     }
 
-    /// The client users, and the node users that are not among them.
+    /// All users to create: the client users, plus the broker and controller users that are not
+    /// also client users.
     pub(super) fn all(&self) -> Vec<User> {
         let mut all = self.clients.clone();
         for node in self.brokers.iter().chain(&self.controllers) {

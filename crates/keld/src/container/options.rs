@@ -16,7 +16,8 @@ use crate::jaas_file;
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
-/// Variables that other modules read, beside those of `certificates` and `logins`.
+/// The environment variables that other modules handle, in addition to those that the
+/// `certificates` and `logins` modules handle.
 const READ_ELSEWHERE: [&str; 5] = [
     "KAFKA_CLUSTER_ID",
     "KAFKA_INITIAL_CONTROLLERS",
@@ -110,8 +111,9 @@ impl Settings {
         self.set(variable, option, value.to_owned());
     }
 
-    /// How many known options were set with Bitnami's prefix, and how many with the plain one. An
-    /// application's variables in a shared environment file, such as `KAFKA_TOPIC`, do not count.
+    /// Counts the known broker options that were set with Bitnami's `KAFKA_CFG_` prefix and with
+    /// the plain `KAFKA_` prefix. An application's variables in a shared environment file, such as
+    /// `KAFKA_TOPIC`, do not count.
     pub(super) fn prefix_counts(&self) -> (usize, usize) {
         let known =
             self.origins.iter().filter(|(name, _)| definition(Scope::Broker, name).is_some());
@@ -124,14 +126,16 @@ impl Settings {
 /// The role of an environment variable in the configuration.
 #[derive(PartialEq, Eq, Debug)]
 enum Kind {
-    /// It sets this option, which may be unknown.
+    /// The environment variable sets the broker option with this name, which Keld may not know.
     Option(String),
-    /// Another module applies or reports it.
+    /// Another module applies the environment variable or warns about it.
     ReadElsewhere,
     ImageSpecific,
-    /// Kubernetes or Docker set it for a service whose name starts with `kafka`.
+    /// Kubernetes or Docker set the environment variable automatically for a service whose name
+    /// starts with `kafka`.
     ServiceLink,
-    /// It has no option name, or a prefix in lower case.
+    /// The environment variable has no option name after its prefix, or the prefix is in lower
+    /// case.
     Malformed,
     Unrelated,
 }

@@ -4,7 +4,8 @@
 
 use anyhow::ensure;
 
-/// Warnings to log at startup, and errors that stop it.
+/// The problems found in a container's configuration: warnings to log at startup, and errors that
+/// prevent the node from starting.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) warnings: Vec<String>,
@@ -12,12 +13,14 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Records a setting that can be ignored safely. `reason` continues a sentence after `name`.
+    /// Records a warning about a setting that can be ignored safely. The message is `name` followed
+    /// by `reason`.
     pub(super) fn warn(&mut self, name: &str, reason: &str) {
         self.add(name, reason, false);
     }
 
-    /// Records a setting that the node must not start without.
+    /// Records an error about a setting that cannot be applied or safely ignored, so the node must
+    /// not start.
     pub(super) fn reject(&mut self, name: &str, reason: &str) {
         self.add(name, reason, true);
     }

@@ -45,7 +45,8 @@ const HARMLESS: [&str; 16] = [
     "zookeeper.",
 ];
 
-/// Client options that Kafka's brokers ignore too. They are harmless beside a SASL listener.
+/// SASL client options, which Kafka's brokers ignore too. Setting them is harmless if the node has
+/// a SASL listener.
 const SASL_CLIENT_OPTIONS: [&str; 2] = ["sasl.jaas.config", "sasl.mechanism"];
 
 /// Splits `listener.name.<listener>.<rest>`.
@@ -74,13 +75,15 @@ pub(super) fn is_security_option(option: &str) -> bool {
 /// An option that has no effect.
 struct Unused {
     reason: String,
-    /// It could apply on another node. Controllers often share their environment with brokers.
+    /// Whether the unused option could take effect on another node. Controllers often share their
+    /// environment variables with brokers.
     depends_on_node: bool,
 }
 
-/// Reports each option that `config` does not use, under the name of the variable that set it.
+/// Reports each option that `config` does not use, under the name of the environment variable that
+/// set it.
 ///
-/// The warnings that this replaces are removed from `config`.
+/// The equivalent warnings are removed from `config`, so that they are not logged twice.
 pub(super) fn check(settings: &mut Settings, config: &mut NodeConfig) {
     let Settings { properties, origins, report } = settings;
     let has_sasl = config.listeners.iter().any(|listener| listener.protocol.has_login());
@@ -182,7 +185,8 @@ fn tls_client_auth(config: &NodeConfig) -> Vec<ClientAuth> {
     kafka.chain(http).map(|ssl| ssl.client_auth).collect()
 }
 
-/// Why `ssl.client.auth` has no effect, and whether that stops the start.
+/// If `ssl.client.auth` is set but has no effect, returns the reason and whether the node must
+/// refuse to start.
 fn unused_client_auth(value: &str, config: &NodeConfig) -> Option<(&'static str, bool)> {
     let modes = tls_client_auth(config);
     if value == "none" || modes.iter().any(|mode| *mode != ClientAuth::None) {

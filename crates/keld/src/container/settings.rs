@@ -10,7 +10,7 @@ use super::report::Report;
 #[derive(Debug)]
 pub(super) struct Origin {
     pub(super) variable: String,
-    /// The value as given, to detect that a later step replaced it.
+    /// The variable's original value, kept to detect whether the option was overwritten later.
     pub(super) value: String,
 }
 
@@ -18,7 +18,8 @@ pub(super) struct Origin {
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) properties: Properties,
-    /// By option name. Options from the file and defaults have no entry.
+    /// The environment variable that set each option, by option name. Options from the properties
+    /// file and defaults have no entry.
     pub(super) origins: BTreeMap<String, Origin>,
     pub(super) report: Report,
 }
@@ -30,7 +31,8 @@ impl Settings {
         self.origins.insert(option, Origin { variable: variable.to_owned(), value });
     }
 
-    /// Sets an option from a variable that has a name of its own, unless the option is already set.
+    /// Sets `option` from an environment variable whose name is not derived from the option's. If
+    /// the option already has a different value, that is kept and the conflict is reported.
     pub(super) fn derive(&mut self, variable: &str, option: &str, value: Option<String>) {
         let Some(value) = value else { return };
         match self.properties.get(option) {

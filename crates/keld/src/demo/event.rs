@@ -6,7 +6,8 @@ use std::sync::LazyLock;
 
 use keld_pipes::{Classes, Level, Line};
 
-/// An event's class, which selects its topic and so its durability.
+/// The importance of a log event in the demo. It selects the event's topic, and with that its
+/// durability.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Criticality {
     /// Errors and worse: acknowledged only when on stable storage.
@@ -36,7 +37,7 @@ impl Criticality {
         }
     }
 
-    /// Examples of the words that put a line into this class.
+    /// Examples of the severity words that give a log line this criticality.
     pub(crate) const fn words(self) -> &'static str {
         match self {
             Self::Critical => "error, failed, fatal, ...",
@@ -45,7 +46,8 @@ impl Criticality {
         }
     }
 
-    /// When the broker acknowledges an event of this class. It matches the classes of pipes.
+    /// A label for the point at which the broker acknowledges an event of this criticality: "on
+    /// disk" or "appended". The built-in connectors (pipes) use the same levels.
     pub(crate) const fn durability(self) -> &'static str {
         match self {
             Self::Critical => "on disk",
@@ -55,23 +57,23 @@ impl Criticality {
     }
 }
 
-/// The default mapping from levels to classes.
+/// The default mapping from log levels to criticality classes.
 static CLASSES: LazyLock<Classes> = LazyLock::new(Classes::default);
 
 /// A parsed log line. It borrows from the line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Event<'a> {
     pub(crate) level: Level,
-    /// The word that determined the level, if there is one.
+    /// The word in the log line that determined its severity, if there is one.
     pub(crate) because: Option<&'a str>,
-    /// The program the line names, or the file it came from.
+    /// The origin of the log line: the program that it names, or else the file that it came from.
     pub(crate) source: &'a str,
     /// Milliseconds since 1970 (UTC), where the line carries a full date and time.
     pub(crate) time_ms: Option<i64>,
 }
 
 impl<'a> Event<'a> {
-    /// Reads a line; `file` is the source when the line names none.
+    /// Parses a log line. `file` is used as the event's origin if the line names no program.
     pub(crate) fn parse(line: &'a str, file: &'a str) -> Self {
         let Line { level, program, time_ns, .. } = Line::read(line);
         Self {

@@ -22,7 +22,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    /// The source name for lines that name no program.
+    /// The name of this log file, used as the origin of log lines that name no program.
     pub(crate) fn name(&self) -> &str {
         self.path.file_name().and_then(|name| name.to_str()).unwrap_or("input")
     }
@@ -43,7 +43,8 @@ pub(crate) fn named(path: &Path) -> anyhow::Result<Vec<Source>> {
     Ok(vec![source])
 }
 
-/// The readable, non-empty text logs below `dir`, largest first, within the demo's budget.
+/// Reads the non-empty text log files below `dir`, largest first, up to the demo's total size
+/// limit.
 pub(crate) fn system_logs(dir: &Path) -> Vec<Source> {
     let mut found = Vec::new();
     collect(dir, 0, &mut found);

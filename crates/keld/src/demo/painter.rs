@@ -2,15 +2,15 @@
 
 use std::io::{self, Write as _};
 
-/// Frames fit a standard 80x24 terminal.
+/// The width of the demo's live view in columns, chosen to fit a standard 80x24 terminal.
 pub(crate) const WIDTH: usize = 80;
 pub(crate) const HEIGHT: usize = 24;
 
-/// Draws frames on standard output.
+/// Draws the demo's live view on standard output, one screenful (frame) at a time.
 #[derive(Debug)]
 pub(crate) struct Painter {
     is_live: bool,
-    /// Number of lines in the previous frame.
+    /// The number of terminal lines drawn last time, which the next draw overwrites.
     drawn: usize,
 }
 
@@ -28,7 +28,7 @@ impl Painter {
         self.is_live
     }
 
-    /// Replaces the previous frame.
+    /// Draws `lines` on the terminal over those drawn last time.
     pub(crate) fn draw(&mut self, lines: &[String]) {
         if !self.is_live {
             return;

@@ -13,17 +13,18 @@ use super::event::{Criticality, Event};
 use super::input::Source;
 use super::tally::Tally;
 
-/// Maximum deliveries in flight. The producers' buffer memory is the other limit.
+/// The maximum number of records awaiting an ack. The producers' buffer memory also limits that
+/// number.
 const WINDOW: usize = 5_000;
 
-/// Keys per program. With a single key, all of a program's events would go to one partition and one
-/// consumer.
+/// The number of record keys over which the log events of one program are spread. With a single
+/// key, they would all go to one partition and one consumer.
 const KEYS: usize = 16;
 
-/// Number of chunks over which sending is paced.
+/// The number of chunks into which the log lines are split to spread their sending over time.
 const PIECES: usize = 50;
 
-/// A line's position: its source and its byte range.
+/// The location of a log line: the index of its input file and its byte range there.
 #[derive(Clone, Debug)]
 pub(crate) struct Line {
     source: usize,
@@ -31,7 +32,7 @@ pub(crate) struct Line {
     number: usize,
 }
 
-/// Every line of every source, in order.
+/// The locations of all lines in all input files, in order.
 pub(crate) fn lines(sources: &[Source]) -> Vec<Line> {
     let mut lines = Vec::new();
     for (source, input) in sources.iter().enumerate() {
@@ -45,7 +46,8 @@ pub(crate) fn lines(sources: &[Source]) -> Vec<Line> {
     lines
 }
 
-/// One producer per class, in class order, with that class's acks and linger.
+/// Creates one producer per event criticality, most critical first, each with its own `acks` and
+/// linger time.
 pub(crate) fn producers(client: &Client) -> anyhow::Result<[Producer; 3]> {
     let with = |acks, idempotence, linger_ms| {
         let linger = Duration::from_millis(linger_ms);
@@ -58,7 +60,7 @@ pub(crate) fn producers(client: &Client) -> anyhow::Result<[Producer; 3]> {
     ])
 }
 
-/// Sends lines as events.
+/// Produces the demo's log lines as records.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     producers: [Producer; 3],

@@ -32,7 +32,7 @@ struct Reader {
     status: Arc<Status>,
 }
 
-/// Two members of one group.
+/// The demo's consumer group, which has two consumers, A and B.
 #[derive(Debug)]
 pub(crate) struct Group {
     env: Env,
@@ -72,13 +72,13 @@ impl Group {
         Ok(Self { env: env.clone(), tally: Arc::clone(tally), a, b, stop, changed })
     }
 
-    /// The number of partitions assigned to A and to B.
+    /// The numbers of partitions assigned to the demo's two consumers, A and B.
     pub(crate) fn shares(&self) -> (usize, usize) {
         let [a, b] = &self.tally.members;
         (a.partitions.load(Ordering::SeqCst), b.partitions.load(Ordering::SeqCst))
     }
 
-    /// Aborts B as a crash would, without leaving the group.
+    /// Aborts the demo's second consumer, B, as a crash would, without leaving the group.
     pub(crate) fn kill_b(&mut self) {
         if let Some(b) = self.b.take() {
             b.task.abort();
@@ -100,7 +100,7 @@ impl Group {
         self.until(timeout, "the consumers to reach the end", is_caught_up).await
     }
 
-    /// Waits until A owns every partition.
+    /// Waits until the demo's first consumer, A, owns every partition.
     pub(crate) async fn a_has_everything(&self, timeout: Duration) -> anyhow::Result<()> {
         let all = partitions().len();
         self.until(timeout, "consumer A to take over", || self.shares().0 == all).await

@@ -15,10 +15,10 @@ use super::painter::{Painter, WIDTH, bar, column};
 use super::tally::{Counts, RecentEvent, Tally};
 use crate::output::print_status;
 
-/// Interval between frames.
+/// The interval between redraws of the demo's live view.
 const REFRESH: Duration = Duration::from_millis(100);
 
-/// Width of a consumer's bar.
+/// The width in columns of each consumer's bar in the demo's live view.
 const BAR_WIDTH: usize = 24;
 
 /// The demo's steps, in order.
@@ -33,7 +33,8 @@ pub(crate) struct Report {
     pub(crate) restarted: Duration,
 }
 
-/// Draws on the terminal, or writes lines where there is none.
+/// The demo's output: a live view on a terminal, or plain lines if standard output is not a
+/// suitable terminal.
 #[derive(Clone, Debug)]
 pub(crate) struct Screen {
     painter: Arc<Mutex<Painter>>,
@@ -43,9 +44,9 @@ pub(crate) struct Screen {
 /// The text of the live view.
 #[derive(Clone, Debug, Default)]
 struct ViewText {
-    /// A description of the input.
+    /// A description of the log files that the demo reads.
     source: String,
-    /// Number of steps started.
+    /// The number of demo steps that have started so far.
     step: usize,
     latest: String,
 }
@@ -144,7 +145,8 @@ impl Screen {
         self.painter.lock().unwrap_or_else(PoisonError::into_inner).draw(&frame);
     }
 
-    /// Prints the final table and returns whether input and output match in every row.
+    /// Prints the demo's final table. Returns whether the produced and the consumed events match
+    /// for every criticality.
     pub(crate) fn table(&self, tally: &Tally, report: &Report) -> bool {
         if self.is_live() {
             self.draw_now(tally);
@@ -172,7 +174,7 @@ impl Screen {
     }
 }
 
-/// Renders one frame.
+/// Renders the demo's live view as lines of text.
 fn frame(view: &ViewText, tally: &Tally) -> Vec<String> {
     let mut lines = vec![format!("Keld demo: streaming {}", view.source), String::new()];
     let steps = STEPS.iter().enumerate().map(|(at, name)| match at + 1 == view.step {
@@ -226,7 +228,8 @@ fn is_equal([written, group, again]: &Row) -> bool {
     written == group && written == again
 }
 
-/// Fits 80 columns with tens of millions of events. Cells wrap in a narrower terminal.
+/// Builds the demo's final table of event counts. It fits 80 columns even with tens of millions of
+/// events, and its cells wrap in a narrower terminal.
 fn table(rows: &[(Criticality, Row)], columns: Option<u16>) -> Table {
     let mut table = Table::new();
     if let Some(columns) = columns.filter(|columns| usize::from(*columns) < WIDTH) {

@@ -34,11 +34,11 @@ pub(super) const TOPICS: [&str; 3] = ["shop.orders", "shop.searches", "shop.clic
 /// Interval between simulation steps and frames.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Simulated time per tick.
+/// The milliseconds of simulated time that pass in the web shop with each simulation step.
 const TICK_OF_SHOP_MS: i64 = 6_000;
 
-/// Runs the shop for the duration `open`. Returns the node and whether every order was counted, or
-/// `None` if it was stopped during startup.
+/// Runs the web shop simulation for the duration `open`. Returns the node and whether the consumer
+/// counted every order, or `None` if the demo was stopped during startup.
 pub(super) async fn run_demo(
     env: &Env,
     local: &LocalNode,

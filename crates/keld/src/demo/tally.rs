@@ -9,14 +9,15 @@ use keld_types::TopicPartition;
 
 use super::event::{Criticality, message};
 
-/// Number of recently read events of each class that the live view shows. Classes are kept apart so
-/// that the rare critical events stay visible.
+/// The number of recently consumed events that the live view shows for each criticality. Each has
+/// its own list, so that the rare critical events stay visible.
 const LATEST_MAX: [usize; 3] = [2, 3, 1];
 
-/// Characters kept of each such event. This is more than fit in a line.
+/// The number of characters kept of each event that the live view shows. This is more than fit in a
+/// line.
 const CHARS_MAX: usize = 100;
 
-/// Totals of one class.
+/// The totals of the events of one criticality.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) events: u64,
@@ -40,7 +41,7 @@ fn fingerprint(text: &[u8]) -> u64 {
     })
 }
 
-/// A consumer of the group.
+/// The live counters of one consumer in the demo's consumer group.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
     pub(crate) partitions: AtomicUsize,
@@ -54,7 +55,7 @@ pub(crate) struct RecentEvent {
     pub(crate) level: Criticality,
     /// The index of the consumer that read it.
     pub(crate) member: usize,
-    /// The word that decided the level.
+    /// The word in the log line that determined its severity.
     pub(crate) because: String,
     pub(crate) text: String,
 }
@@ -76,7 +77,8 @@ struct Inner {
     group: [Counts; 3],
     again: [Counts; 3],
     latest: [VecDeque<RecentEvent>; 3],
-    /// Offsets below this were counted, by partition. Offsets arrive in order.
+    /// The next offset that the group has not read yet, per partition. Offsets arrive in order, so
+    /// a lower one is a redelivery.
     next_offset: BTreeMap<TopicPartition, i64>,
 }
 
@@ -132,7 +134,8 @@ impl Tally {
         }
     }
 
-    /// A class's totals: produced, read by the group, and read after the restart.
+    /// The event totals for one criticality: produced, read by the consumer group, and read again
+    /// after the node's restart.
     pub(crate) fn of(&self, level: Criticality) -> [Counts; 3] {
         let at = level as usize;
         self.with(|inner| [inner.written[at], inner.group[at], inner.again[at]])
@@ -142,7 +145,7 @@ impl Tally {
         self.with(|inner| inner.again.iter().map(|counts| counts.events).sum())
     }
 
-    /// The most recently read events of each class, oldest first.
+    /// The most recently consumed events of each criticality, oldest first.
     pub(crate) fn latest(&self) -> Vec<RecentEvent> {
         self.with(|inner| inner.latest.iter().flatten().cloned().collect())
     }

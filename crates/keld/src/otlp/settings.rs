@@ -16,11 +16,12 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Signal {
     pub(super) url: String,
-    /// The HTTP header lines.
+    /// The header lines of each HTTP request to the OpenTelemetry collector.
     pub(super) head: String,
 }
 
-/// The resolved settings. Options take precedence over variables.
+/// The OpenTelemetry export settings, merged from broker options and `OTEL_*` environment
+/// variables. Options take precedence.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Settings {
     pub(super) metrics: Option<Signal>,
@@ -33,7 +34,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Returns `None` if no collector is configured.
+    /// Resolves the OpenTelemetry export settings. Returns `None` if no collector is configured.
     pub(super) fn read(
         config: &OtlpConfig,
         variable: impl Fn(&str) -> Option<String>,

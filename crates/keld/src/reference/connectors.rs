@@ -8,7 +8,8 @@ use super::escape;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/pipes/reference.md");
 
-/// The page is written by hand up to this heading, and generated from it on.
+/// The heading at which the generated part of the connector reference page starts. The text above
+/// it is written by hand.
 const FIRST_HEADING: &str = "\n## Sources\n";
 
 const NOTICE: &str = "\n<!-- The rest of this page is generated from the connector types by \

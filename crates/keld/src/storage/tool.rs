@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 /// Maximum size of the configuration file.
 const CONFIG_BYTES_MAX: u64 = 16 << 20;
 
-/// Runs the tool and returns its exit code.
+/// Runs a `keld storage` subcommand and returns its exit code.
 pub(super) fn run(
     arguments: &[String],
     env: &Env,

@@ -14,7 +14,8 @@ pub struct ClientMetricsConfig {
     pub metrics: Vec<String>,
     /// The push interval, in milliseconds.
     pub interval_ms: i32,
-    /// Patterns by selector. A client must match all of them.
+    /// Regular expressions by client attribute, such as `client_id`. The subscription applies to a
+    /// client only if all of them match.
     pub matches: BTreeMap<String, String>,
 }
 

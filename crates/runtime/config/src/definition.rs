@@ -22,24 +22,25 @@ pub enum Scope {
 /// An option's importance, as ranked in Kafka's documentation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Importance {
-    /// Most installations set it.
+    /// Most installations need to set this option.
     High,
-    /// Some installations set it.
+    /// Some installations need to set this option.
     Medium,
-    /// Few installations set it.
+    /// Few installations need to set this option.
     Low,
 }
 
 /// Whether and where an option can be changed while the node runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UpdateMode {
-    /// Only in `server.properties`, with a restart.
+    /// The option can be changed only in `server.properties`, and takes effect after a restart.
     ReadOnly,
-    /// Dynamically for one broker.
+    /// The option can be changed at runtime for an individual broker.
     PerBroker,
-    /// Dynamically for one broker or for all.
+    /// The option can be changed at runtime for an individual broker or for the whole cluster.
     ClusterWide,
-    /// An override of a topic, group or subscription: always dynamic.
+    /// The option belongs to a topic, group or client metrics subscription, and can always be
+    /// changed at runtime.
     Dynamic,
 }
 

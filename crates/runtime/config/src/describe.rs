@@ -50,9 +50,10 @@ impl ConfigSource {
 /// A config's value from one source, as listed in a DescribeConfigs response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigSynonym {
-    /// The option's name in that source.
+    /// The name under which this config source, such as `server.properties`, sets the option.
     pub name: String,
-    /// The value in that source, or `None` if it is sensitive.
+    /// The value that this config source, such as `server.properties`, gives the option. `None` if
+    /// it is sensitive.
     pub value: Option<String>,
     /// The source that sets this value.
     pub source: ConfigSource,
@@ -231,8 +232,9 @@ fn broker_entry(
     }
 }
 
-/// Lists every source that sets a broker option or one of its synonyms, in order of precedence,
-/// starting at the first that uses `name` itself.
+/// Lists the values of broker option `name` and its synonyms in every config layer (dynamic,
+/// static, default), highest precedence first. The list starts at the first entry that uses `name`
+/// itself.
 fn broker_sources(layers: &BrokerLayers, name: &str) -> Vec<ConfigSynonym> {
     let names = broker_synonyms(name, true);
     let is_sensitive = names

@@ -22,7 +22,8 @@ pub enum ConfigError {
     /// Options conflict or a value is malformed. Holds the complete message.
     #[error("{0}")]
     Invalid(String),
-    /// A cross-field rule is broken, which Kafka reports with this prefix.
+    /// A rule that relates several options is violated. As in Kafka, the message is prefixed with
+    /// "requirement failed".
     #[error("requirement failed: {0}")]
     Requirement(String),
     /// The request is invalid for the resource. Kafka returns `INVALID_REQUEST`.

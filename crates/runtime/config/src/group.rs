@@ -8,7 +8,7 @@ use crate::node::{NodeConfig, STREAMS_ASSIGNOR};
 use crate::parsed::Parsed;
 use crate::table::definition;
 
-/// See [`GroupConfig::streams_tags`].
+/// The group option that lists the client tags for rack-aware assignment in a streams group.
 const STREAMS_TAGS: &str = "streams.rack.aware.assignment.tags";
 
 /// A group's config overrides. Options that are not overridden use the broker's defaults.
@@ -50,7 +50,8 @@ fn tags(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|tag| !tag.is_empty())
 }
 
-/// See [`GroupConfig::number`].
+/// The effective value of a numeric group option: the group's override clamped to the broker's
+/// bounds, or else the broker's default.
 pub(crate) fn number(
     node: &NodeConfig,
     overrides: &BTreeMap<String, String>,

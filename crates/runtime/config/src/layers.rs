@@ -29,7 +29,8 @@ impl BrokerLayers {
         Self { static_properties: with_node_id(static_properties), ..Self::default() }
     }
 
-    /// Merges the layers. An option in a higher layer also removes its synonyms from lower layers.
+    /// Merges the static, cluster-wide and per-broker options, in increasing order of precedence.
+    /// Setting an option also hides its synonyms in the lower layers.
     pub fn effective(&self) -> Properties {
         let mut effective = self.static_properties.clone();
         for layer in [&self.dynamic_default, &self.dynamic_broker] {
@@ -43,7 +44,7 @@ impl BrokerLayers {
         effective
     }
 
-    /// Validates and parses the merged layers.
+    /// Validates and parses the broker's effective options, static and dynamic.
     pub fn node_config(&self) -> Result<NodeConfig, ConfigError> {
         NodeConfig::from_properties(&self.effective())
     }

@@ -17,39 +17,43 @@ use crate::table::{definition, definitions_of};
 
 const PREFIX: &str = "keld.link.";
 
-/// The option in which a link records the fingerprints of the ACLs that it created. A value holds at
-/// most 32,767 bytes, so the list continues in `acls.carried.1`, `acls.carried.2` and so on.
+/// The option in which a cluster link records the fingerprints of the ACLs that it created. A value
+/// holds at most 32,767 bytes, so the list continues in `acls.carried.1`, `acls.carried.2` and so
+/// on.
 pub const CARRIED_ACLS: &str = "acls.carried";
 
 /// Client security options whose broker counterparts have another name.
 const CLIENT_ONLY_OPTIONS: [&str; 2] = ["security.protocol", "sasl.mechanism"];
 
-/// The validated options of a link.
+/// The validated options of a cluster link, which mirrors topics from another cluster.
 #[derive(Clone, PartialEq, Debug)]
 pub struct LinkConfig {
-    /// `acls`
+    /// `acls`: the principals whose allow ACLs are copied from the source cluster. Empty copies no
+    /// ACLs.
     pub acls: Vec<String>,
-    /// `bootstrap.servers`
+    /// `bootstrap.servers`: the bootstrap brokers of the source cluster.
     pub bootstrap: Vec<HostPort>,
-    /// TLS and SASL settings for connections to the source.
+    /// The TLS and SASL settings for connections to the source cluster.
     pub protection: ConnectionProtection,
-    /// `cluster.id`, once it is known.
+    /// `cluster.id`: the ID of the source cluster, which is recorded on first contact.
     pub cluster_id: Option<String>,
-    /// `topics`
+    /// `topics`: the source cluster's topics to mirror. `*` in a name matches any characters.
     pub topics: Vec<String>,
-    /// `topics.exclude`
+    /// `topics.exclude`: the topics that are not mirrored even if they match `topics`.
     pub topics_exclude: Vec<String>,
-    /// `groups`
+    /// `groups`: the consumer groups whose committed offsets are copied from the source cluster.
     pub groups: Vec<String>,
-    /// `groups.exclude`
+    /// `groups.exclude`: the consumer groups whose offsets are not copied even if they match
+    /// `groups`.
     pub groups_exclude: Vec<String>,
-    /// `configs.exclude`
+    /// `configs.exclude`: the topic configs that are not copied to mirror topics.
     pub configs_exclude: Vec<String>,
-    /// `prefix`
+    /// `prefix`: the prefix added to the names of mirror topics, such as `west.`.
     pub prefix: String,
-    /// `replication.factor`
+    /// `replication.factor`: the replication factor of new mirror topics. −1 uses
+    /// `default.replication.factor`.
     pub replication_factor: i16,
-    /// `paused`
+    /// `paused`: whether the cluster link is paused and sends no requests to the source cluster.
     pub is_paused: bool,
 }
 
@@ -97,12 +101,14 @@ impl LinkConfig {
     }
 }
 
-/// The full name of a link's option.
+/// The name of the cluster-wide dynamic config that stores `option` for the cluster link named
+/// `link`.
 pub fn link_option(link: &str, option: &str) -> String {
     format!("{PREFIX}{link}.{option}")
 }
 
-/// Groups the link options among cluster-wide dynamic options by link name, without the prefix.
+/// Extracts the options of each cluster link from the cluster-wide dynamic options, by link name.
+/// The per-link prefix is removed from the option names.
 pub fn links_of(options: &BTreeMap<String, String>) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut links: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
     for (name, value) in options {
@@ -119,7 +125,7 @@ pub fn is_carried_acls(option: &str) -> bool {
     option.strip_prefix(CARRIED_ACLS).is_some_and(|rest| rest.is_empty() || is_part(rest))
 }
 
-/// Whether a full option name belongs to a link.
+/// Whether `name` is a cluster-wide dynamic config that stores an option of a cluster link.
 pub(crate) fn is_of_link(name: &str) -> bool {
     name.starts_with(PREFIX)
 }

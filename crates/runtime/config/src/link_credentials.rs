@@ -10,18 +10,21 @@ use crate::link::{link_option, links_of};
 
 type Options = BTreeMap<String, String>;
 
-/// Link options that make a broker read a file, each with the static option that must list the value.
+/// The cluster link options that make a broker read a file, each with the static broker option that
+/// must allow that file.
 const FILE_OPTIONS: [(&str, &str); 3] = [
     ("sasl.oauthbearer.token.endpoint.url", "org.apache.kafka.sasl.oauthbearer.allowed.urls"),
     ("ssl.keystore.location", "keld.links.allowed.files"),
     ("ssl.truststore.location", "keld.links.allowed.files"),
 ];
 
-/// Link options that authenticate the link at the source. DescribeConfigs never returns them.
+/// The cluster link options that hold credentials for the source cluster. DescribeConfigs never
+/// returns them.
 const CREDENTIALS: [&str; 4] =
     ["sasl.jaas.config", "ssl.keystore.key", "ssl.keystore.password", "ssl.key.password"];
 
-/// Link options that decide which server receives the credentials, and in which form.
+/// The cluster link options that decide which server receives the link's credentials, and in which
+/// form.
 const DESTINATION: [&str; 7] = [
     "bootstrap.servers",
     "security.protocol",
@@ -32,8 +35,9 @@ const DESTINATION: [&str; 7] = [
     "ssl.truststore.password",
 ];
 
-/// Refuses a change of the cluster-wide dynamic options from `before` to `after` that makes a link
-/// read a file, or use one for a new destination, unless the node's static options allow that file.
+/// Checks a change of the cluster-wide dynamic options from `before` to `after`. Fails if it makes
+/// a cluster link read a file, or use a file for a different server, and the node's static options
+/// do not allow that file.
 pub fn validate_link_files(
     node: &BrokerLayers,
     before: &Options,
@@ -57,10 +61,12 @@ pub fn validate_link_files(
     Ok(())
 }
 
-/// The full name of a stored credential that would go to a new destination if `changes` were applied
-/// to the cluster-wide dynamic options `before`. A change with the value `None` deletes the option.
+/// Detects a config change that would send a cluster link's stored credential to a different
+/// server, and returns that credential's full option name. `changes` applies to the cluster-wide
+/// dynamic options `before`, and the value `None` deletes an option.
 ///
-/// A credential that `changes` sets or deletes does not count: the sender knows it, or it is gone.
+/// A credential that `changes` sets or deletes does not count: either the requester already knows
+/// it, or it no longer exists.
 pub fn redirected_credential(
     before: &Options,
     changes: &BTreeMap<&str, Option<&str>>,

@@ -60,7 +60,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// The number used in metadata records.
+    /// The number that identifies the security protocol in metadata records.
     pub fn id(self) -> i16 {
         match self {
             Self::Plaintext => 0,

@@ -56,9 +56,9 @@ use crate::value::{Kind, Value};
 pub struct NodeConfig {
     /// `node.id`, the same as `broker.id`.
     pub node_id: BrokerId,
-    /// `process.roles`.
+    /// `process.roles`: whether the node is a broker, a controller or both.
     pub roles: ProcessRoles,
-    /// `broker.rack`.
+    /// `broker.rack`: the rack that the broker is in, if set.
     pub rack: Option<String>,
     /// Every listener, controllers' included, in the order given.
     pub listeners: Vec<Listener>,
@@ -66,7 +66,7 @@ pub struct NodeConfig {
     pub advertised_listeners: Vec<Listener>,
     /// The advertised addresses of the controller listeners.
     pub advertised_controller_listeners: Vec<Listener>,
-    /// `controller.listener.names`.
+    /// `controller.listener.names`: the listeners that carry controller traffic.
     pub controller_listener_names: Vec<ListenerName>,
     /// The listener for inter-broker traffic.
     pub inter_broker_listener_name: ListenerName,
@@ -131,9 +131,10 @@ pub struct NodeConfig {
     pub console: ConsoleConfig,
     /// Whether `keld.log.format` is `json`.
     pub log_as_json: bool,
-    /// `keld.log.level`.
+    /// `keld.log.level`: the minimum severity of the messages that the node logs.
     pub log_level: String,
-    /// `keld.log.slow.requests.ms`: the latency from which requests are logged.
+    /// `keld.log.slow.requests.ms`: requests that take at least this long are logged. `None`
+    /// disables that logging.
     pub log_slow_requests: Option<Duration>,
     /// Configuration warnings to log at startup.
     pub warnings: Vec<Warning>,

@@ -26,9 +26,9 @@ pub enum InvalidProperties {
     /// A `\u` escape lacks its four hex digits.
     #[error("line {line}: malformed \\uxxxx encoding in `{text}`")]
     Escape {
-        /// Where the logical line begins.
+        /// The number of the line on which the invalid entry begins, starting at 1.
         line: usize,
-        /// The logical line.
+        /// The text of the invalid entry, with its continuation lines joined.
         text: String,
     },
     /// A key or value is not valid UTF-8.
@@ -37,7 +37,7 @@ pub enum InvalidProperties {
          write \\u00e9 for é"
     )]
     Encoding {
-        /// Where the logical line begins.
+        /// The number of the line on which the invalid entry begins, starting at 1.
         line: usize,
         /// The key, decoded as far as possible.
         name: String,
@@ -48,7 +48,7 @@ pub enum InvalidProperties {
         name.escape_debug()
     )]
     Invisible {
-        /// Where the logical line begins.
+        /// The number of the line on which the invalid entry begins, starting at 1.
         line: usize,
         /// The offending key.
         name: String,

@@ -45,15 +45,16 @@ impl fmt::Debug for Secret {
 /// A keystore or truststore, given as a file or as inline PEM.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct StoreOptions {
-    /// `ssl.keystore.location` or `ssl.truststore.location`
+    /// `ssl.keystore.location` or `ssl.truststore.location`: the path of the store's file.
     pub location: Option<PathBuf>,
-    /// `ssl.keystore.password` or `ssl.truststore.password`
+    /// `ssl.keystore.password` or `ssl.truststore.password`: the password of the store's file.
     pub password: Option<Secret>,
-    /// `ssl.keystore.certificate.chain`, `ssl.truststore.certificates`
+    /// `ssl.keystore.certificate.chain` or `ssl.truststore.certificates`: the certificates as
+    /// inline PEM text.
     pub certificates: Option<Secret>,
-    /// `ssl.keystore.key`
+    /// `ssl.keystore.key`: the private key as inline PEM text.
     pub key: Option<Secret>,
-    /// `ssl.key.password`
+    /// `ssl.key.password`: the password that decrypts the private key.
     pub key_password: Option<Secret>,
 }
 
@@ -83,9 +84,9 @@ pub struct SslOptions {
     pub keystore: StoreOptions,
     /// The trusted CA certificates.
     pub truststore: StoreOptions,
-    /// `ssl.client.auth`
+    /// `ssl.client.auth`: whether clients must present a certificate.
     pub client_auth: ClientAuth,
-    /// `ssl.enabled.protocols`
+    /// `ssl.enabled.protocols`: the enabled TLS versions.
     pub protocols: Vec<String>,
     /// `ssl.cipher.suites`. Empty enables all safe suites.
     pub cipher_suites: Vec<String>,
@@ -129,8 +130,9 @@ impl SslOptions {
     }
 }
 
-/// Drops obsolete protocol versions, as Java does. A list with no other version is kept whole, so
-/// that setting up TLS fails with its name.
+/// Removes SSL and TLS versions older than TLS 1.2 from `versions`, as Java does. If all are that
+/// old, the list is returned unchanged, so that TLS setup fails with an error that names the
+/// version.
 fn without_obsolete(versions: &[String]) -> Vec<String> {
     let current = versions.iter().filter(|version| !is_obsolete_tls(version));
     let current: Vec<String> = current.cloned().collect();
@@ -145,42 +147,51 @@ pub(crate) fn is_obsolete_tls(version: &str) -> bool {
 /// Options for validating OAUTHBEARER tokens (JWTs).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TokenOptions {
-    /// `sasl.oauthbearer.jwks.endpoint.url`
+    /// `sasl.oauthbearer.jwks.endpoint.url`: the URL of the identity provider's signing keys
+    /// (JWKS).
     pub keys_url: Option<String>,
-    /// `org.apache.kafka.sasl.oauthbearer.allowed.urls`
+    /// `org.apache.kafka.sasl.oauthbearer.allowed.urls`: the URLs from which the node may fetch an
+    /// identity provider's signing keys.
     pub allowed_urls: Vec<String>,
-    /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
+    /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`: the interval between refreshes of the identity
+    /// provider's signing keys.
     pub refresh_ms: i64,
-    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`
+    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`: the initial backoff after a failed fetch
+    /// of the signing keys.
     pub backoff_ms: i64,
-    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`
+    /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`: the maximum backoff after failed
+    /// fetches of the signing keys.
     pub backoff_max_ms: i64,
-    /// `sasl.oauthbearer.expected.issuer`
+    /// `sasl.oauthbearer.expected.issuer`: the issuer that a token must name.
     pub issuer: Option<String>,
-    /// `sasl.oauthbearer.allow.unverified.issuer`
+    /// `sasl.oauthbearer.allow.unverified.issuer`: whether tokens are accepted even if no expected
+    /// issuer is configured.
     pub any_issuer: bool,
-    /// `sasl.oauthbearer.expected.audience`
+    /// `sasl.oauthbearer.expected.audience`: the audiences of which a token must name at least one.
     pub audiences: Vec<String>,
-    /// `sasl.oauthbearer.allow.unverified.audience`
+    /// `sasl.oauthbearer.allow.unverified.audience`: whether tokens are accepted even if no
+    /// expected audience is configured.
     pub any_audience: bool,
-    /// `sasl.oauthbearer.sub.claim.name`
+    /// `sasl.oauthbearer.sub.claim.name`: the token claim that holds the user name.
     pub user_claim: String,
-    /// `keld.oauthbearer.groups.claim.name`
+    /// `keld.oauthbearer.groups.claim.name`: the token claim that holds the user's groups.
     pub groups_claim: String,
-    /// `sasl.oauthbearer.clock.skew.seconds`
+    /// `sasl.oauthbearer.clock.skew.seconds`: the clock difference that is tolerated when a token's
+    /// validity period is checked.
     pub clock_skew_seconds: i32,
 }
 
 /// A listener's SASL options.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SaslOptions {
-    /// `sasl.enabled.mechanisms`
+    /// `sasl.enabled.mechanisms`: the SASL mechanisms that the listener accepts.
     pub mechanisms: Vec<String>,
     /// `<mechanism>.sasl.jaas.config`, by mechanism.
     pub logins: BTreeMap<String, Secret>,
     /// `connections.max.reauth.ms`, by mechanism. 0 disables reauthentication.
     pub reauth_max_ms: BTreeMap<String, i64>,
-    /// `sasl.server.max.receive.size`
+    /// `sasl.server.max.receive.size`: the largest message accepted from a client before it has
+    /// authenticated, in bytes.
     pub receive_bytes_max: i32,
     /// Token validation options for OAUTHBEARER.
     pub tokens: TokenOptions,
@@ -193,7 +204,8 @@ pub struct ListenerSecurity {
     pub ssl: Option<SslOptions>,
     /// The SASL options, if the listener uses SASL.
     pub sasl: Option<SaslOptions>,
-    /// `ssl.principal.mapping.rules`
+    /// `ssl.principal.mapping.rules`: the rules that derive a user name from a client certificate's
+    /// subject.
     pub mapping_rules: String,
 }
 
@@ -204,11 +216,11 @@ pub struct ConnectionProtection {
     pub protocol: SecurityProtocol,
     /// The TLS options.
     pub ssl: SslOptions,
-    /// `sasl.mechanism`
+    /// `sasl.mechanism`: the SASL mechanism to authenticate with.
     pub mechanism: String,
-    /// `sasl.jaas.config`
+    /// `sasl.jaas.config`: the JAAS login module entry that holds the credentials.
     pub login: Option<Secret>,
-    /// `sasl.oauthbearer.token.endpoint.url`
+    /// `sasl.oauthbearer.token.endpoint.url`: the URL from which the OAuth token is obtained.
     pub token_url: Option<String>,
 }
 

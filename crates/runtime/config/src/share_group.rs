@@ -23,17 +23,20 @@ pub enum ShareOffsetReset {
 /// A share group's effective settings, clamped to the broker's bounds.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ShareGroupConfig {
-    /// `share.record.lock.duration.ms`.
+    /// `share.record.lock.duration.ms`: how long a record stays locked to a consumer before it can
+    /// be redelivered.
     pub record_lock_duration_ms: i32,
-    /// `share.delivery.count.limit`.
+    /// `share.delivery.count.limit`: the number of delivery attempts after which a record counts as
+    /// failed.
     pub delivery_count_limit: i32,
-    /// `share.partition.max.record.locks`.
+    /// `share.partition.max.record.locks`: the maximum number of in-flight records per partition.
     pub max_record_locks: i32,
     /// `share.isolation.level`: only committed records are delivered.
     pub reads_committed: bool,
-    /// `share.auto.offset.reset`.
+    /// `share.auto.offset.reset`: where the share group starts reading a partition for which it has
+    /// no state.
     pub offset_reset: ShareOffsetReset,
-    /// `share.renew.acknowledge.enable`.
+    /// `share.renew.acknowledge.enable`: whether consumers may renew their lock on a record.
     pub allows_renewal: bool,
     /// `errors.deadletterqueue.topic.name`: the topic that receives dead-letter records.
     pub dead_letters: Option<TopicName>,

@@ -55,7 +55,8 @@ pub fn nearest<'a>(given: &str, candidates: impl IntoIterator<Item = &'a str>) -
         .map(|(_, candidate)| candidate)
 }
 
-/// Only this many leading characters are compared, which bounds the work.
+/// The number of leading characters of a name that are compared when looking for the closest
+/// spelling. It bounds the cost of the edit distance.
 const LENGTH_MAX: usize = 128;
 
 fn distance(left: &[char], right: &[char]) -> usize {

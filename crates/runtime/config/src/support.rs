@@ -7,7 +7,8 @@ pub enum Support {
     Honoured,
     /// The option has no effect. Setting it logs a warning with this reason.
     Accepted(&'static str),
-    /// Setting it to anything but its default is an error with this reason.
+    /// Keld does not support the option. Setting it to anything but its default is an error with
+    /// this reason.
     Refused(&'static str),
 }
 

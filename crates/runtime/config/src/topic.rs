@@ -31,7 +31,7 @@ pub enum TimestampType {
 /// `compression.type`: the codec with which the broker stores batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TopicCompression {
-    /// As the producer sent them.
+    /// Batches are stored with the codec that the producer used.
     Producer,
     /// Not compressed.
     Uncompressed,
@@ -51,11 +51,13 @@ pub enum TopicCompression {
 /// `flush.messages` and `flush.ms` apply in every mode.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Durability {
-    /// After it is fsynced on this replica.
+    /// A record is durable once this replica has fsynced it.
     Fsync,
-    /// Once it is in this replica's page cache, as in Kafka. It is synced in the background.
+    /// A record is durable once it is in this replica's page cache, as in Kafka. It is synced in
+    /// the background.
     Replicated,
-    /// Once it is in the page cache. It is synced only at a clean shutdown.
+    /// A record is durable once it is in this replica's page cache. It is synced only at a clean
+    /// shutdown.
     Memory,
 }
 
@@ -71,41 +73,47 @@ pub enum ThrottledReplicas {
 /// A topic's validated, effective configuration.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TopicConfig {
-    /// `cleanup.policy`.
+    /// `cleanup.policy`: whether old records are deleted, compacted or both.
     pub cleanup_policy: CleanupPolicy,
     /// `compression.type` with its level.
     pub compression: TopicCompression,
-    /// `delete.retention.ms`.
+    /// `delete.retention.ms`: how long a tombstone stays readable after compaction first processes
+    /// it.
     pub delete_retention_ms: i64,
-    /// `file.delete.delay.ms`.
+    /// `file.delete.delay.ms`: how long a deleted segment's renamed files stay on disk.
     pub file_delete_delay_ms: i64,
-    /// `follower.replication.throttled.replicas`.
+    /// `follower.replication.throttled.replicas`: the replicas whose replication is throttled as
+    /// followers.
     pub follower_throttled_replicas: ThrottledReplicas,
-    /// `leader.replication.throttled.replicas`.
+    /// `leader.replication.throttled.replicas`: the replicas whose replication is throttled as
+    /// leaders.
     pub leader_throttled_replicas: ThrottledReplicas,
-    /// `flush.messages`.
+    /// `flush.messages`: the number of records after which a partition is synced to disk.
     pub flush_messages: i64,
-    /// `flush.ms`.
+    /// `flush.ms`: the maximum time before new records are synced to disk.
     pub flush_ms: i64,
-    /// `index.interval.bytes`.
+    /// `index.interval.bytes`: the bytes of log data between two offset index entries.
     pub index_interval_bytes: i32,
-    /// `max.compaction.lag.ms`.
+    /// `max.compaction.lag.ms`: the maximum time that a record can stay uncompacted.
     pub max_compaction_lag_ms: i64,
-    /// `max.message.bytes`.
+    /// `max.message.bytes`: the maximum size of a batch after compression.
     pub max_message_bytes: i32,
-    /// `message.timestamp.after.max.ms`.
+    /// `message.timestamp.after.max.ms`: how far a producer's timestamp may be ahead of the
+    /// broker's clock.
     pub message_timestamp_after_max_ms: i64,
-    /// `message.timestamp.before.max.ms`.
+    /// `message.timestamp.before.max.ms`: how far a producer's timestamp may be behind the broker's
+    /// clock.
     pub message_timestamp_before_max_ms: i64,
-    /// `message.timestamp.type`.
+    /// `message.timestamp.type`: whether records keep the producer's timestamp or get the broker's.
     pub message_timestamp_type: TimestampType,
-    /// `min.cleanable.dirty.ratio`.
+    /// `min.cleanable.dirty.ratio`: the fraction of a log that must be uncompacted before
+    /// compaction runs.
     pub min_cleanable_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`.
+    /// `min.compaction.lag.ms`: the minimum time that a record stays uncompacted.
     pub min_compaction_lag_ms: i64,
-    /// `min.insync.replicas`.
+    /// `min.insync.replicas`: the number of in-sync replicas that an `acks=all` write requires.
     pub min_insync_replicas: i32,
-    /// `preallocate`.
+    /// `preallocate`: whether new segment files are allocated at their full size.
     pub preallocate: bool,
     /// `retention.bytes`; −1 is unlimited.
     pub retention_bytes: i64,
@@ -113,21 +121,27 @@ pub struct TopicConfig {
     pub retention_ms: i64,
     /// `segment.bytes`, or `internal.segment.bytes` where set.
     pub segment_bytes: i32,
-    /// `segment.index.bytes`.
+    /// `segment.index.bytes`: the maximum size of a segment's index file.
     pub segment_index_bytes: i32,
-    /// `segment.jitter.ms`.
+    /// `segment.jitter.ms`: the maximum random time subtracted from `segment.ms`, so that
+    /// partitions do not all roll at once.
     pub segment_jitter_ms: i64,
-    /// `segment.ms`.
+    /// `segment.ms`: the age at which a segment rolls even if it is not full.
     pub segment_ms: i64,
-    /// `unclean.leader.election.enable`.
+    /// `unclean.leader.election.enable`: whether an out-of-sync replica may become leader, which
+    /// loses records.
     pub unclean_leader_election_enable: bool,
-    /// `keld.durability`.
+    /// `keld.durability`: whether records must be fsynced before they are acknowledged with
+    /// `acks=all` and shown to consumers.
     pub durability: Durability,
-    /// `keld.producer.byte.rate`; 0 is unlimited.
+    /// `keld.producer.byte.rate`: the quota shared by all producers of the topic, in bytes per
+    /// second per broker. 0 is unlimited.
     pub producer_byte_rate: i64,
-    /// `keld.consumer.byte.rate`; 0 is unlimited.
+    /// `keld.consumer.byte.rate`: the quota shared by all consumers of the topic, in bytes per
+    /// second per broker. 0 is unlimited.
     pub consumer_byte_rate: i64,
-    /// `keld.schema.validation`, unless it is `none`.
+    /// `keld.schema.validation`: how the broker checks produced records against the Schema
+    /// Registry. `None` if it does not.
     pub schema_validation: Option<SchemaValidation>,
 }
 
@@ -238,7 +252,9 @@ fn timestamp_type(parsed: &Parsed) -> TimestampType {
     }
 }
 
-/// `log.retention.ms`, else minutes, else hours; anything negative is −1.
+/// The broker's default retention in milliseconds, from the first that is set of
+/// `log.retention.ms`, `log.retention.minutes` and `log.retention.hours`. Any negative value
+/// becomes −1.
 pub(crate) fn broker_retention_ms(broker: &Parsed) -> i64 {
     let ms = broker.long_or_null("log.retention.ms").unwrap_or_else(|| {
         broker.int_or_null("log.retention.minutes").map_or_else(

@@ -15,7 +15,8 @@ use crate::error::ConfigError;
 use crate::properties::Properties;
 use crate::text::Text;
 
-/// Whether `name` configures a provider. Provider names are user-defined.
+/// Whether `name` is an option that configures a config provider. Provider names are user-defined,
+/// so these options have no fixed list.
 pub(crate) fn is_provider_option(name: &str) -> bool {
     name.starts_with("config.providers.")
 }
@@ -31,7 +32,7 @@ pub struct ConfigProviderEnv {
     pub real_path: fn(&Path) -> io::Result<PathBuf>,
 }
 
-/// Substitutes the provider variables in all values.
+/// Replaces the `${provider:...}` config provider references in all option values.
 pub fn resolve(
     properties: &Properties,
     surroundings: &ConfigProviderEnv,
@@ -184,7 +185,8 @@ fn fill(
 }
 
 impl Provider {
-    /// Resolves `KEY` or `PATH:KEY`, or returns the reason why it cannot.
+    /// Looks up a config provider reference of the form `KEY` or `PATH:KEY`. The error says why it
+    /// cannot be resolved.
     fn get(&self, key: &str, surroundings: &ConfigProviderEnv) -> Result<String, String> {
         let Some((path, name)) = key.split_once(':') else {
             return match self.source {

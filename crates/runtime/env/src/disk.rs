@@ -18,15 +18,16 @@ use std::sync::Arc;
 /// The access mode of [`Disk::open`], and whether it creates or truncates the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
-    /// Must exist; only reads.
+    /// Opens an existing file for reading only.
     Read,
-    /// Must exist; reads and writes.
+    /// Opens an existing file for reading and writing.
     Write,
-    /// Created empty if absent; reads and writes.
+    /// Opens a file for reading and writing, creating it if it does not exist.
     Create,
-    /// Must not exist; created empty; reads and writes.
+    /// Creates a file for reading and writing. Fails if it already exists.
     CreateNew,
-    /// Created if absent, emptied if present; reads and writes.
+    /// Opens a file for reading and writing, creating it if it does not exist and emptying it if it
+    /// does.
     Truncate,
 }
 

@@ -105,8 +105,8 @@ pub trait Stream: Send + Debug {
     }
 
     /// Hints that the reader needs at least `bytes` more, so that it is not woken for smaller
-    /// amounts (`SO_RCVLOWAT`). The peer must be due to send that many. End of stream still wakes
-    /// the reader.
+    /// amounts (`SO_RCVLOWAT`). Call it only if the peer is certain to send that many. End of
+    /// stream still wakes the reader.
     fn await_bytes(&mut self, _bytes: usize) {}
 
     /// Writes some of the slices.

@@ -38,11 +38,11 @@ pub trait Spawn: Send + Sync + Debug {
         drop(self.blocking(name, work));
     }
 
-    /// Sleeps in urgent work to let more work accumulate. Returns immediately in the simulator.
-    /// Must not be called on a worker thread.
+    /// Blocks a job started with `Spawn::urgent` for `duration`, so that more work can accumulate
+    /// for it. Returns immediately in the simulator. Must not be called on a worker thread.
     fn pause(&self, duration: Duration);
 
-    /// Creates a [`Wakeup`] on which urgent work can wait.
+    /// Creates a [`Wakeup`] on which a job started with `Spawn::urgent` can block.
     fn bell(&self) -> Arc<dyn Wakeup>;
 }
 

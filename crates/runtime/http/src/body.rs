@@ -4,7 +4,8 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use futures_util::StreamExt as _;
 
-/// An oversized body is drained up to this multiple of the size limit.
+/// An oversized request body is read and discarded up to this multiple of the size limit, so that
+/// the client receives the error response.
 const DRAIN_FACTOR: usize = 16;
 
 /// A request body could not be read.
@@ -13,7 +14,7 @@ pub enum BodyError {
     /// The body exceeds the size limit.
     #[error("the request body is larger than the limit of {bytes_max} bytes")]
     TooLarge {
-        /// The limit.
+        /// The size limit of the request body, in bytes.
         bytes_max: usize,
     },
     /// The connection ended, or the transfer encoding was invalid, before the end of the body.
@@ -57,7 +58,7 @@ pub async fn read_body(body: Body, bytes_max: usize) -> Result<Vec<u8>, BodyErro
     if length <= bytes_max { Ok(bytes) } else { Err(BodyError::TooLarge { bytes_max }) }
 }
 
-/// Like [`read_body`], for callers that treat both errors alike.
+/// Like [`read_body`], but returns `None` whether the body is too large or truncated.
 pub async fn whole_body(body: Body, bytes_max: usize) -> Option<Vec<u8>> {
     read_body(body, bytes_max).await.ok()
 }
@@ -70,7 +71,8 @@ mod tests {
 
     use super::*;
 
-    /// Reads chunks with a limit of 4 bytes. `None` is a connection error.
+    /// Reads a test body made of `chunks`, with a size limit of 4 bytes. A `None` chunk simulates a
+    /// connection error.
     fn read(chunks: &[Option<&'static str>]) -> Result<Vec<u8>, BodyError> {
         let chunks = chunks.iter().map(|chunk| chunk.ok_or_else(|| io::Error::other("reset")));
         let body = Body::from_stream(stream::iter(chunks.collect::<Vec<_>>()));

@@ -30,7 +30,8 @@ pub(crate) struct ReservingListener {
     pub(crate) tls: Option<Arc<TlsAcceptor>>,
     pub(crate) listener: Box<dyn keld_env::Listener>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Connections with this descriptor number or a higher one are rejected.
+    /// Connections that get this file descriptor number or a higher one are rejected, to keep some
+    /// descriptors free.
     pub(crate) descriptors_max: usize,
 }
 

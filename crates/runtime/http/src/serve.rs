@@ -10,8 +10,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// HTTP connections leave 1/32 of the file descriptors free for opening logs. The reserve is
-/// smaller than that of Kafka listeners, so HTTP stays reachable when Kafka clients exhaust theirs.
+/// HTTP listeners reject connections that would use the last 1/32 of the file descriptors, which is
+/// reserved for opening logs. Kafka listeners keep a larger reserve, so HTTP stays reachable when
+/// Kafka clients use up their share.
 const RESERVED_PART: usize = 32;
 
 /// Size of the listen backlog.
@@ -126,7 +127,7 @@ mod tests {
         assert!(answer.ends_with("\r\n\r\nhello over http\n"), "{answer}");
     }
 
-    /// In 2096.
+    /// The expiry of the test certificate in Unix milliseconds, in the year 2096.
     const UNTIL_MS: i64 = 4_000_000_000_000;
 
     #[test]

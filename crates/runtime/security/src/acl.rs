@@ -24,7 +24,8 @@ pub use rules::{Action, AuthorizerConfig, CompiledAcls, Refusal, ResolvedPrincip
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// The principal type of groups from an identity provider's token.
 pub const GROUP: &str = "Group";
-/// The principal type of roles.
+/// The principal type of roles, as in `Role:name`. A role's ACLs apply to every principal that is
+/// granted the role.
 pub const ROLE: &str = "Role";
 /// Matches any principal name, host or resource name in an ACL.
 pub const WILDCARD: &str = "*";

@@ -269,7 +269,8 @@ mod tests {
     use ring::rand::SystemRandom;
 
     const FROM_MS: i64 = 1_700_000_000_000;
-    /// In 2051, which needs a four-digit year.
+    /// The expiry of the test certificates in Unix milliseconds. It is in 2051, which X.509 must
+    /// encode with a four-digit year.
     const UNTIL_MS: i64 = 2_570_000_000_000;
 
     fn request<'a>(name: &'a str, hosts: &'a [String]) -> Request<'a> {

@@ -12,11 +12,11 @@ use std::str::Chars;
 /// A supported JAAS login module, identified by its Kafka class name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LoginModule {
-    /// `PlainLoginModule`
+    /// Kafka's `PlainLoginModule`, for SASL/PLAIN.
     Plain,
-    /// `ScramLoginModule`
+    /// Kafka's `ScramLoginModule`, for SASL/SCRAM.
     Scram,
-    /// `OAuthBearerLoginModule`
+    /// Kafka's `OAuthBearerLoginModule`, for SASL/OAUTHBEARER.
     OAuthBearer,
 }
 
@@ -40,7 +40,7 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// Parses the option's value, which must contain exactly one login module.
+    /// Parses a `sasl.jaas.config` value, which must contain exactly one login module.
     pub fn parse(text: &str) -> Result<Self, InvalidJaasConfig> {
         let invalid = |reason: String| Err(InvalidJaasConfig(reason));
         let mut tokens = Tokens(text.chars().peekable());
@@ -146,7 +146,7 @@ fn options(tokens: &mut Tokens<'_>) -> Result<BTreeMap<String, String>, InvalidJ
 
 enum Token {
     Word(String),
-    /// `=` or `;`
+    /// A punctuation token: `=` or `;`.
     Sign(char),
 }
 

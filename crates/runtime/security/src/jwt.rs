@@ -7,7 +7,7 @@ use keld_types::base64;
 use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use serde_json::Value;
 
-/// Larger tokens are rejected without parsing.
+/// The maximum size of a JWT in bytes. Larger tokens are rejected without parsing.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
 
 /// Settings for validating a JWT's claims.
@@ -53,7 +53,7 @@ enum PublicKey {
         modulus: Vec<u8>,
         exponent: Vec<u8>,
     },
-    /// A point on the curve P-256 or P-384.
+    /// An elliptic curve public key, which is a point on P-256 or P-384.
     Curve {
         curve: String,
         point: Vec<u8>,

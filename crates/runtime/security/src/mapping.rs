@@ -107,8 +107,9 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// Expands group references such as `$1`. As in Kafka, trailing digits are dropped from the
-/// reference until it names a group. If none does, it stays literal.
+/// Expands regex group references such as `$1` in `replacement`. As in Kafka, trailing digits are
+/// dropped from a reference until it names an existing group. If it never does, the reference is
+/// kept as literal text.
 fn expanded(replacement: &str, groups: &regex::Captures<'_>) -> String {
     let mut text = String::new();
     let mut letters = replacement.char_indices().peekable();

@@ -160,7 +160,7 @@ mod tests {
                           -----END CERTIFICATE-----\r\n-----BEGIN PRIVATE KEY-----\nBQ==\n\
                           -----END PRIVATE KEY-----";
 
-    /// Written by `openssl pkcs8 -topk8`, with the password `secret`.
+    /// An encrypted test key, written by `openssl pkcs8 -topk8` with the password `secret`.
     const ENCRYPTED: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----\n\
                              MIHsMFcGCSqGSIb3DQEFDTBKMCkGCSqGSIb3DQEFDDAcBAh8DM3Nhw9/3gICJxAw\n\
                              DAYIKoZIhvcNAgkFADAdBglghkgBZQMEASoEEMFU57n9UPpOhsRB8UAvkCsEgZAh\n\

@@ -156,7 +156,8 @@ mod tests {
     use crate::certificate::{Certificate, chain_of};
     use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 
-    /// Both were written by Java's `keytool`, with the password `secret`.
+    /// A test keystore. Like `TRUSTSTORE`, it was written by Java's `keytool` with the password
+    /// `secret`.
     const KEYSTORE: &[u8] = include_bytes!("pkcs12/keystore.p12");
     const TRUSTSTORE: &[u8] = include_bytes!("pkcs12/truststore.p12");
 

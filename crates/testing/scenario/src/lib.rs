@@ -25,7 +25,8 @@ use std::str::FromStr;
 
 /// Executes the commands of one scenario file in order.
 pub trait Script {
-    /// Whether `name=value` is parsed as an option. Otherwise it is a positional word.
+    /// Whether an argument `name=value` with this name is parsed as an option. Otherwise it is a
+    /// positional argument.
     fn is_option(_name: &str) -> bool {
         true
     }
@@ -93,8 +94,8 @@ pub fn ids(text: &str) -> Vec<i32> {
     parts.map(id).collect()
 }
 
-/// Runs every file of a directory with a new script. Panics if there are fewer than `at_least`
-/// files or if any output differs from the expected one.
+/// Runs every scenario file in `folder`, each with a fresh `Script` from `begin`. Panics if there
+/// are fewer than `at_least` files or if any output differs from the expected one.
 #[track_caller]
 pub fn check<S: Script>(folder: &Path, at_least: usize, begin: impl Fn() -> S) {
     let update = std::env::var_os("UPDATE_EXPECT").is_some();
@@ -102,7 +103,8 @@ pub fn check<S: Script>(folder: &Path, at_least: usize, begin: impl Fn() -> S) {
     assert!(differing.is_empty(), "{differing}");
 }
 
-/// Runs the files and returns a diff of those whose output differs.
+/// Runs the scenario files in `folder`, and returns a diff for those whose actual output differs
+/// from the expected one.
 #[track_caller]
 fn run<S: Script>(folder: &Path, at_least: usize, begin: impl Fn() -> S, update: bool) -> String {
     let paths = files(folder);
@@ -185,7 +187,7 @@ fn difference(expected: &str, actual: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Counts up to a number.
+    /// A test script whose commands print one numbered line for each number up to the option `to`.
     struct Count;
 
     impl Script for Count {

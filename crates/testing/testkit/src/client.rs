@@ -7,7 +7,8 @@ use serde_json::json;
 use std::path::Path;
 use std::process::Command;
 
-/// Kafka's compression codecs, named as the drivers expect.
+/// The names of Kafka's compression codecs, as the test programs that wrap third-party clients
+/// expect them.
 pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 /// A third-party Kafka client library.
@@ -19,17 +20,17 @@ pub enum Client {
     JavaOlder,
     /// librdkafka through `confluent-kafka` for Python.
     ConfluentPython,
-    /// `kafka-python`.
+    /// The `kafka-python` client for Python.
     KafkaPython,
-    /// `aiokafka`.
+    /// The `aiokafka` client for Python.
     Aiokafka,
-    /// `franz-go`.
+    /// The `franz-go` client for Go.
     FranzGo,
-    /// `sarama`.
+    /// The `sarama` client for Go.
     Sarama,
-    /// `kafkajs`.
+    /// The `kafkajs` client for Node.js.
     KafkaJs,
-    /// `@platformatic/kafka`.
+    /// The `@platformatic/kafka` client for Node.js.
     Platformatic,
     /// librdkafka through the crate `rdkafka`.
     Rdkafka,
@@ -50,7 +51,7 @@ impl Client {
         Self::Rdkafka,
     ];
 
-    /// Short name.
+    /// The client library's short name, for test output.
     pub fn name(self) -> &'static str {
         match self {
             Self::Java => "java",
@@ -66,14 +67,14 @@ impl Client {
         }
     }
 
-    /// Starts the client's driver and connects it to `bootstrap`.
+    /// Starts the test program that wraps this client library, and connects it to `bootstrap`.
     pub fn start(self, bootstrap: &str) -> Result<Driver> {
         let mut driver = self.start_unconnected()?;
         driver.try_call("connect", json!({ "bootstrap": bootstrap }))?;
         Ok(driver)
     }
 
-    /// Starts the client's driver without connecting it.
+    /// Starts the test program that wraps this client library, without connecting it to a broker.
     pub fn start_unconnected(self) -> Result<Driver> {
         let command = match self {
             Self::Java => newest_java(&setup::java_driver()?, "Driver")?,
@@ -98,9 +99,9 @@ impl Client {
 pub enum Serializer {
     /// `confluent-kafka` for Python.
     ConfluentPython,
-    /// `franz-go/pkg/sr`.
+    /// The Schema Registry package of `franz-go` for Go (`franz-go/pkg/sr`).
     FranzGo,
-    /// `@kafkajs/confluent-schema-registry`.
+    /// The `@kafkajs/confluent-schema-registry` library for Node.js.
     KafkaJs,
     /// Apicurio's Java serializers, using Confluent's wire format.
     Apicurio,
@@ -118,7 +119,8 @@ impl Serializer {
         format == "avro" || self != Self::Avro
     }
 
-    /// Starts the library's driver and points it at `registry`.
+    /// Starts the test program that wraps this serializer library, and points it at the Schema
+    /// Registry at `registry`.
     pub fn start(self, registry: &str) -> Result<Driver> {
         let (name, command) = match self {
             Self::ConfluentPython => ("confluent-kafka schemas", python("schemas_driver.py")?),

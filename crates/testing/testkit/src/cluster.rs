@@ -30,7 +30,8 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
-/// Long enough for elections and JVM startup on a busy machine.
+/// How long a test waits for the cluster to reach an expected state. It allows for elections and
+/// JVM startup on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]
@@ -38,7 +39,8 @@ struct ClusterNode {
     node: TestNode,
     roles: Roles,
     route: Route,
-    /// The node is paused or unplugged, so requests to it would hang.
+    /// Whether the node is paused or disconnected from the virtual network, so that requests to it
+    /// would hang.
     is_silent: bool,
 }
 
@@ -281,7 +283,8 @@ impl TestCluster {
         self.switch.as_mut().context("the cluster is not on a switch")
     }
 
-    /// Unplugs a node from the switch, which drops all packets to and from it.
+    /// Disconnects a node from the virtual network switch, so that all packets to and from it are
+    /// dropped.
     #[track_caller]
     pub fn unplug(&mut self, id: i32) {
         Self::done(self.switch().and_then(|switch| switch.plug(id, false)));
@@ -332,7 +335,8 @@ impl TestCluster {
         Self::done(self.format(id));
     }
 
-    /// Makes a stopped node run `broker` on the same directory from its next start.
+    /// Makes the stopped node `id` run the implementation `broker` (Keld or Kafka) on its existing
+    /// data from its next start.
     #[track_caller]
     pub fn hand_over(&mut self, id: i32, broker: Broker) {
         Self::done(self.find_mut(id).and_then(|place| place.node.hand_over(broker)));

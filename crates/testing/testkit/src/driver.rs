@@ -12,7 +12,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Timeout for one command. Each driver has shorter timeouts of its own.
+/// How long a test waits for a client program to respond to one command. Each program has shorter
+/// timeouts of its own.
 const CALL_DEADLINE: Duration = Duration::from_secs(90);
 
 /// Why a command failed.
@@ -24,7 +25,7 @@ pub enum DriverError {
     /// The program exited or timed out.
     #[error("driver {name} did not respond to {op}: {reason}")]
     Lost {
-        /// The driver's name.
+        /// The name of the client program that exited or timed out.
         name: String,
         /// The command that got no response.
         op: String,

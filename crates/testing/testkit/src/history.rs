@@ -29,7 +29,7 @@ impl Sender {
 pub struct Acknowledged {
     /// The producer and partition.
     pub sender: Sender,
-    /// The record's number within its sender, starting at 0.
+    /// The record's position among those that its producer sent to this partition, starting at 0.
     pub sequence: u64,
     /// The acknowledged offset, or `None` if the broker only reported a duplicate.
     pub offset: Option<i64>,
@@ -73,70 +73,71 @@ pub struct History {
 pub enum Violation {
     /// A consumer never received an acknowledged record.
     Lost {
-        /// The consumer.
+        /// The name of the consumer that never received the record.
         reader: String,
-        /// The record.
+        /// The acknowledged record that was lost.
         record: Acknowledged,
     },
     /// A consumer received a record at an offset other than the acknowledged one.
     Moved {
-        /// The consumer.
+        /// The name of the consumer that received the record at a different offset.
         reader: String,
-        /// The record.
+        /// The record with the offset at which it was acknowledged.
         record: Acknowledged,
-        /// The offset at which it was received.
+        /// The offset at which the consumer received the record.
         found: i64,
     },
     /// A consumer received the same record at two offsets.
     Duplicated {
-        /// The consumer.
+        /// The name of the consumer that received the record twice.
         reader: String,
-        /// The record's sender.
+        /// The producer and partition of the duplicated record.
         sender: Sender,
-        /// The record's number.
+        /// The duplicated record's position among those that its producer sent to the partition.
         sequence: u64,
-        /// Both offsets.
+        /// The two offsets at which the consumer received the same record.
         offsets: [i64; 2],
     },
     /// A consumer received a record after a later record of the same sender.
     Reordered {
-        /// The consumer.
+        /// The name of the consumer that received the records out of order.
         reader: String,
-        /// The records' sender.
+        /// The producer and partition of the reordered records.
         sender: Sender,
-        /// Both record numbers, in the order received.
+        /// The positions of the two reordered records in their producer's send order, listed in the
+        /// order received.
         sequences: [u64; 2],
     },
     /// A consumer received a record that was never sent.
     Invented {
-        /// The consumer.
+        /// The name of the consumer that received the record.
         reader: String,
-        /// The record.
+        /// The received record that no producer sent.
         record: Received,
     },
     /// A record's offset is not greater than the previous record's.
     NotAscending {
-        /// The consumer.
+        /// The name of the consumer that saw offsets that did not increase.
         reader: String,
-        /// The partition.
+        /// The partition whose offsets did not increase.
         partition: i32,
-        /// Both offsets, in the order received.
+        /// The two consecutive offsets that did not increase, in the order received.
         offsets: [i64; 2],
     },
     /// Two consumers disagree about the record at an offset.
     Disagreement {
-        /// The two consumers.
+        /// The names of the two consumers that received different records at the same offset.
         readers: [String; 2],
-        /// The partition.
+        /// The partition in which the two consumers disagree.
         partition: i32,
-        /// The offset.
+        /// The offset at which the two consumers disagree.
         offset: i64,
     },
     /// Two records were acknowledged at the same offset.
     AcknowledgedTwice {
-        /// The first record.
+        /// The first of the two records that were acknowledged at the same offset.
         first: Acknowledged,
-        /// The second record.
+        /// The second of the two records that were acknowledged at the same offset.
         second: Acknowledged,
     },
 }
@@ -147,14 +148,14 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The longest gap between two consecutive acks of a sender.
+/// The longest gap between two consecutive acks that a producer received for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Silence {
-    /// The sender.
+    /// The producer and partition whose acks paused.
     pub sender: Sender,
-    /// The start of the gap.
+    /// The time of the last ack before the gap, in milliseconds.
     pub from_ms: u64,
-    /// The length of the gap.
+    /// The time between the two consecutive acks, in milliseconds.
     pub length_ms: u64,
 }
 
@@ -185,7 +186,8 @@ impl History {
         violations
     }
 
-    /// The longest ack gap of each sender that has at least two acks.
+    /// The longest gap between acks for each pair of producer and partition that has at least two
+    /// acks.
     pub fn silences(&self) -> Vec<Silence> {
         let mut times: BTreeMap<&Sender, Vec<u64>> = BTreeMap::new();
         for record in &self.acknowledged {
@@ -200,7 +202,7 @@ impl History {
         times.into_iter().filter_map(longest).collect()
     }
 
-    /// The longest ack gap of any sender.
+    /// The longest gap between consecutive acks, over all pairs of producer and partition.
     pub fn longest_silence(&self) -> Option<Silence> {
         self.silences().into_iter().max_by_key(|silence| silence.length_ms)
     }
@@ -253,7 +255,8 @@ impl History {
         found
     }
 
-    /// Returns the record's sender and number, or `None` if it was never sent.
+    /// Identifies a received record by its producer, partition and position in the send order.
+    /// Returns `None` if no producer sent it.
     fn origin(&self, record: &Received) -> Option<(Sender, u64)> {
         let mut words = record.value.split(' ');
         let producer = words.next()?;

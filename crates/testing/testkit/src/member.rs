@@ -29,9 +29,9 @@ impl Roles {
 /// A node's identity and addresses within a cluster.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// `node.id`.
+    /// The node's ID (`node.id`).
     pub id: i32,
-    /// `process.roles`.
+    /// Whether the node is a broker, a controller or both (`process.roles`).
     pub roles: Roles,
     /// The address that the node listens on and advertises.
     pub address: Ipv4Addr,
@@ -44,7 +44,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// The member of a single-node cluster, which advertises the ports that it listens on.
+    /// The identity and addresses of the only node of a cluster, which advertises the ports that it
+    /// listens on.
     pub(crate) fn alone(port: u16, controller_port: u16) -> Self {
         Self {
             id: 1,
@@ -56,7 +57,8 @@ impl Member {
         }
     }
 
-    /// The `server.properties` lines for this member when it listens on the given ports.
+    /// The `server.properties` lines that give a node this identity, when it listens on the given
+    /// ports.
     pub(crate) fn properties(&self, port: u16, controller_port: u16) -> String {
         let address = self.address;
         let (mut roles, mut listeners, mut advertised) = (Vec::new(), Vec::new(), Vec::new());

@@ -22,7 +22,7 @@ use tempfile::TempDir;
 /// The cluster ID of every test node.
 pub const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// Start attempts, in case another process takes a chosen port first.
+/// The number of attempts to start a node, in case another process takes a chosen port first.
 const PORT_ATTEMPTS: u32 = 5;
 
 /// Timeout for a starting node's first response.
@@ -43,7 +43,9 @@ pub enum Broker {
 }
 
 impl Broker {
-    /// Returns Keld, or Kafka if `KELD_TEST_BROKER=kafka`, which validates the suites themselves.
+    /// The broker implementation that the tests run: Keld, or Apache Kafka if
+    /// `KELD_TEST_BROKER=kafka`. Running against Kafka checks that the tests themselves are
+    /// correct.
     pub fn under_test() -> Self {
         match std::env::var("KELD_TEST_BROKER").as_deref() {
             Ok("kafka") => Self::Kafka,
@@ -63,7 +65,8 @@ pub struct NodeOptions {
     pub small_disk: Option<SmallDisk>,
     /// The node's cluster membership. The default is a single node 1 with both roles.
     pub member: Option<Member>,
-    /// The network namespace to run in, at the member's address.
+    /// The network namespace to run the node in, if any. The node listens there on the address in
+    /// `member`.
     pub space: Option<Namespace>,
 }
 
@@ -73,12 +76,14 @@ pub struct NodeOptions {
 pub struct SmallDisk {
     /// The size of the volume.
     pub megabytes: u32,
-    /// The size of a filler file, which [`TestNode::free_space`] deletes.
+    /// The size of a file that takes up space on the small volume until [`TestNode::free_space`]
+    /// deletes it.
     pub filler_megabytes: u32,
 }
 
 impl SmallDisk {
-    /// Mounts the volume, adds the formatted directory and the filler, then executes the node.
+    /// A shell script that mounts a small tmpfs, copies the formatted data directory onto it, adds
+    /// a file that takes up space, and then executes the node.
     const SCRIPT: &str = r#"set -e
 mount -t tmpfs -o "size=$3m" keld-test "$2"
 mkdir "$2/data"
@@ -316,7 +321,8 @@ impl TestNode {
         Ok(self)
     }
 
-    /// Like [`Self::taken_over_by`], but takes effect at the next start.
+    /// Switches the node to the implementation `broker` (Keld or Kafka) from its next start,
+    /// keeping its data, ports and properties.
     pub fn hand_over(&mut self, broker: Broker) -> Result<()> {
         ensure!(self.child.is_none(), "the node is still running");
         self.broker = broker;
@@ -410,7 +416,8 @@ impl TestNode {
         Ok(Path::new("/proc").join(pid.to_string()).join("root").join(within))
     }
 
-    /// Removes the filler of the small volume.
+    /// Frees space on the node's size-limited volume by deleting the file that was put there to
+    /// fill it.
     pub fn free_space(&self) -> Result<()> {
         let filler = self.seen_by_node(&self.volume().join("filler"))?;
         fs::remove_file(&filler).with_context(|| format!("remove {}", filler.display()))

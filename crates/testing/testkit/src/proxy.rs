@@ -40,7 +40,8 @@ struct Shared {
 struct State {
     /// The PID of each running node.
     pids: BTreeMap<i32, u32>,
-    /// Blocked directions, as `(from, to)`.
+    /// The directions between nodes in which traffic is held back, as pairs of node IDs
+    /// `(from, to)`.
     cut: BTreeSet<(i32, i32)>,
     /// One-way delay between nodes.
     delay: Duration,
@@ -72,7 +73,8 @@ impl Network {
         self.lock().cut.insert((from, to));
     }
 
-    /// Holds back traffic from `node` to `others` if `sends`, and from them to it if `receives`.
+    /// Partitions `node` from `others`. `sends` holds back its outgoing traffic, and `receives` its
+    /// incoming traffic.
     pub fn isolate(&self, node: i32, others: &[i32], sends: bool, receives: bool) {
         let mut state = self.lock();
         for other in others.iter().copied().filter(|other| *other != node) {
@@ -90,7 +92,8 @@ impl Network {
         self.lock().delay = delay;
     }
 
-    /// Removes all cuts and the delay.
+    /// Restores normal traffic between all nodes: removes all network partitions and the added
+    /// delay.
     pub fn heal(&self) {
         let mut state = self.lock();
         state.cut.clear();
@@ -139,7 +142,8 @@ impl Network {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits out the delay and any cut. Returns `false` if the network has been closed.
+    /// Blocks for the configured delay, and for as long as traffic from `from` to `to` is held
+    /// back. Returns `false` if the network has been closed.
     fn pass(&self, from: Source, to: Source) -> bool {
         let (Some(from), Some(to)) = (from, to) else { return !self.lock().is_closed };
         let delay = self.lock().delay;
@@ -185,7 +189,8 @@ impl Network {
         Ok(())
     }
 
-    /// Copies one direction until it ends. Delays and cuts also apply to the end of the stream.
+    /// Forwards one direction of a proxied connection until it ends. Injected delays and network
+    /// partitions also hold back the end of the stream.
     fn copy(&self, mut from: TcpStream, mut to: TcpStream, source: Source, target: Source) {
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
@@ -275,8 +280,9 @@ fn turn_away(made: &TcpStream) {
     let _ = made.set_read_timeout(Some(Duration::from_secs(5))).and_then(|()| made.peek(&mut [0]));
 }
 
-/// Connects to a node, or returns `None` if it is not listening. In that case the kernel may pick
-/// the target port as the source port and connect the socket to itself.
+/// Connects to a node's port, or returns `None` if nothing listens there. With no listener, the
+/// kernel may pick that port as the source port and connect the socket to itself, which also counts
+/// as `None`.
 fn reach(port: u16) -> Option<TcpStream> {
     let reached = TcpStream::connect(("127.0.0.1", port)).ok()?;
     let is_itself = reached.local_addr().ok()?.port() == port;

@@ -21,7 +21,8 @@ pub const SHORT_LIVED: [&str; 5] = [
     "-Xlog:disable",
 ];
 
-/// Installs everything, reporting progress on standard error.
+/// Installs all third-party programs and libraries that the tests need, reporting progress on
+/// standard error.
 pub fn all() -> Result<()> {
     kafka_jars()?;
     kafka_classes()?;
@@ -56,7 +57,8 @@ pub fn all() -> Result<()> {
     Ok(())
 }
 
-/// The `tests/` directory, which holds the drivers' sources.
+/// The `tests/` directory, which holds the sources of the test programs that wrap third-party
+/// clients.
 pub fn tests_directory() -> PathBuf {
     workspace().join("tests")
 }
@@ -111,7 +113,8 @@ pub fn avro_jars() -> Result<PathBuf> {
     maven("avro", "pom-avro.xml")
 }
 
-/// The compiled program that uses Apache Avro as an oracle for schemas.
+/// The path of the compiled Java test program that uses Apache Avro as the reference implementation
+/// for schemas.
 pub fn avro_oracle() -> Result<PathBuf> {
     javac("avro-oracle", &avro_jars()?, &["AvroOracle.java"])
 }
@@ -146,7 +149,8 @@ pub fn debezium_jars() -> Result<PathBuf> {
     maven("debezium", "pom-debezium.xml")
 }
 
-/// The class path of the programs for pipe tests: an OpenSearch node and an application that logs.
+/// The class path of the Java programs for the connector (pipe) tests: an OpenSearch node and an
+/// application that writes logs.
 pub fn java_events() -> Result<String> {
     let jars = maven("events", "pom-events.xml")?;
     let programs = javac("java-events", &jars, &["Search.java", "Shop.java"])?;
@@ -162,7 +166,8 @@ pub fn programs() -> Result<PathBuf> {
     )
 }
 
-/// The compiled program that uses Kafka Streams as an oracle for topologies.
+/// The path of the compiled Java test program that uses Kafka Streams as the reference
+/// implementation for stream topologies.
 pub fn topologies() -> Result<PathBuf> {
     javac_with("topologies", &streams_class_path()?, &["Topologies.java"])
 }
@@ -234,7 +239,8 @@ pub fn python() -> Result<PathBuf> {
     python_with("python", "requirements.txt")
 }
 
-/// A Python interpreter with the packages that the event recipes use.
+/// A Python interpreter with the packages in `requirements-events.txt`, which the event ingestion
+/// examples use.
 pub fn events_python() -> Result<PathBuf> {
     python_with("events-python", "requirements-events.txt")
 }

@@ -65,7 +65,8 @@ pub struct Namespace {
 }
 
 impl Namespace {
-    /// These ports are always free, because nothing else listens in the namespace.
+    /// The broker and controller ports of a node in its own network namespace. They are always
+    /// free, because nothing else listens there.
     pub(crate) const PORTS: [u16; 2] = [9092, 9093];
 
     /// Wraps `command` to run in the namespace. `nsenter` executes it without forking.
@@ -83,7 +84,8 @@ impl Namespace {
     }
 }
 
-/// The bridge and its attached namespaces. Dropping it ends the namespaces.
+/// A virtual network switch: a Linux bridge with one network namespace per node. Dropping it ends
+/// the namespaces.
 #[derive(Debug)]
 pub(crate) struct Switch {
     spaces: BTreeMap<i32, (Namespace, Child)>,

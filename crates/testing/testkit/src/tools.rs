@@ -17,12 +17,12 @@ pub struct ToolOutput {
 }
 
 impl ToolOutput {
-    /// Returns a copy with `clean` applied to both streams.
+    /// Returns a copy with `clean` applied to standard output and standard error.
     pub fn with_text(&self, clean: impl Fn(&str) -> String) -> Self {
         Self { status: self.status, stdout: clean(&self.stdout), stderr: clean(&self.stderr) }
     }
 
-    /// Returns a copy with the lines of both streams sorted.
+    /// Returns a copy in which the lines of standard output and of standard error are sorted.
     pub fn sorted(&self) -> Self {
         self.with_text(|text| {
             let mut lines: Vec<&str> = text.lines().collect();
@@ -32,7 +32,7 @@ impl ToolOutput {
     }
 }
 
-/// A JVM that runs the tools' `main` methods one at a time.
+/// A JVM that runs Apache Kafka's command-line tools, one `main` method at a time.
 #[derive(Debug)]
 pub struct Tools(Driver);
 

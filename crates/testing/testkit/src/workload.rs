@@ -24,7 +24,8 @@ pub struct Workload {
     partitions: Vec<i32>,
 }
 
-/// A producer's results that are not part of the history.
+/// The failure counts of a test producer. Its sent and acknowledged records go into `History`
+/// instead.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Outcome {
     /// The number of failed records for each error message.
@@ -49,7 +50,7 @@ impl Workload {
         Ok(Self { driver, producer, partitions: partitions.to_vec() })
     }
 
-    /// The partitions it writes to.
+    /// The partitions that this test producer writes to.
     pub fn partitions(&self) -> &[i32] {
         &self.partitions
     }

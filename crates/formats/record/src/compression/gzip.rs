@@ -15,7 +15,8 @@ use std::io::{self, Read as _};
 
 /// Chunk size of the streaming decompressor.
 const CHUNK_BYTES: usize = 64 << 10;
-/// Members up to this long are decompressed in one pass.
+/// The largest decompressed size of a gzip stream that is decompressed in one pass instead of in
+/// chunks.
 const ONE_PASS_BYTES_MAX: usize = 1 << 20;
 /// The maximum expansion ratio of deflate.
 const RATIO_MAX: usize = 1032;
@@ -29,7 +30,7 @@ thread_local! {
 
 /// A decompressor for one or more concatenated gzip members.
 pub(super) enum GzipReader {
-    /// Nothing was read yet.
+    /// The compressed input, before decompression has started.
     New(Bytes),
     Stream(Box<MultiGzDecoder<Reader<Bytes>>>),
     Ended,
@@ -56,7 +57,8 @@ impl GzipReader {
     }
 }
 
-/// Decompresses all of the input to `out[at..]`, if it is one member and not too long.
+/// Decompresses all of `input` into `out[at..]` in one pass and returns the output length. Returns
+/// `None` unless the input is a single gzip member within the one-pass size limit.
 fn whole(input: &[u8], out: &mut Vec<u8>, at: usize) -> Option<usize> {
     let (_, announced) = input.split_last_chunk::<4>()?;
     let length = usize::try_from(u32::from_le_bytes(*announced)).ok()?;

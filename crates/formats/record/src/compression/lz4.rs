@@ -19,7 +19,8 @@ const UNCOMPRESSED_BLOCK: u32 = 0x8000_0000;
 const HEAD: [u8; 7] = [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40, 0x82];
 const END_MARK: [u8; 4] = [0; 4];
 const BLOCK_BYTES: usize = 64 << 10;
-/// An LZ4 block cannot grow by more than this factor, plus a little for its last literals.
+/// The maximum factor by which an LZ4 block expands when decompressed, apart from a few bytes for
+/// its last literals.
 const RATIO_MAX: usize = 255;
 
 thread_local! {
@@ -76,7 +77,7 @@ struct Descriptor {
     block_bytes_max: usize,
     has_block_checksums: bool,
     has_content_checksum: bool,
-    /// Bytes of the header.
+    /// The length of the LZ4 frame header in bytes.
     length: usize,
 }
 

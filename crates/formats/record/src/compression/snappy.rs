@@ -15,7 +15,7 @@ use std::io;
 
 const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const HEADER_LENGTH: usize = 16;
-/// Bytes that go into one block, as in Xerial's writer.
+/// The uncompressed bytes per Snappy block, as in the Xerial snappy-java library that Kafka uses.
 const BLOCK_BYTES: usize = 32 << 10;
 /// An upper bound on Snappy's expansion ratio (a 64-byte copy takes three bytes).
 const RATIO_MAX: usize = 32;
@@ -43,7 +43,8 @@ pub(super) struct SnappyReader {
 }
 
 impl SnappyReader {
-    /// The input is framed if it starts with Xerial's header, and one raw block otherwise.
+    /// Creates a Snappy decompressor. `input` is read as framed if it starts with the Xerial
+    /// (snappy-java) header, and as one raw block otherwise.
     pub(super) fn new(input: Bytes) -> Self {
         let framed = input.len() >= HEADER_LENGTH && input.starts_with(&MAGIC);
         Self { input, framed, decoder: snap::raw::Decoder::new() }

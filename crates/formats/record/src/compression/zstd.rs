@@ -11,9 +11,11 @@ use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective, get_error_name}
 
 /// Chunk size for frames that are streamed.
 const CHUNK_BYTES: usize = 128 << 10;
-/// Frames up to this long are decompressed in one pass.
+/// The largest decompressed size of a zstd frame that is decompressed in one pass instead of in
+/// chunks.
 const ONE_PASS_BYTES_MAX: u64 = 1 << 20;
-/// A decoder that a large window has grown beyond this size is not reused.
+/// The largest zstd decoder, in bytes, that is cached for reuse. A frame with a large window can
+/// grow a decoder beyond this.
 const CACHED_BYTES_MAX: usize = 4 << 20;
 
 thread_local! {
@@ -23,7 +25,7 @@ thread_local! {
 
 /// A streaming decompressor for concatenated zstd frames.
 pub(super) struct ZstdReader {
-    /// Only `None` while it is dropped.
+    /// The zstd decompression context. It is `None` only while the reader is being dropped.
     decoder: Option<DCtx<'static>>,
     input: Bytes,
     /// Whether a frame is partly decoded.

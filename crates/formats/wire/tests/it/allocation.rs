@@ -53,7 +53,7 @@ static ALLOCATOR: Counting = Counting;
 pub(crate) struct Allocated {
     /// Peak live bytes.
     pub(crate) peak: usize,
-    /// The largest single request, in bytes.
+    /// The size of the largest single allocation, in bytes.
     pub(crate) largest: usize,
 }
 

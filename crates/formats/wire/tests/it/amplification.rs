@@ -9,13 +9,14 @@ use crate::schema::{Field, Type};
 use crate::schemas::every;
 use crate::value::{Schema, Struct, Value, put_varint};
 
-/// Elements in the array that is filled.
+/// The number of empty elements put into the array under test.
 const ELEMENTS: usize = 4000;
 
 /// Maximum live bytes per input byte, including the doubling of a growing array.
 const AMPLIFICATION_MAX: usize = 80;
 
-/// An instance whose array number `target` has many empty elements, all others one or none.
+/// Builds a message in which array number `target` has many empty elements, and every other array
+/// has one or none.
 struct Filler<'a> {
     schema: Schema<'a>,
     target: usize,

@@ -5,11 +5,11 @@ use keld_wire::{DecodeError, Decoder, EncodeError, Encoder, Message, VersionRang
 
 /// A message's name, versions and type-erased codec functions.
 pub(crate) struct Recoder {
-    /// Kafka's name.
+    /// The message's name in Kafka.
     pub(crate) name: &'static str,
     /// The directory of the message's schema.
     pub(crate) group: &'static str,
-    /// The versions.
+    /// The message versions that this release supports.
     pub(crate) versions: VersionRange,
     /// Decodes the input and returns the number of trailing bytes.
     pub(crate) decode: fn(Bytes, i16) -> Result<usize, DecodeError>,
@@ -19,7 +19,7 @@ pub(crate) struct Recoder {
     pub(crate) default: fn(i16) -> Result<Bytes, EncodeError>,
 }
 
-/// The functions of `M`.
+/// Builds the type-erased codec functions for message type `M`.
 pub(crate) const fn recoder<M: Message>(group: &'static str) -> Recoder {
     Recoder {
         name: M::NAME,

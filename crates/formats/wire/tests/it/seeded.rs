@@ -9,7 +9,7 @@ static RUN: LazyLock<u64> = LazyLock::new(|| {
     std::env::var("KELD_FUZZ_SEED").map_or(0, |seed| seed.parse().expect("KELD_FUZZ_SEED"))
 });
 
-/// SplitMix64.
+/// A seeded pseudo-random number generator (SplitMix64).
 pub(crate) struct Seeded(u64);
 
 impl Seeded {
@@ -22,7 +22,7 @@ impl Seeded {
         Self(hash ^ run ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
-    /// Any number.
+    /// The next pseudo-random 64-bit number.
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -36,7 +36,7 @@ impl Seeded {
         usize::try_from(self.next() % bound as u64).expect("below a usize")
     }
 
-    /// True once in `n`.
+    /// Returns `true` with a probability of 1 in `n`.
     pub(crate) fn one_in(&mut self, n: usize) -> bool {
         self.below(n) == 0
     }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value as Json, json};
 use crate::schema::{Field, Message, Type};
 use crate::seeded::Seeded;
 
-/// A value of some type.
+/// A dynamically typed value of a protocol field.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value {
     Null,
@@ -251,7 +251,8 @@ impl<'a> Schema<'a> {
         }
     }
 
-    /// The message's JSON as Kafka's converters read it. When they write it, records are empty.
+    /// Converts a message to the JSON that Kafka's JSON converters use. They read the content of
+    /// `records` fields (`with_records`), but write those fields as empty.
     pub(crate) fn json(self, value: &Struct, with_records: bool) -> Json {
         self.struct_json(&self.message.fields, value, with_records)
     }

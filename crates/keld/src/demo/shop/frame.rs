@@ -24,7 +24,7 @@ pub(super) struct TopicCounts {
     pub(super) per_second: u64,
 }
 
-/// The data of one frame.
+/// The data that one redraw of the web shop demo's live view shows.
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     pub(super) address: &'a str,

@@ -10,7 +10,8 @@ use super::TOPICS;
 /// A cart is abandoned after this long without activity.
 const ABANDONED_AFTER_MS: i64 = 3 * MINUTE_MS;
 
-/// Carts that have been idle for this long are dropped when there are too many.
+/// When more than `CARTS_MAX` shopping carts are tracked, those that have been idle for this many
+/// milliseconds are dropped.
 const FORGOTTEN_AFTER_MS: i64 = 60 * MINUTE_MS;
 
 pub(super) const MINUTE_MS: i64 = 60_000;
@@ -31,7 +32,8 @@ pub(super) struct Statistics {
     minutes: BTreeMap<i64, u64>,
     searches: BTreeMap<String, u64>,
     carts: BTreeMap<u64, Cart>,
-    /// Paid carts. Their clicks may be consumed after the order.
+    /// The IDs of the shopping carts that have been ordered. They are remembered because a cart's
+    /// click events may be consumed after its order.
     paid: BTreeSet<u64>,
 }
 

@@ -25,7 +25,8 @@ fn process(extra: &str) -> (Simulation, Process) {
 const DYNAMIC: &str = "controller.quorum.bootstrap.servers=localhost:9093";
 const STATIC: &str = "controller.quorum.voters=1@localhost:9093";
 
-/// Exit code, output, errors.
+/// Runs the storage tool with the command `line`, and returns its exit code, standard output and
+/// standard error.
 fn tool(process: &Process, line: &str) -> (u8, String, String) {
     let arguments: Vec<String> = line.split_whitespace().map(ToOwned::to_owned).collect();
     let (mut out, mut errors) = (Vec::new(), Vec::new());

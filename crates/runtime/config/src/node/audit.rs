@@ -7,9 +7,9 @@ use crate::parsed::Parsed;
 /// The settings of an enabled audit log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuditConfig {
-    /// `keld.audit.file`.
+    /// `keld.audit.file`: the file that the audit log is written to, if any.
     pub file: Option<PathBuf>,
-    /// `keld.audit.topic.enable`.
+    /// `keld.audit.topic.enable`: whether the audit log is written to the topic `_keld_audit`.
     pub to_topic: bool,
     /// Whether to log requests that change cluster state.
     pub changes: bool,
@@ -22,7 +22,7 @@ pub struct AuditConfig {
 }
 
 impl AuditConfig {
-    /// Returns `None` if no destination is configured.
+    /// Reads the audit log settings. Returns `None` if neither the file nor the topic is enabled.
     pub(super) fn new(parsed: &Parsed) -> Option<Self> {
         let file = parsed.text("keld.audit.file").trim();
         let file = (!file.is_empty()).then(|| PathBuf::from(file));

@@ -23,7 +23,7 @@ pub struct AuthorizationConfig {
 }
 
 impl AuthorizationConfig {
-    /// `None` without an authorizer.
+    /// Reads the authorizer settings. Returns `None` if no authorizer is configured.
     pub(super) fn new(parsed: &Parsed) -> Result<Option<Self>, ConfigError> {
         let class = parsed.text_or_null(AUTHORIZER).unwrap_or_default().trim();
         if class.is_empty() {

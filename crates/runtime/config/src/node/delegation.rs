@@ -8,11 +8,13 @@ use crate::protection::Secret;
 pub struct DelegationConfig {
     /// `delegation.token.secret.key`. Tokens are disabled without it.
     pub secret: Option<Secret>,
-    /// `delegation.token.max.lifetime.ms`
+    /// `delegation.token.max.lifetime.ms`: the maximum lifetime of a delegation token, including
+    /// renewals.
     pub lifetime_max_ms: i64,
-    /// `delegation.token.expiry.time.ms`
+    /// `delegation.token.expiry.time.ms`: how long a delegation token stays valid without renewal.
     pub renewal_ms: i64,
-    /// `delegation.token.expiry.check.interval.ms`
+    /// `delegation.token.expiry.check.interval.ms`: the interval between checks for expired
+    /// delegation tokens.
     pub check_interval_ms: i64,
 }
 

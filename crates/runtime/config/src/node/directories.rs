@@ -15,7 +15,7 @@ pub(super) struct Directories {
     pub(super) logs: Vec<PathBuf>,
     /// `metadata.log.dir`, else the first of `logs`.
     pub(super) metadata: PathBuf,
-    /// `cordoned.log.dirs`.
+    /// `cordoned.log.dirs`: the log directories that get no new partitions.
     pub(super) cordoned: Vec<PathBuf>,
 }
 

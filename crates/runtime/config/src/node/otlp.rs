@@ -9,13 +9,17 @@ use crate::protection::Secret;
 /// OpenTelemetry export settings. Unset options fall back to environment variables.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct OtlpConfig {
-    /// `keld.otlp.endpoint`
+    /// `keld.otlp.endpoint`: the URL of the OpenTelemetry collector that receives metrics and
+    /// traces.
     pub endpoint: Option<String>,
-    /// `keld.otlp.headers`
+    /// `keld.otlp.headers`: the HTTP headers sent to the OpenTelemetry collector, as
+    /// comma-separated `name=value` pairs.
     pub headers: Option<Secret>,
-    /// `keld.otlp.metrics.interval.ms`
+    /// `keld.otlp.metrics.interval.ms`: the interval at which metrics are exported to the
+    /// OpenTelemetry collector.
     pub interval: Option<Duration>,
-    /// `keld.otlp.traces.ratio`
+    /// `keld.otlp.traces.ratio`: the fraction of requests that are exported as OpenTelemetry trace
+    /// spans.
     pub ratio: Option<f64>,
 }
 

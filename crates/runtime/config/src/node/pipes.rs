@@ -8,12 +8,13 @@ use crate::parsed::Parsed;
 use crate::properties::Properties;
 use crate::protection::{ListenerSecurityOptions, SslOptions};
 
-/// The settings for running pipes inside a broker (`keld.pipes.*`).
+/// The settings for running pipes, Keld's built-in connectors, inside a broker (`keld.pipes.*`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PipesConfig {
-    /// `keld.pipes.enable`
+    /// `keld.pipes.enable`: whether this broker runs the cluster's pipes (built-in connectors).
     pub is_enabled: bool,
-    /// `keld.pipes.folders`
+    /// `keld.pipes.folders`: the directories in which pipes (built-in connectors) may read and
+    /// write files. Empty allows no file access.
     pub folders: Vec<PathBuf>,
     /// The TLS options of pipes that listen on `https://` or `tls://`, shared with all HTTPS
     /// listeners.

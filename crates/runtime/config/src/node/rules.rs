@@ -27,7 +27,8 @@ const SHARE_ASSIGNORS: &str = "group.share.assignors";
 /// The option that lists the streams group assignors.
 const STREAMS_ASSIGNORS: &str = "group.streams.assignors";
 
-/// Fails on refused options. Returns warnings for unknown options and those without effect.
+/// Fails if an option has a value that Keld does not support. Returns warnings for unknown options
+/// and those without effect.
 pub(super) fn check_support(given: &Properties) -> Result<Vec<Warning>, ConfigError> {
     let mut warnings = Vec::new();
     for (name, value) in given.iter().filter(|(name, _)| !is_provider_option(name)) {
@@ -106,7 +107,8 @@ fn check_log_dirs(given: &Properties, name: &str, value: &str) -> Result<(), Con
     }
 }
 
-/// Bounds of group defaults: min ≤ default ≤ max, heartbeat below session.
+/// Checks the group coordinator's options: each default must lie between its minimum and maximum,
+/// and heartbeat intervals must be shorter than session timeouts.
 pub(super) fn check_groups(parsed: &Parsed) -> Result<(), ConfigError> {
     let protocols = parsed.list("group.coordinator.rebalance.protocols");
     if !protocols.iter().any(|protocol| protocol == "classic") {
@@ -177,7 +179,7 @@ fn check_replica_selector(parsed: &Parsed) -> Result<(), ConfigError> {
     })
 }
 
-/// The rest of Kafka's rules between broker options.
+/// Checks Kafka's constraints between broker options, other than those for listeners and groups.
 pub(super) fn check_values(parsed: &Parsed, log_dirs: &[PathBuf]) -> Result<(), ConfigError> {
     let text = |message: &'static str| move || message.to_owned();
     require(

@@ -29,7 +29,8 @@ pub struct LogManagerConfig {
     pub initial_task_delay_ms: i64,
     /// The free space to keep on each log directory's volume, in bytes.
     pub disk_free_min_bytes: i64,
-    /// Whether to zero-fill ahead of the last batch, which speeds up frequent small fsyncs.
+    /// Whether the active log segment is filled with zeros beyond its last batch, which speeds up
+    /// frequent small fsyncs.
     pub disk_zeros_ahead: bool,
     /// How long a failed directory may go unreported to the controller.
     pub dir_failure_timeout_ms: i64,
@@ -108,12 +109,14 @@ pub struct SocketConfig {
     pub receive_timeout_ms: i32,
     /// The maximum number of open connections per principal.
     pub max_connections_per_principal: i32,
-    /// The memory budget for all requests, in bytes. If not positive, a share of the machine's
-    /// memory.
+    /// The memory budget for all requests, in bytes. If it is zero or negative, the budget is a
+    /// fraction of the machine's memory.
     pub queued_max_request_bytes: i64,
-    /// `num.network.threads`. Advisory only.
+    /// `num.network.threads`: Kafka's network thread count. Keld parses it but does not size its
+    /// thread pools by it.
     pub num_network_threads: i32,
-    /// `num.io.threads`. Advisory only.
+    /// `num.io.threads`: Kafka's request handler thread count. Keld parses it but does not size its
+    /// thread pools by it.
     pub num_io_threads: i32,
 }
 
@@ -213,7 +216,8 @@ pub struct RequestLimits {
     pub fetch_max_bytes: i32,
     /// The maximum number of cached fetch sessions.
     pub max_incremental_fetch_session_cache_slots: i32,
-    /// The total size of all partitions' in-memory tail caches, in bytes.
+    /// The total size in bytes of the in-memory caches that hold each partition's most recent
+    /// batches.
     pub tail_bytes_max: i32,
     /// The maximum number of partitions in a DescribeTopicPartitions response.
     pub max_request_partition_size_limit: i32,
@@ -267,7 +271,8 @@ pub struct GroupDefaults {
     pub max_size: i32,
     /// How long coordinator records are accumulated before a write. −1 adapts to the load.
     pub append_linger_ms: i32,
-    /// `group.coordinator.threads`. Advisory only.
+    /// `group.coordinator.threads`: Kafka's group coordinator thread count. Keld parses it but does
+    /// not size its thread pools by it.
     pub coordinator_threads: i32,
     /// The default and bounds of each group option, such as `consumer.session.timeout.ms`.
     pub ranges: BTreeMap<&'static str, GroupRange>,
@@ -419,11 +424,11 @@ pub struct StateTopicConfig {
 /// Settings for committed offset storage.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OffsetsConfig {
-    /// `__consumer_offsets`.
+    /// The partition count, replication factor and segment size of `__consumer_offsets`.
     pub topic: StateTopicConfig,
     /// The compression codec ID of the offsets topic. 0 is none.
     pub topic_compression_codec: i32,
-    /// Bytes read at once when a shard is loaded.
+    /// The bytes read at a time when the coordinator loads a partition of `__consumer_offsets`.
     pub load_buffer_size: i32,
     /// The timeout for replicating an offset commit.
     pub commit_timeout_ms: i32,
@@ -460,11 +465,11 @@ pub struct TransactionConfig {
     pub producer_id_expiration_ms: i32,
     /// The interval between checks for expired producer IDs.
     pub producer_id_expiration_check_interval_ms: i32,
-    /// `__transaction_state`.
+    /// The partition count, replication factor and segment size of `__transaction_state`.
     pub topic: StateTopicConfig,
     /// The `min.insync.replicas` of `__transaction_state`.
     pub topic_min_isr: i32,
-    /// Bytes read at once when a shard is loaded.
+    /// The bytes read at a time when the coordinator loads a partition of `__transaction_state`.
     pub load_buffer_size: i32,
     /// The largest transaction timeout that a producer may request.
     pub max_timeout_ms: i32,
@@ -512,13 +517,13 @@ impl TransactionConfig {
 /// Share coordinator and share group settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ShareConfig {
-    /// `__share_group_state`.
+    /// The partition count, replication factor and segment size of `__share_group_state`.
     pub topic: StateTopicConfig,
     /// The `min.insync.replicas` of `__share_group_state`.
     pub topic_min_isr: i32,
     /// The compression codec ID of `__share_group_state`.
     pub topic_compression_codec: i32,
-    /// Bytes read at once when a shard is loaded.
+    /// The bytes read at a time when the coordinator loads a partition of `__share_group_state`.
     pub load_buffer_size: i32,
     /// The timeout for committing a state write.
     pub write_timeout_ms: i32,
@@ -571,7 +576,7 @@ impl ShareConfig {
 /// Web console settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConsoleConfig {
-    /// `keld.console.enable`
+    /// `keld.console.enable`: whether the node serves the web console.
     pub is_enabled: bool,
     /// `keld.console.hosts`: allowed host names in addition to those of the listeners.
     pub hosts: Vec<String>,
@@ -600,8 +605,8 @@ pub struct HttpListener {
 pub struct HttpConfig {
     /// The listeners. The service is off if there are none.
     pub listeners: Vec<HttpListener>,
-    /// Whether the option was set explicitly. If so, a port in use is an error instead of a
-    /// warning.
+    /// Whether the HTTP service's listeners were configured explicitly instead of by default. If
+    /// so, a port in use is an error instead of a warning.
     pub explicit: bool,
 }
 

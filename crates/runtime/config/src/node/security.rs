@@ -21,7 +21,8 @@ pub struct NodeSecurityConfig {
     pub to_brokers: ConnectionProtection,
     /// The settings for connections to controllers.
     pub to_controllers: ConnectionProtection,
-    /// `connection.failed.authentication.delay.ms`
+    /// `connection.failed.authentication.delay.ms`: the delay before the node closes a connection
+    /// that failed to authenticate.
     pub failure_delay_ms: i32,
     /// Whether `listeners` is unset, so that the node exposes an unauthenticated listener by
     /// default.

@@ -18,7 +18,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 /// Chunk size for copying a file when `sendfile` is not available.
 const COPY_BYTES: usize = 64 * 1024;
 
-/// Below this size the receive low watermark stays at 1, because any read may complete the request.
+/// The smallest receive low watermark (`SO_RCVLOWAT`) that is set, in bytes. When fewer bytes are
+/// awaited, it stays at 1, because any read may complete the request.
 const LOW_WATERMARK_MIN: usize = 4 * 1024;
 /// Maximum receive low watermark, so that processing overlaps with receiving a large request.
 const LOW_WATERMARK_MAX: usize = 32 * 1024;
@@ -40,7 +41,7 @@ struct OsStream {
     awaited: u32,
 }
 
-/// A socket that joins the reactor of whichever worker polls it first.
+/// A socket that registers with the Tokio I/O reactor of the worker thread that polls it first.
 #[derive(Debug)]
 enum Registered<S, T> {
     Idle(Option<S>),

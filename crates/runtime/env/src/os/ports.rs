@@ -16,7 +16,8 @@ const FIRST_PORT: u16 = 10_752;
 const BLOCK_PORTS: u16 = 64;
 const BLOCKS: u16 = 344;
 
-/// Blocks that one process keeps. Beyond that it releases the oldest, about 4,000 ports later.
+/// The maximum number of 64-port blocks that one process keeps claimed. Beyond that it releases its
+/// oldest block, by which time it has handed out about 4,000 more ports.
 const CLAIMS_MAX: usize = 64;
 
 static ALLOCATOR: Mutex<PortAllocator> = Mutex::new(PortAllocator::new());
@@ -34,7 +35,7 @@ pub fn free_ports(count: u16) -> io::Result<Range<u16>> {
 #[derive(Debug)]
 struct PortAllocator {
     claims: VecDeque<UdpSocket>,
-    /// The ports of the newest block that have not been handed out.
+    /// The ports that have not been handed out yet from the range that this process claimed last.
     unused: Range<u16>,
 }
 

@@ -18,17 +18,21 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Bytes freed per step: 2 to 3 ms on a device that discards 1.6 GB/s.
+/// The bytes by which a deleted file is truncated in each step. A step takes 2 to 3 ms on a device
+/// that discards 1.6 GB/s.
 const STEP_BYTES: u64 = 4 << 20;
 
-/// Smaller files are freed immediately.
+/// The size from which a deleted file's space is freed gradually. Smaller files are freed
+/// immediately.
 const LARGE_BYTES: u64 = 2 * STEP_BYTES;
 
-/// Each pause lasts this many times the previous step, leaving most of the device to other I/O.
+/// The pause after each truncation of a deleted file, as a multiple of the time that the truncation
+/// took. It leaves most of the device's time to other I/O.
 const PAUSE_STEPS: u32 = 2;
 const PAUSE_MAX: Duration = Duration::from_millis(50);
 
-/// Maximum queue length, since each file holds a descriptor. Further files are freed immediately.
+/// The maximum number of deleted files that wait for gradual truncation, since each holds a file
+/// descriptor. Further files are freed immediately.
 const WAITING_MAX: usize = 64;
 
 static QUEUE: Mutex<Queue> = Mutex::new(Queue { files: VecDeque::new(), has_thread: false });
@@ -162,7 +166,8 @@ mod tests {
         assert_eq!(fs::metadata(&other).unwrap().len(), LENGTH);
     }
 
-    /// Waits for the queue to drain by waiting for a newly queued file.
+    /// Waits until all deleted files have been freed, by deleting one more file and waiting for
+    /// that one.
     fn wait_for_the_queue(dir: &Path) {
         let path = dir.join("later");
         let held = large_file(&path);

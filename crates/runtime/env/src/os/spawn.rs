@@ -36,7 +36,8 @@ pub struct OsSpawn {
     spare: Arc<BlockingPool>,
 }
 
-/// Size of the urgent pool: enough threads to keep a device's queue full.
+/// The size of the thread pool for latency-critical blocking work, such as fsync. It is enough to
+/// keep a device's queue full.
 const URGENT_THREADS_MAX: usize = 16;
 
 struct BlockingPool {

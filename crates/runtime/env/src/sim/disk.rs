@@ -110,12 +110,12 @@ impl SimDisk {
         Self::from_tree(Tree::new(), None)
     }
 
-    /// An empty disk whose latency faults move `clock`.
+    /// Creates an empty simulated disk on which injected latency advances `clock`.
     pub fn with_clock(clock: SimClock) -> Self {
         Self::from_tree(Tree::new(), Some(clock))
     }
 
-    /// The same disk, whose latency faults move `clock`.
+    /// Returns this simulated disk, changed so that injected latency advances `clock`.
     pub(super) fn on_clock(self, clock: SimClock) -> Self {
         Self { clock: Some(clock), ..self }
     }
@@ -213,7 +213,8 @@ impl SimDisk {
         Ok(shared.tree.content(inode).to_vec())
     }
 
-    /// Runs the faults for one operation, then takes the lock.
+    /// Applies any injected fault that matches a disk operation, and returns the locked disk state
+    /// unless the fault is an error.
     fn begin(&self, operation: DiskOperation, path: &Path) -> io::Result<MutexGuard<'_, Shared>> {
         let mut shared = self.shared();
         let effect = shared.faults.effect(operation, path);

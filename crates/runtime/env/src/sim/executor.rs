@@ -18,7 +18,8 @@ use tokio::sync::oneshot;
 /// The number of a simulated process.
 pub(super) type ProcessId = u64;
 
-/// More steps than this without the wanted future completing is a livelock.
+/// The number of task polls after which a simulation whose main future has not completed is
+/// reported as a livelock.
 const STEPS_MAX: u64 = 50_000_000;
 
 /// Why a simulation stopped before its future completed.
@@ -49,8 +50,9 @@ impl std::fmt::Debug for Executor {
 
 struct Shared {
     tasks: BTreeMap<u64, Task>,
-    /// Ordered by task ID. Wake order must not matter, because tokio wakes several waiters
-    /// (`tokio::sync::watch`) in a nondeterministic order.
+    /// The IDs of the tasks that are ready to run, in ID order. The order in which they were woken
+    /// must not matter, because Tokio wakes several waiters (`tokio::sync::watch`) in a
+    /// nondeterministic order.
     ready: BTreeSet<u64>,
     /// Ready tasks of processes that are stopped.
     held: BTreeSet<u64>,
@@ -62,7 +64,7 @@ struct Shared {
 
 struct Task {
     process: ProcessId,
-    /// Absent while the task is being polled.
+    /// The task's future. It is `None` while the task is being polled.
     future: Option<BoxFuture<()>>,
     queued: bool,
 }
@@ -232,8 +234,8 @@ impl Executor {
     }
 }
 
-/// A signal that never blocks: on the simulator's single thread, nothing could send it during a
-/// wait.
+/// The simulator's `Wakeup`, whose wait returns immediately. The simulator has one thread, so
+/// nothing could signal it during a wait.
 #[derive(Debug, Default)]
 struct SimWakeup(AtomicBool);
 

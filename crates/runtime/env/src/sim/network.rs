@@ -52,7 +52,8 @@ struct Queue {
 #[derive(Debug)]
 struct Connection {
     hosts: [String; 2],
-    /// `pipes[side]` carries what `side` wrote.
+    /// The two directions of the connection. `pipes[side]` buffers the bytes that endpoint `side`
+    /// wrote.
     pipes: [Pipe; 2],
     reset: bool,
 }

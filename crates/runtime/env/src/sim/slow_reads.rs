@@ -28,7 +28,8 @@ pub struct SlowReads {
     is_blocking: AtomicBool,
     stalls: AtomicUsize,
     cold_reads: AtomicUsize,
-    /// The cached pages. `None` until the first `chill`, meaning that everything is cached.
+    /// The pages in the simulated page cache, by file and page number. `None` means that every page
+    /// is cached, which holds until `chill` first empties the cache.
     warm: Mutex<Option<BTreeSet<(PathBuf, u64)>>>,
 }
 
@@ -74,7 +75,7 @@ impl SlowReads {
         (env, slow)
     }
 
-    /// Empties the page cache of the files.
+    /// Empties the simulated page cache, so that the next read of each page is a miss.
     pub fn chill(&self) {
         *self.warm() = Some(BTreeSet::new());
     }

@@ -33,7 +33,8 @@ pub struct Acl {
 #[error("{0}")]
 pub struct InvalidAcl(String);
 
-/// The name of a code that is not a concrete value, for error messages.
+/// The name of an ACL protocol code that is invalid in a concrete ACL (`ANY`, `MATCH` or
+/// `UNKNOWN`), for error messages.
 fn unspecific(code: i8) -> &'static str {
     match code {
         1 => "ANY",
@@ -43,8 +44,9 @@ fn unspecific(code: i8) -> &'static str {
 }
 
 impl Acl {
-    /// Builds the ACL that grants `role` to `principal`. Apache Kafka reads it as permission to
-    /// create delegation tokens for `Role:name`, a principal that does not exist there.
+    /// Builds the ACL that grants `role` to `principal`. Apache Kafka has no roles: it reads this
+    /// ACL as permission to create delegation tokens for `Role:name`, a principal that does not
+    /// exist there.
     pub fn giving(role: &str, principal: &str) -> Self {
         Self {
             resource_type: ResourceType::User,

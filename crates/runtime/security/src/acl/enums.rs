@@ -17,14 +17,15 @@ macro_rules! words {
             /// All variants, in order of their codes.
             pub const WORDS: &'static [Self] = &[$(Self::$word,)*];
 
-            /// The protocol code.
+            /// The number that represents this value in Kafka's ACL requests.
             pub const fn code(self) -> i8 {
                 match self {
                     $(Self::$word => $code,)*
                 }
             }
 
-            /// Converts a protocol code.
+            /// Converts a number from Kafka's ACL requests. Returns `None` if it matches no
+            /// variant.
             pub const fn from_code(code: i8) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$word),)*
@@ -39,7 +40,8 @@ macro_rules! words {
                 }
             }
 
-            /// Looks up a variant by that name, ignoring case.
+            /// Looks up a variant by the name that Kafka's tools accept, such as `DescribeConfigs`,
+            /// ignoring case.
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::WORDS.iter().copied().find(|word| word.name().eq_ignore_ascii_case(name))
             }
@@ -168,7 +170,8 @@ impl AclOperation {
         1 << self.code()
     }
 
-    /// The bits of all operations that allowing this one implies.
+    /// The bit set of the operations that an ACL permits when it allows this operation, including
+    /// implied ones.
     pub(super) const fn allowed_bits(self) -> u32 {
         match self {
             Self::All => u32::MAX,
@@ -180,7 +183,8 @@ impl AclOperation {
         }
     }
 
-    /// The bits of the operations that denying this one denies. A denial has no implied operations.
+    /// The bit set of the operations that an ACL forbids when it denies this operation. Unlike
+    /// allowing, denying implies no other operations.
     pub(super) const fn denied_bits(self) -> u32 {
         match self {
             Self::All => u32::MAX,

@@ -8,11 +8,11 @@ use keld_wire::messages::delete_acls_request::DeleteAclsFilter;
 /// How a filter's resource name is compared with an ACL's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum PatternFilter {
-    /// The names are equal, with any pattern type.
+    /// Selects ACLs whose resource name equals the filter's, whatever their pattern type.
     Any,
     /// The ACL applies to the named resource, by literal, wildcard or prefix.
     Match,
-    /// The names are equal and the ACL has this pattern type.
+    /// Selects ACLs whose resource name equals the filter's and that have this pattern type.
     Is(PatternType),
 }
 
@@ -20,7 +20,7 @@ impl PatternFilter {
     const ANY: i8 = 1;
     const MATCH: i8 = 2;
 
-    /// The protocol code.
+    /// The number that represents this pattern filter in DescribeAcls and DeleteAcls requests.
     pub const fn code(self) -> i8 {
         match self {
             Self::Any => Self::ANY,
@@ -29,7 +29,8 @@ impl PatternFilter {
         }
     }
 
-    /// Converts a protocol code.
+    /// Converts the pattern type number of a DescribeAcls or DeleteAcls request. Returns `None` if
+    /// it is unknown.
     pub fn from_code(code: i8) -> Option<Self> {
         match code {
             Self::ANY => Some(Self::Any),

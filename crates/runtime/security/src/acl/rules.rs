@@ -32,7 +32,8 @@ use std::sync::Arc;
 pub struct AuthorizerConfig {
     /// `super.users`: principals that are allowed every operation.
     pub super_users: BTreeSet<Principal>,
-    /// `allow.everyone.if.no.acl.found`.
+    /// `allow.everyone.if.no.acl.found`: whether resources without any ACL are open to all
+    /// principals.
     pub allows_without_acl: bool,
 }
 
@@ -63,7 +64,8 @@ impl PrincipalId {
     const SUPER_USER: Self = Self(u32::MAX);
 }
 
-/// Grants a role to a member. `name` is the role's resource name and `role` its principal ID.
+/// The grant of a role to the principal `member`. `name` is the role's resource name in ACLs, and
+/// `role` is the role's own principal ID.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct RoleBinding {
     member: PrincipalId,
@@ -109,7 +111,7 @@ struct ResourceAcls {
 #[derive(Clone, Debug)]
 struct Prefix {
     begins: Box<str>,
-    /// Index of the longest other prefix that this one starts with.
+    /// The index of the longest other ACL prefix that this prefix starts with, if any.
     shorter: Option<u32>,
     grants: Grants,
 }
@@ -259,7 +261,8 @@ impl CompiledAcls {
         ResourceAcls { literal: literal.collect(), prefixed, every }
     }
 
-    /// Resolves `principal` connecting from `host`. The result is valid only for these rules.
+    /// Resolves `principal`, connecting from `host`, to the numeric IDs of itself and its groups
+    /// and roles. The result is valid only for this set of compiled ACLs.
     pub fn asker(&self, principal: &Principal, host: IpAddr) -> ResolvedPrincipal {
         let own = self.number(principal.kind(), principal.name());
         let is_alone = self.bindings.is_empty() && principal.groups().is_empty();

@@ -27,7 +27,7 @@ impl Draw {
 const NAMES: [&str; 9] = ["a", "ab", "abc", "abd", "b", "ba", "hardcode", "x", "abcabc"];
 const PATTERNS: [&str; 10] = ["*", "a", "ab", "abc", "abd", "b", "ba", "h", "x", "abca"];
 const PRINCIPALS: [&str; 5] = ["User:anna", "User:bob", "User:*", "Group:anna", "Role:boss"];
-/// Principals that the random ACLs grant the role to.
+/// The principals to which the randomly generated ACLs may grant a role.
 const MEMBERS: [&str; 5] = ["User:anna", "User:bob", "User:*", "Group:staff", "Role:boss"];
 const SUPER_USERS: [&[&str]; 6] =
     [&[], &["User:bob"], &["User:x", "User:y"], &["User:*"], &["Role:boss"], &["Group:staff"]];

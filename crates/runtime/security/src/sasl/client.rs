@@ -6,7 +6,8 @@ use keld_types::base64;
 use std::fmt;
 use std::num::NonZeroU32;
 
-/// A server that asks for more SCRAM iterations is rejected, to bound CPU time (CVE-2026-10143).
+/// The largest SCRAM iteration count that the client accepts from a server, which bounds its CPU
+/// time (CVE-2026-10143).
 const ITERATIONS_MAX: u32 = 200_000;
 
 /// The reason a client aborts a SASL exchange.

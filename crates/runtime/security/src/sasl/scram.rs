@@ -28,9 +28,9 @@ pub(super) const OTHER_AUTHORIZATION_ID: &str =
 /// The hash function of a SCRAM mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ScramHash {
-    /// SCRAM-SHA-256
+    /// SHA-256, for the mechanism `SCRAM-SHA-256`.
     Sha256,
-    /// SCRAM-SHA-512
+    /// SHA-512, for the mechanism `SCRAM-SHA-512`.
     Sha512,
 }
 

@@ -139,7 +139,7 @@ fn nobody_speaks_for_another() {
     assert_eq!(denied.told.as_deref(), Some(scram::OTHER_AUTHORIZATION_ID));
 }
 
-/// RFC 7677, section 3.
+/// Checks the SCRAM implementation against the example exchange in RFC 7677, section 3.
 #[test]
 fn the_example_of_the_standard_comes_out() {
     struct Example;
@@ -176,7 +176,8 @@ fn the_example_of_the_standard_comes_out() {
     assert_eq!(last, Ok(Step::Done(signature.into(), proven)));
 }
 
-/// A tampered client-final message is rejected despite the proof (CVE-2024-56128).
+/// The server rejects a SCRAM client-final message that does not repeat the earlier messages'
+/// values, even if its proof is valid (CVE-2024-56128).
 #[test]
 fn the_last_message_must_repeat_what_the_first_ones_said() {
     let hash = ScramHash::Sha256;

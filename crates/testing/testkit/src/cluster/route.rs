@@ -8,14 +8,14 @@ use std::net::Ipv4Addr;
 /// How clients and other nodes reach a node.
 #[derive(Debug)]
 pub(super) enum Route {
-    /// Through a proxy for each listener.
+    /// The node is reached through one TCP proxy for each of its listeners.
     Proxies {
         /// The broker listener's proxy.
         brokers: Proxy,
         /// The controller listener's proxy.
         controllers: Proxy,
     },
-    /// Directly, at the address of its network namespace.
+    /// The node is reached directly, at the address of its network namespace.
     Wire(Namespace),
 }
 
@@ -70,7 +70,8 @@ impl Route {
         }
     }
 
-    /// Clears the targets after the node exits, because another process may get its ports.
+    /// Disconnects the proxies from the node's ports after it exits, because another process may be
+    /// given those ports.
     pub(super) fn forget_ports(&self) {
         self.set_targets(0, 0);
     }

@@ -16,7 +16,8 @@ pub(super) fn socket_inode(from: u16, to: u16) -> Option<String> {
     asked(from, to).or_else(|| listed(from, to))
 }
 
-/// Uses `sock_diag(7)`, which also finds a JVM's IPv6 sockets.
+/// Looks up a loopback socket's inode by its ports with `sock_diag(7)`, which also finds a JVM's
+/// IPv6 sockets.
 fn asked(from: u16, to: u16) -> Option<String> {
     let address = (u128::from(std::net::Ipv4Addr::LOCALHOST.to_bits()) << 96).to_be_bytes();
     let question = [
@@ -44,7 +45,8 @@ fn asked(from: u16, to: u16) -> Option<String> {
     (answer[4..6] == OF_SOCKET).then(|| inode.to_string())
 }
 
-/// Falls back to the socket table on kernels without `sock_diag`.
+/// Looks up a loopback socket's inode by its ports in the kernel's full socket table, for kernels
+/// without `sock_diag`.
 fn listed(from: u16, to: u16) -> Option<String> {
     // A JVM uses IPv6 sockets, whose mapped addresses end with the IPv4 address.
     let wanted = [from, to].map(|port| format!("0100007F:{port:04X}"));

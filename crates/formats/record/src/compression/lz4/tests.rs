@@ -75,8 +75,8 @@ fn push_length(block: &mut Vec<u8>, length: usize) {
     }
 }
 
-/// The block of these sequences, which ends with the last one's literals. Nearly all offsets are
-/// made to point into the block.
+/// Encodes `sequences` as an LZ4 block, which ends with the last sequence's literals. Nearly all
+/// match offsets are adjusted to point at earlier output of the block.
 fn block_of(sequences: &[Sequence]) -> Vec<u8> {
     let (mut block, mut size) = (Vec::new(), 0);
     for (index, sequence) in sequences.iter().enumerate() {

@@ -38,24 +38,26 @@ pub enum DiskOperation {
 /// The effect of a fault on a matching operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FaultEffect {
-    /// It fails with an error of this kind (`StorageFull` for a full disk, `Other` for EIO).
+    /// The disk operation fails with an error of this kind (`StorageFull` for a full disk, `Other`
+    /// for EIO).
     Error(io::ErrorKind),
-    /// It succeeds, and takes this long on the simulated clock.
+    /// The disk operation succeeds, but takes this long on the simulated clock.
     Latency(Duration),
 }
 
-/// A fault: matching operations are counted, the first `skip` pass, the next `times` take effect.
+/// An injected disk fault. The first `skip` matching operations are unaffected, and the next
+/// `times` get the fault's effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DiskFault {
-    /// The operation; `None` matches every one.
+    /// The kind of disk operation that the fault applies to. `None` matches every kind.
     pub operation: Option<DiskOperation>,
-    /// A part of the path; empty matches every path.
+    /// The fault applies only to paths that contain this text. An empty string matches every path.
     pub path_contains: String,
     /// The number of matching operations to let through first.
     pub skip: u64,
-    /// The number of matching operations to affect after that.
+    /// The number of matching disk operations that the fault affects, after the first `skip`.
     pub times: u64,
-    /// The effect on those operations.
+    /// The error or delay that the fault causes in the affected disk operations.
     pub effect: FaultEffect,
 }
 

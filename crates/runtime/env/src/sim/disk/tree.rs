@@ -23,8 +23,8 @@ pub enum Crash {
     Killed,
     /// The power failed, and no unsynced operation reached the disk.
     PowerLossAll,
-    /// The power failed, and the seed decides which unsynced entry changes, truncations and sectors
-    /// survive.
+    /// The power failed. The seed decides which unsynced directory changes, truncations and written
+    /// sectors survive.
     PowerLoss {
         /// The seed that selects the surviving operations.
         seed: u64,
