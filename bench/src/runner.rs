@@ -193,7 +193,7 @@ impl Runner {
         if case.own_servers {
             self.testbed.clear();
         } else {
-            self.testbed.identity(case.nodes);
+            self.testbed.set_node_count(case.nodes);
             self.testbed.cluster(subject)?;
         }
         let began = now();

@@ -80,7 +80,7 @@ impl Testbed {
 
     /// Sets the number of nodes in each server program's cluster. If the number changes, the
     /// running servers are stopped.
-    pub(crate) fn identity(&mut self, nodes: usize) {
+    pub(crate) fn set_node_count(&mut self, nodes: usize) {
         if self.nodes != nodes {
             self.clear();
             self.nodes = nodes;

@@ -13,7 +13,8 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 /// The default test filters.
-const DEFAULT: [&str; 5] = ["cluster::", "quorum::", "ecosystem::", "security::overload::", "killed::"];
+const DEFAULT: [&str; 5] =
+    ["cluster::", "quorum::", "ecosystem::", "security::overload::", "killed::"];
 
 /// Runs the multi-node tests the requested number of times and prints how often each passed. Fails
 /// if any test failed.

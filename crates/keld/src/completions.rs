@@ -11,6 +11,7 @@ use crate::output;
 #[derive(Debug, Parser)]
 #[command(
     name = "keld completions",
+    bin_name = "keld completions",
     after_help = "Examples:\n  source <(keld completions bash)          # add to ~/.bashrc to keep it\n  keld completions zsh > ~/.zfunc/_keld    # with fpath+=~/.zfunc before compinit\n  keld completions fish > ~/.config/fish/completions/keld.fish"
 )]
 struct Arguments {

@@ -42,6 +42,7 @@ const BITNAMI_CONFIGS: [&str; 2] =
 #[derive(Debug, Parser)]
 #[command(
     name = "keld container",
+    bin_name = "keld container",
     after_help = "To set an option, write its name in upper case after KAFKA_, with _ for a dot, __ for _ and\n___ for -. CLUSTER_ID sets the cluster ID. Without variables, the node is a single-node\ncluster on port 9092. KAFKA_SSL_KEYSTORE_FILENAME and KAFKA_SSL_TRUSTSTORE_FILENAME name files\nin /etc/kafka/secrets. KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS create SASL users.\nAn ignored variable logs a warning, and an ignored security setting stops the start.\n\nExample:\n  KAFKA_LOG_DIRS=/data KAFKA_NUM_PARTITIONS=3 keld container"
 )]
 struct Arguments {

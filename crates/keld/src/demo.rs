@@ -53,6 +53,7 @@ const PACING: Duration = Duration::from_secs(4);
 #[derive(Debug, Parser)]
 #[command(
     name = "keld demo",
+    bin_name = "keld demo",
     after_help = "Examples:\n  keld demo /var/log/syslog\n  keld demo --shop      # live statistics from a simulated web shop\n  keld demo --keep      # leaves the node running for your own clients"
 )]
 struct Arguments {

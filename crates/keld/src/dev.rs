@@ -20,6 +20,7 @@ use crate::{logging, start};
 #[derive(Debug, Parser)]
 #[command(
     name = "keld dev",
+    bin_name = "keld dev",
     after_help = "Examples:\n  keld dev --port 9192 --data /tmp/events\n  keld dev --nodes 3      # on ports 9092, 9093, 9094, one process each"
 )]
 struct Arguments {

@@ -14,6 +14,7 @@ use crate::{daemon, output, start, storage};
 #[derive(Debug, Parser)]
 #[command(
     name = "keld man",
+    bin_name = "keld man",
     after_help = "Example:\n  keld man ~/.local/share/man/man1 && man keld-topic"
 )]
 struct Arguments {

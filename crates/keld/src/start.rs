@@ -28,6 +28,7 @@ const BLOCKING_THREADS_MAX: usize = 8;
 #[derive(Debug, Parser)]
 #[command(
     name = "keld start",
+    bin_name = "keld start",
     after_help = "Example:\n  keld storage format -t $(keld storage random-uuid) -c server.properties --standalone\n  keld start server.properties --override log.retention.hours=24"
 )]
 struct Arguments {

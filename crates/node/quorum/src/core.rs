@@ -417,7 +417,8 @@ impl Core {
                 Effect::HighWatermark(offset) => self.commit(offset)?,
                 Effect::LeaderChanged { leader, epoch } => {
                     let leader = leader.map(keld_types::BrokerId::get);
-                    tracing::info!(leader, epoch = epoch.get(), "metadata quorum has a leader");
+                    let state = if leader.is_some() { "has a leader" } else { "has no leader" };
+                    tracing::info!(leader, epoch = epoch.get(), "metadata quorum {state}");
                 }
                 Effect::Send { to, request_id, request } => {
                     let peer = self.addresses.peer(to);

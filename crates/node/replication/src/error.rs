@@ -148,8 +148,9 @@ pub enum PartitionError {
     },
     /// The topic is a read-only mirror of another cluster's topic. POLICY_VIOLATION.
     #[error(
-        "Partition {partition} is a read-only mirror of link {link}; run `keld link failover \
-         {link}` to make it writable"
+        "Partition {partition} is a read-only mirror of link {link}; run `keld link promote \
+         {link}` to make it writable, or, if the source cluster is lost, `keld link failover \
+         {link}`, which can lose records"
     )]
     Mirror {
         /// The partition.

@@ -247,6 +247,13 @@ impl ClientError {
                 Some("check that the broker is running and reachable, or increase the timeout")
             }
             Self::Unsupported { .. } => Some("upgrade the broker, or enable the feature on it"),
+            // The broker gives a producer ID to any user who may write to at least one topic.
+            Self::Api { what, error }
+                if what == "InitProducerId"
+                    && error.code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED =>
+            {
+                Some("grant the user the `write` permission on the topic: see `keld acl --help`")
+            }
             Self::Api { error, .. } => error.advice(),
             Self::NoOffset { .. } => {
                 Some("commit an offset, seek, or set `auto.offset.reset` to earliest or latest")

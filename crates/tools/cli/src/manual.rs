@@ -222,9 +222,7 @@ fn script(name: &str, script: Script) -> ManualPage {
     let mut roff = Roff::new(name, first);
     roff.heading("description");
     roff.paragraph(purpose);
-    roff.paragraph(
-        "It has the same options and output as Apache Kafka's script of this name.",
-    );
+    roff.paragraph("It has the same options and output as Apache Kafka's script of this name.");
     roff.heading("options");
     of_script(&mut roff, specs);
     for command in commands {

@@ -82,7 +82,7 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
         let statuses = status::statuses(&state, &name);
         if let Some((node, status)) = statuses.iter().find(|(_, status)| status.state == "failed") {
             let (reason, quoted) = (&status.reason, shell_quote(&name));
-            let message = format!("pipe {name} was created, but fails on {node}: {reason}");
+            let message = format!("pipe {name} was created, but failed on node {node}: {reason}");
             return Err(Failure::failed(message).with_hint(format!(
                 "the nodes keep retrying; `keld pipe delete {quoted}` removes it"
             )));
@@ -90,8 +90,8 @@ pub async fn create(admin: &Admin, pipe: NewPipe) -> Result<Created, Failure> {
         if let Some((node, status)) = statuses.iter().find(|(_, status)| status.state == "running")
         {
             return Ok(match &status.at[..] {
-                [] => created(&format!("runs on {node}")),
-                at => created(&format!("runs on {node} at {}", at.join(", "))),
+                [] => created(&format!("runs on node {node}")),
+                at => created(&format!("runs on node {node} at {}", at.join(", "))),
             });
         }
         clock.sleep_until(clock.monotonic() + POLL_INTERVAL).await;

@@ -168,7 +168,10 @@ mod tests {
             Acl::giving("empty", "Group:staff"),
         ]);
         let set = |items: &[&str]| items.iter().map(|item| (*item).to_owned()).collect();
-        let permissions = set(&["may READ topic orders...", "must not READ topic orders..."]);
+        let permissions = set(&[
+            "may READ any topic with prefix orders",
+            "must not READ any topic with prefix orders",
+        ]);
         let billing =
             Role { role: "billing".to_owned(), members: set(&["User:anna"]), permissions };
         let members = set(&["Group:staff"]);

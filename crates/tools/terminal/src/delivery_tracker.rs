@@ -17,6 +17,7 @@ use keld_env::Clock;
 use crate::streams::Terminal;
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::stop::Stop;
+use keld_ops::text::plural;
 
 /// Maximum number of in-flight records. The producer's `send` limits their bytes.
 const IN_FLIGHT_MAX: usize = 20_000;
@@ -103,8 +104,9 @@ impl DeliveryTracker {
         let Records { written, failed, in_flight, .. } = &self.records;
         let lost = failed + if is_finished { 0 } else { in_flight.len() as u64 };
         if lost > 0 {
-            let all = lost + written;
-            return Err(Failure::failed(format!("{lost} of {all} records were not written")));
+            let all = plural(lost + written, "record");
+            let verb = if lost == 1 { "was" } else { "were" };
+            return Err(Failure::failed(format!("{lost} of {all} {verb} not written")));
         }
         Ok(*written)
     }

@@ -66,7 +66,7 @@ impl ReportTable {
         let mut table = Table::new();
         table.load_style(presets::NOTHING);
         table.set_content_arrangement(ContentArrangement::Disabled);
-        table.set_header(self.columns.iter().map(|name| name.to_uppercase().replace('_', " ")));
+        table.set_header(self.columns.iter().copied().map(header));
         for row in &self.rows {
             table.add_row(row.iter().map(text));
         }
@@ -127,6 +127,21 @@ pub fn beside(first: &str, text: &str, columns: Option<usize>) -> String {
     format!("{first} {}", lines.join(&format!("\n{}", " ".repeat(indent))))
 }
 
+/// The table header of a column. JSON field names are stable, so unclear ones are replaced here.
+fn header(column: &str) -> String {
+    let name = match column {
+        "what" | "what_is_wrong" => "problem",
+        "what it is" | "what_it_is" => "description",
+        "behind_records" => "lag_records",
+        "behind_s" => "lag_seconds",
+        "missing_s" => "missing_seconds",
+        "rights" => "permissions",
+        "shed" => "dropped",
+        other => other,
+    };
+    name.to_uppercase().replace('_', " ")
+}
+
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
@@ -166,6 +181,14 @@ mod tests {
         let mut rows = ReportTable::new(&["group", "lag"]);
         rows.push(vec![json!("a\nb\x1b"), json!(5)]);
         assert_eq!(rows.table(), "GROUP           LAG\na\\u000ab\\u001b    5");
+    }
+
+    #[test]
+    fn a_replaced_header_keeps_its_json_field_name() {
+        let mut rows = ReportTable::new(&["what_is_wrong"]);
+        rows.push(vec![json!("a")]);
+        assert_eq!(rows.table(), "PROBLEM\na");
+        assert_eq!(rows.json(), json!([{ "what_is_wrong": "a" }]));
     }
 
     #[test]

@@ -139,7 +139,7 @@ impl Lifecycle {
         self.standing.send_if_modified(|known| {
             let is_news = *known != standing && *known != BrokerState::Gone;
             if is_news {
-                tracing::info!(?standing, "broker lifecycle");
+                tracing::info!(state = ?standing, "broker lifecycle");
                 *known = standing;
             }
             is_news

@@ -194,10 +194,17 @@ impl fmt::Display for Acl {
         if let Some(role) = self.role() {
             return write!(f, "{principal} has the role {role}{from}");
         }
-        let may = if self.permission == Permission::Allow { "may" } else { "must not" };
+        let verb = match (self.permission == Permission::Allow, *operation == AclOperation::All) {
+            (true, true) => "is allowed all operations on".to_owned(),
+            (false, true) => "is denied all operations on".to_owned(),
+            (true, false) => format!("may {operation}"),
+            (false, false) => format!("must not {operation}"),
+        };
         let resource = self.resource_type.name().to_lowercase();
-        let more = if self.pattern == PatternType::Prefixed { "..." } else { "" };
-        write!(f, "{principal} {may} {operation} {resource} {name}{more}{from}")
+        if self.pattern == PatternType::Prefixed {
+            return write!(f, "{principal} {verb} any {resource} with prefix {name}{from}");
+        }
+        write!(f, "{principal} {verb} {resource} {name}{from}")
     }
 }
 

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use keld_client::Admin;
 use keld_env::Env;
 use keld_wire::ApiKey;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::watch::Watch;
 use super::{Connect, OutputArgs};
@@ -190,11 +190,27 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
         }
         Cluster::Dirs { connect, shown } => {
             let dirs = info::log_dirs(&connect.admin(env)?).await?;
-            let columns = ["broker", "directory", "error", "replicas", "bytes", "usable", "total"];
-            print_list(terminal, shown.form(), &columns, &dirs);
+            print_dirs(terminal, shown.form(), &dirs);
         }
     }
     Ok(())
+}
+
+fn print_dirs(terminal: &mut Terminal, form: OutputFormat, dirs: &[info::LogDirUsage]) {
+    if form == OutputFormat::Json {
+        return terminal.report(&dirs);
+    }
+    let mut rows: Vec<Value> = dirs.iter().map(|dir| json!(dir)).collect();
+    for row in &mut rows {
+        // A broker reports an unknown volume size as -1.
+        for name in ["usable", "total"] {
+            if let Some(size) = row.get_mut(name).filter(|size| size.as_i64() == Some(-1)) {
+                *size = Value::Null;
+            }
+        }
+    }
+    let columns = ["broker", "directory", "error", "replicas", "bytes", "usable", "total"];
+    print_list(terminal, form, &columns, &rows);
 }
 
 async fn print_moves(terminal: &mut Terminal, admin: &Admin, form: OutputFormat) -> Outcome {

@@ -329,7 +329,7 @@ fn print_details(terminal: &mut Terminal, form: OutputFormat, details: &LinkDeta
     }
     if let Some((age, downtime)) = details.last_failover() {
         terminal.line(format!(
-            "last failover: {} s ago; writable here {} s after the source's last response",
+            "last promotion or failover: {} s ago; writable here {} s after the source's last response",
             seconds(age),
             seconds(downtime)
         ));

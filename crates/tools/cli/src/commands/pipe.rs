@@ -278,7 +278,8 @@ fn print_explanation(
 
 fn print_details(terminal: &mut Terminal, env: &Env, details: &PipeDetails) {
     let PipeDetails { pipe, state, problem, endpoints: (from, to), .. } = details;
-    terminal.line(format!("{pipe} is {state}: from {from} to {to}"));
+    let verb = if *state == "failed" { "has" } else { "is" };
+    terminal.line(format!("{pipe} {verb} {state}: from {from} to {to}"));
     if !problem.is_empty() {
         terminal.line(format!("problem: {problem}"));
     }

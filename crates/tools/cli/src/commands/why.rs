@@ -65,7 +65,7 @@ fn print(terminal: &mut Terminal, diagnosis: &Diagnosis, wall_ms: i64) {
     }
     if let Some(request) = slow.first() {
         let text = format!(
-            "{} of {} took {} ms at {}: {}",
+            "{} request from client {} took {:.1} ms at {}: {}",
             request.api,
             request.client,
             request.took_ms,

@@ -239,10 +239,10 @@ mod tests {
             acls,
             [
                 "User:anna may READ topic orders",
-                "User:anna may WRITE topic orders....",
-                "User:anna may CREATE topic orders....",
+                "User:anna may WRITE any topic with prefix orders.",
+                "User:anna may CREATE any topic with prefix orders.",
                 "User:anna may READ group billing",
-                "User:anna must not ALL cluster kafka-cluster from 10.0.0.0/8",
+                "User:anna is denied all operations on cluster kafka-cluster from 10.0.0.0/8",
             ]
         );
     }

@@ -62,7 +62,13 @@ impl ResetPlan {
         let results = set_offsets(admin, &self.group, &self.described, &self.new).await?;
         for (partition, result) in results {
             result.map_err(|error| {
-                Failure::failed(format!("{partition}: {}", kafka_message(&error)))
+                let reason = match error.code {
+                    ErrorCode::UNKNOWN_MEMBER_ID => {
+                        format!("group {} has active members", self.group)
+                    }
+                    _ => kafka_message(&error),
+                };
+                Failure::failed(format!("{partition}: {reason}"))
                     .with_hint("offsets can be set only while the group has no members")
             })?;
         }

@@ -162,7 +162,10 @@ impl Waiting<'_> {
                     + if *before == lines { MESSAGE_INTERVAL_MAX } else { MESSAGE_INTERVAL_MIN }
             });
             if is_due {
-                lines.iter().for_each(|line| progress(format!("waiting for {line}")));
+                // After a change, only the new lines are reported.
+                let before = reported.as_ref().map(|(_, old)| old).filter(|old| **old != lines);
+                let new = lines.iter().filter(|line| before.is_none_or(|old| !old.contains(line)));
+                new.for_each(|line| progress(format!("waiting for {line}")));
                 reported = Some((now, lines));
             }
             clock.sleep_until(asked + POLL_INTERVAL).await;

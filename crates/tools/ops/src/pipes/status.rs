@@ -9,6 +9,9 @@ use serde::Serialize;
 use super::handle::Pipes;
 use crate::failure::Failure;
 
+/// The problem of a pipe that no node has started.
+const NOT_RUNNING: &str = "no node is running it";
+
 /// The hint for a pipe that no node is running.
 pub const NOT_RUNNING_HINT: &str = "hint: no node has started the pipe yet; set keld.pipes.enable=true \
      on a broker, or run it locally with `keld pipe run`";
@@ -45,15 +48,28 @@ fn overall_state(state: &State, name: &str) -> (&'static str, String) {
     if let Some((node, status)) = first("failed") {
         return ("failed", format!("{} (node {node})", status.reason));
     }
-    match first("running") {
-        Some((_, status)) => ("running", status.reason.clone()),
-        None => ("waiting", "no node is running it".to_owned()),
+    if let Some((_, status)) = first("running") {
+        return ("running", status.reason.clone());
     }
+    // A single-node source waits for its leader election after every start.
+    let problem = match first("waiting") {
+        Some((node, status)) if status.restarts > 0 => {
+            format!("restarting after a failure: see the log of node {node}")
+        }
+        Some(_) => "waiting for the election of the node that runs it".to_owned(),
+        None => NOT_RUNNING.to_owned(),
+    };
+    ("waiting", problem)
 }
 
 /// A pipe's source and destination.
 fn endpoints(pipe: &Pipe) -> (String, String) {
     match &pipe.way {
+        // This source writes each table to its own topic.
+        keld_pipes::PipeDirection::In { kind, options, .. } if kind.name == "postgres" => {
+            let prefix = Some(options.text("prefix")).filter(|it| !it.is_empty());
+            (kind.name.to_owned(), format!("{}.SCHEMA.TABLE", prefix.unwrap_or(&pipe.name)))
+        }
         keld_pipes::PipeDirection::In { kind, to, .. } => (kind.name.to_owned(), to.clone()),
         keld_pipes::PipeDirection::Out { from, kind, .. } => (from.join(","), kind.name.to_owned()),
     }
@@ -158,7 +174,7 @@ pub struct PipeDetails {
     /// The source and the destination.
     #[serde(skip)]
     pub endpoints: (String, String),
-    /// [`NOT_RUNNING_HINT`] if the pipe is waiting for a node.
+    /// [`NOT_RUNNING_HINT`] if no node has started the pipe.
     #[serde(skip)]
     pub hint: Option<&'static str>,
 }
@@ -217,6 +233,7 @@ pub async fn explain(admin: &Admin, name: &str) -> Result<Explanation, Failure> 
     };
     let pipe = Pipe::parse(name, &definition.settings, kinds).map_err(Failure::failed)?;
     let (overall, problem) = overall_state(&state, name);
+    let hint = (problem == NOT_RUNNING).then_some(NOT_RUNNING_HINT);
     state.statuses.retain(|(pipe, _), _| pipe == name);
     let nodes = statuses(&state, name).into_iter().map(|(node, status)| NodeStatus {
         node: node.to_owned(),
@@ -235,7 +252,7 @@ pub async fn explain(admin: &Admin, name: &str) -> Result<Explanation, Failure> 
         nodes: nodes.collect(),
         counts: counts(&state),
         endpoints: endpoints(&pipe),
-        hint: (overall == "waiting").then_some(NOT_RUNNING_HINT),
+        hint,
     })))
 }
 

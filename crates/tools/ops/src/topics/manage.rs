@@ -78,6 +78,10 @@ pub async fn create(
             }),
             Err(error)
                 if request.if_not_exists && error.code == ErrorCode::TOPIC_ALREADY_EXISTS => {}
+            Err(error) if error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                let failure = Failure::failed(kafka_message(&error));
+                outcome = Err(failure.with_hint(grant_hint("create", &name)));
+            }
             Err(error) => {
                 let pairs = configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
                 let hint = meant(ConfigResourceType::Topic, pairs)
@@ -195,8 +199,17 @@ pub async fn delete(
         match result {
             Ok(()) => report.push(DeletedTopic { topic: name.to_string(), result: "deleted" }),
             Err(error) if if_exists && error.code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {}
+            Err(error) if error.code == ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                let failure = Failure::of_topic(&name, &error);
+                outcome = Err(failure.with_hint(grant_hint("delete", &name)));
+            }
             Err(error) => outcome = Err(Failure::of_topic(&name, &error)),
         }
     }
     Ok(Partial { report, outcome })
+}
+
+/// The hint for a user who lacks the permission for `operation` on `topic`.
+fn grant_hint(operation: &str, topic: &TopicName) -> String {
+    format!("grant the user the `{operation}` permission on topic {topic}: see `keld acl --help`")
 }

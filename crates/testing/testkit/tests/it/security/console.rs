@@ -84,7 +84,7 @@ fn govern(visitor: &mut Visitor, bootstrap: &str) {
     visitor.fill("Principal", "Role:billing");
     visitor.fill("Resource name", "clo*");
     visitor.answer("Create");
-    visitor.see("may READ topic clo...");
+    visitor.see("may READ any topic with prefix clo");
     for member in ["ben", "carl", "dora"] {
         visitor.press("Grant billing");
         visitor.fill("Principal", member);

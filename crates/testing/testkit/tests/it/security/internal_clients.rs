@@ -125,7 +125,7 @@ fn gives_a_role_to_strangers(node: &TestNode, inner: &str) {
     let roles: Value =
         serde_json::from_str(&as_node(&["role", "list", "-o", "json"])).expect("JSON");
     let members = json!(["Group:staff", "User:ANONYMOUS"]);
-    let rights = json!(["may READ topic ord..."]);
+    let rights = json!(["may READ any topic with prefix ord"]);
     assert_eq!(roles, json!([{ "role": "readers", "members": members, "rights": rights }]));
     as_node(&["role", "delete", "readers"]);
     eventually("it is gone", || if seen().contains("orders") { Err("not yet") } else { Ok(()) });

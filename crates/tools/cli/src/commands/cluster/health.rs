@@ -29,6 +29,7 @@ fn print(terminal: &mut Terminal, report: &HealthReport) {
     let number = |level| findings.iter().filter(|finding| finding.level == level).count();
     let (critical, warnings) = (number(Level::Critical), number(Level::Warning));
     let verdict = match (critical, warnings) {
+        (0, 0) if report.quorum.is_none() => "only partly checked: no problems found".to_owned(),
         (0, 0) => "healthy".to_owned(),
         (0, warnings) => format!("not healthy: {}", plural(warnings, "warning")),
         (critical, 0) => format!("not healthy: {critical} critical"),
@@ -38,7 +39,7 @@ fn print(terminal: &mut Terminal, report: &HealthReport) {
     };
     terminal.line(format!("cluster {cluster_id} is {verdict}"));
     let quorum = report.quorum.as_ref().map_or_else(
-        || "no quorum".to_owned(),
+        || "quorum unknown".to_owned(),
         |quorum| {
             format!("{} led by {}", plural(quorum.voters.len(), "quorum voter"), quorum.leader)
         },
@@ -93,7 +94,7 @@ mod tests {
             out.text().lines().collect::<Vec<_>>(),
             [
                 "cluster c is not healthy: 1 warning",
-                "3 brokers (1 fenced), 1 topic, 8 partitions, no quorum",
+                "3 brokers (1 fenced), 1 topic, 8 partitions, quorum unknown",
                 "",
                 "warning   broker 3 is fenced; its replicas of 8 partitions",
                 "          are out of sync",

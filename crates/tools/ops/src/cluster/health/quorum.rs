@@ -48,6 +48,15 @@ fn behind(leader: &ReplicaState, replica: &ReplicaState) -> Option<String> {
     }
 }
 
+/// Whether `replica` is its node's most recent entry. After a metadata disk is replaced, the leader
+/// still lists the old directory ID as an observer.
+fn is_latest(partition: &PartitionData, replica: &ReplicaState) -> bool {
+    let entries = partition.current_voters.iter().chain(&partition.observers);
+    entries
+        .filter(|other| other.replica_id == replica.replica_id)
+        .all(|other| other.last_fetch_timestamp <= replica.last_fetch_timestamp)
+}
+
 pub(super) fn check(described: &Described, snapshot: &ClusterSnapshot) -> Vec<Finding> {
     if let Err(error) = described
         && is_unauthorized(error)
@@ -91,7 +100,7 @@ pub(super) fn check(described: &Described, snapshot: &ClusterSnapshot) -> Vec<Fi
             ),
         ));
     }
-    for observer in &partition.observers {
+    for observer in partition.observers.iter().filter(|it| is_latest(partition, it)) {
         // A stopped observer is already reported as a fenced broker.
         let id = BrokerId::new(observer.replica_id);
         let is_living = snapshot.brokers.get(&id).is_some_and(|broker| !broker.is_fenced);

@@ -259,6 +259,20 @@ fn a_silent_voter_is_reported_with_the_remaining_fault_tolerance() {
 }
 
 #[test]
+fn only_the_most_recent_entry_of_a_node_is_checked_for_stale_metadata() {
+    let mut symptoms = healthy();
+    let voters = vec![voter(1, 50, 90_000), voter(2, 50, 89_900), voter(3, 50, 89_800)];
+    symptoms.quorum = Ok(quorum(voters, vec![voter(3, 20, 10_000)]));
+    assert_eq!(messages(&symptoms), []);
+
+    let observers = vec![voter(3, 20, 10_000), voter(3, 40, 60_000)];
+    symptoms.quorum = Ok(quorum(vec![voter(1, 50, 90_000)], observers));
+    let found = messages(&symptoms);
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert!(found[0].1.starts_with("broker 3 is 10 records behind"), "{found:?}");
+}
+
+#[test]
 fn a_quorum_that_does_not_answer_is_critical() {
     let mut symptoms = healthy();
     let error = ApiError { code: ErrorCode::NOT_CONTROLLER, message: None };

@@ -562,7 +562,11 @@ impl Task {
             end_offset: Offset::new(data.diverging_epoch.end_offset),
         };
         tracing::info!(
-            partition = %partition.topic_partition(), ?asked, ?diverging, "the leader's log diverges"
+            partition = %partition.topic_partition(),
+            fetch_offset = %asked.fetch_offset,
+            diverging_epoch = data.diverging_epoch.epoch,
+            diverging_end_offset = data.diverging_epoch.end_offset,
+            "the leader's log diverges"
         );
         let held = Arc::clone(&partition);
         let work = move || held.truncate_diverging(&asked, diverging);
@@ -598,7 +602,11 @@ impl Task {
         }
         let [leader_start, leader_end] = ends;
         tracing::warn!(
-            partition = %name, ?asked, %leader_start, %leader_end, "fetch offset is out of range on the leader"
+            partition = %name,
+            fetch_offset = %asked.fetch_offset,
+            %leader_start,
+            %leader_end,
+            "fetch offset is out of range on the leader"
         );
         let held = Arc::clone(&partition);
         let work = move || held.reset_to_leader(&asked, leader_start, leader_end);
