@@ -9,13 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::query::Subject;
 
-/// The length of one sample, in milliseconds.
+/// The interval that one value of a metric history covers, in milliseconds.
 pub const MINUTE_MS: i64 = 60_000;
 
-/// The number of completed minutes that are retained.
+/// The number of completed minutes for which a metric's history keeps a value.
 const MINUTES_RETAINED: usize = 24 * 60;
 
-/// The steps of the logarithmic scale per doubling.
+/// The number of steps per doubling on the logarithmic scale that packs a metric value into one
+/// byte.
 const STEPS: f64 = 6.0;
 
 /// The per-minute values of one metric, oldest first.
@@ -23,9 +24,9 @@ const STEPS: f64 = 6.0;
 pub struct MetricSeries {
     /// The metric name.
     pub figure: String,
-    /// The first minute, counted from the Unix epoch.
+    /// The minute of the series' first value, counted in minutes since the Unix epoch.
     pub first: i64,
-    /// One value per minute, up to and including the current one.
+    /// The metric's values, one per minute, oldest first and including the current minute.
     pub values: Vec<u64>,
 }
 
@@ -39,8 +40,8 @@ pub enum Merge {
 }
 
 impl MetricSeries {
-    /// Returns the time since which `predicate` has held continuously, in Unix milliseconds. Returns
-    /// `None` if it does not hold now.
+    /// Returns the time since which the metric's values have continuously satisfied `predicate`, in
+    /// Unix milliseconds. Returns `None` if the latest value does not satisfy it.
     pub fn since(&self, predicate: impl Fn(u64) -> bool) -> Option<i64> {
         let count = self.values.iter().rev().take_while(|value| predicate(**value)).count();
         let place = i64::try_from(self.values.len().checked_sub(count)?).ok()?;
@@ -64,8 +65,9 @@ impl MetricSeries {
     }
 }
 
-/// The last 24 hours of many metrics. Series that were zero all day are dropped, and so are the
-/// smallest ones beyond the capacity.
+/// The per-minute values of many metrics over the last 24 hours. Series that were zero all day are
+/// dropped, and so are the series with the smallest values when there are more series than the
+/// capacity.
 #[derive(Debug)]
 pub struct MetricHistory {
     all: BTreeMap<(Subject, &'static str), Series>,
@@ -74,9 +76,10 @@ pub struct MetricHistory {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Series {
-    /// The encoded values of completed minutes.
+    /// The metric's value for each completed minute, packed into one byte on a logarithmic scale.
     kept: VecDeque<u8>,
-    /// The current minute. `now` is its value so far.
+    /// The current minute, counted from the Unix epoch. The field `now` holds the metric's value
+    /// for that minute so far.
     minute: i64,
     now: u64,
 }
@@ -101,7 +104,7 @@ fn unpacked(byte: u8) -> u64 {
 }
 
 impl Series {
-    /// Advances to `minute`, filling skipped minutes with zero.
+    /// Advances the series to `minute`, recording zero for each skipped minute.
     fn advance(&mut self, minute: i64) {
         let passed = usize::try_from(minute - self.minute).unwrap_or_default();
         if passed == 0 {
@@ -150,7 +153,8 @@ impl MetricHistory {
         }
     }
 
-    /// Drops all-zero series, and the smallest ones beyond the capacity.
+    /// Advances all metric series to `minute` and drops those that are all zero. If there are still
+    /// more series than the capacity, drops those with the smallest values.
     pub fn sweep(&mut self, minute: i64) {
         self.all.retain(|_, series| {
             series.advance(minute);
@@ -165,7 +169,7 @@ impl MetricHistory {
         }
     }
 
-    /// Returns all series of one subject, up to `minute`.
+    /// Returns the series of all metrics of the subject `about`, with values up to `minute`.
     pub fn of(&self, about: &Subject, minute: i64) -> Vec<MetricSeries> {
         let own = self.all.iter().filter(|((subject, _), _)| subject == about);
         own.map(|((_, figure), series)| {

@@ -11,10 +11,11 @@ use keld_schemas::protobuf::wire::Writer;
 pub use metrics::metrics;
 pub use spans::{Span, SpanId, TraceParent, spans};
 
-/// The resource attributes that identify the sender, as name and value pairs.
+/// The OpenTelemetry resource attributes that identify the sender of metrics or spans, as name and
+/// value pairs.
 pub type Resource = [(String, String)];
 
-/// Writes an attribute: `KeyValue` with an `AnyValue`.
+/// Writes an attribute to `out` as an OTLP `KeyValue` message with an `AnyValue`.
 fn attribute(out: &mut Writer, field: u32, name: &str, value: &Value<'_>) {
     let (mut pair, mut any) = (Writer::default(), Writer::default());
     match value {
@@ -26,7 +27,7 @@ fn attribute(out: &mut Writer, field: u32, name: &str, value: &Value<'_>) {
     out.bytes(field, &pair.0);
 }
 
-/// A value of an attribute.
+/// The value of an OpenTelemetry attribute.
 enum Value<'a> {
     Text(&'a str),
     Real(f64),

@@ -10,9 +10,9 @@ const PREFIX: &str = "keld.figures.";
 pub enum Subject {
     /// The node as a whole. The results of all nodes together describe the cluster.
     Cluster,
-    /// A topic.
+    /// The topic with this name.
     Topic(String),
-    /// A group.
+    /// The group with this group ID.
     Group(String),
     /// The clients with this client ID or user name.
     Client(String),
@@ -25,9 +25,10 @@ pub enum DiagnosticsQuery {
     Sizes,
     /// The slowest requests of the last hour.
     Slow,
-    /// The subject's metric history for the last 24 hours.
+    /// Asks for the last 24 hours of metric history of the given node, topic, group or client.
     MetricSeries(Subject),
-    /// Samples what the subject's clients are waiting for, starting now.
+    /// Asks the node to sample, starting now, what the clients of a node, topic or group are
+    /// waiting for.
     Watch {
         /// The resource to sample.
         subject: Subject,
@@ -76,7 +77,8 @@ impl fmt::Display for DiagnosticsQuery {
 }
 
 impl DiagnosticsQuery {
-    /// Parses a query from its config name.
+    /// Parses a diagnostics query from the name of the hidden broker config that encodes it in a
+    /// DescribeConfigs request.
     pub fn parse(name: &str) -> Option<Self> {
         let text = name.strip_prefix(PREFIX)?;
         match text {

@@ -15,16 +15,17 @@ use crate::history::MetricSeries;
 use crate::query::DiagnosticsQuery;
 use crate::slow::Request;
 
-/// One node's response to the [`DiagnosticsQuery`] of the same name.
+/// One node's response to a [`DiagnosticsQuery`]. Each variant answers the query variant of the
+/// same name.
 #[derive(Clone, PartialEq, Debug)]
 pub enum DiagnosticsResponse {
-    /// Every topic that has a replica on the node.
+    /// The size of every topic that has a replica on the node.
     Sizes(Vec<TopicSize>),
     /// The slowest requests of the last hour, grouped by API.
     Slow(Vec<SlowRequest>),
-    /// One series per metric of the subject.
+    /// The history of each metric of the queried node, topic, group or client.
     MetricSeries(Vec<MetricSeries>),
-    /// The samples taken during the watch.
+    /// The results of sampling what clients were waiting for, in response to a `Watch` query.
     Watch(Profile),
 }
 
@@ -33,17 +34,18 @@ pub enum DiagnosticsResponse {
 pub struct TopicSize {
     /// The topic name.
     pub topic: String,
-    /// The number of partitions that the node leads.
+    /// The number of the topic's partitions that the node leads.
     pub led: u32,
-    /// The offsets between the log start and the high watermark of those partitions.
+    /// The number of offsets between the log start and the high watermark, summed over the topic's
+    /// partitions that the node leads.
     pub records: i64,
-    /// The sum of their high watermarks.
+    /// The sum of the high watermarks of the topic's partitions that the node leads.
     pub written: i64,
-    /// The size of all replicas on the node, including followers.
+    /// The size in bytes of all the topic's replicas on the node, including followers.
     pub bytes: u64,
 }
 
-/// A slow request with its client.
+/// A request that a node reports as slow, with the client that sent it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct SlowRequest {
     /// The arrival time, in Unix milliseconds.
@@ -56,11 +58,11 @@ pub struct SlowRequest {
     pub user: String,
     /// The client's IP address.
     pub host: IpAddr,
-    /// The topics in the response.
+    /// The names of the topics in the response to the slow request.
     pub topics: Vec<String>,
     /// The total latency, including throttling and sending.
     pub took_ms: f64,
-    /// The latency by phase.
+    /// The request's latency by phase, in milliseconds.
     pub spent_ms: LatencyMillis,
 }
 
@@ -68,53 +70,53 @@ pub struct SlowRequest {
 /// `None`.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct LatencyMillis {
-    /// Queued behind earlier responses on the same connection.
+    /// Milliseconds that the request was queued behind earlier responses on the same connection.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub queue: Option<f64>,
-    /// Processing on the node.
+    /// Milliseconds that the node spent processing the request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handled: Option<f64>,
-    /// Waiting for the node's disk.
+    /// Milliseconds that the request waited for the node's disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub disk: Option<f64>,
-    /// Waiting for other replicas.
+    /// Milliseconds that the request waited for other replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<f64>,
-    /// Waiting for other components, such as the controller.
+    /// Milliseconds that the request waited for other components, such as the controller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub others: Option<f64>,
-    /// Waiting for new records or for group members.
+    /// Milliseconds that the request waited for new records or for group members.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<f64>,
-    /// Throttled by a quota.
+    /// Milliseconds that the request was throttled by a quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<f64>,
-    /// Until the client had read the response.
+    /// Milliseconds spent sending the response, until the client had read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent: Option<f64>,
 }
 
-/// The results of a watch on one node.
+/// One node's results for a `Watch` diagnostics query, which samples what clients are waiting for.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Profile {
     /// The actual sampling duration.
     pub watched_ms: u64,
-    /// The watched topic's partitions that the node leads.
+    /// The sampling results for each partition of the sampled topic that the node leads.
     pub partitions: Vec<PartitionProfile>,
-    /// The subject's requests, by client, API and topic.
+    /// The totals of the requests during the sampling period, by client, API and topic.
     pub clients: Vec<ClientProfile>,
-    /// The node's log directories.
+    /// The sync latency of each of the node's log directories.
     pub disks: Vec<DiskProfile>,
     /// The quotas that are at least half used.
     pub quotas: Vec<QuotaProfile>,
 }
 
-/// The samples of one partition.
+/// The results of repeatedly sampling one partition's offsets and the cause of its commit delays.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PartitionProfile {
     /// The partition index.
     pub partition: i32,
-    /// The records appended during the watch.
+    /// The number of records appended to the partition during the sampling period.
     pub written: i64,
     /// The log end offset at the last sample.
     pub end: i64,
@@ -122,14 +124,15 @@ pub struct PartitionProfile {
     pub committed: i64,
     /// The last stable offset at the last sample.
     pub stable: i64,
-    /// The number of samples.
+    /// The number of times that the partition's state was sampled.
     #[serde(rename = "looks")]
     pub samples: u32,
-    /// The samples in which an append was waiting to be committed.
+    /// The number of samples in which an append was waiting to be committed.
     pub awaited: u32,
-    /// The samples in which it was waiting for the leader's disk.
+    /// The number of samples in which an append was waiting for the leader's disk.
     pub disk: u32,
-    /// The samples in which it was waiting for a follower, by broker ID.
+    /// The number of samples in which an append was waiting for a follower, by the follower's
+    /// broker ID.
     pub replicas: BTreeMap<i32, u32>,
     /// The milliseconds since each out-of-sync replica was last caught up, if known, by broker ID.
     pub out_of_sync: BTreeMap<i32, Option<i64>>,
@@ -152,16 +155,16 @@ pub struct ClientProfile {
     pub requests: u64,
     /// The record bytes written or read.
     pub bytes: u64,
-    /// The total latency.
+    /// The sum of the latencies of the client's requests, in milliseconds.
     pub took_ms: u64,
-    /// The highest latency.
+    /// The highest latency among the client's requests, in milliseconds.
     pub longest_ms: u64,
-    /// The total throttle time.
+    /// The total time for which the client's requests were throttled, in milliseconds.
     #[serde(rename = "paused_ms")]
     pub throttled_ms: u64,
     /// The quota that caused the longest throttle; empty if there was none.
     pub quota: String,
-    /// That quota's limit.
+    /// The limit of the quota that caused the client's longest throttle.
     pub limit: u64,
 }
 
@@ -177,7 +180,8 @@ pub struct DiskProfile {
 /// The usage of one quota.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct QuotaProfile {
-    /// Kafka's name of the quota, or the name of the topic option.
+    /// The quota's config name: Kafka's name for a client quota, or the topic option for a topic
+    /// quota.
     pub quota: String,
     /// The user; empty if the quota is not per user.
     pub user: String,
@@ -206,7 +210,7 @@ struct ProfileHeader {
 }
 
 impl DiagnosticsResponse {
-    /// Encodes the response.
+    /// Encodes the diagnostics response as lines of JSON, one object per line.
     pub fn lines(&self) -> Vec<String> {
         match self {
             Self::Sizes(topics) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The number of requests kept per API.
+/// The number of slowest requests that the slow request log keeps for each API.
 const REQUESTS_PER_API: usize = 10;
 
 /// The minimum latency for a request to count as slow.
@@ -18,7 +18,8 @@ const NAME_MAX: usize = 200;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// The maximum delay between completing a response and starting to send it, for matching the two.
+/// The maximum delay between completing a response and a blocked send on its connection. Within
+/// this delay, the slow request log attributes the send time to that response.
 const UNSENT_MAX: Duration = Duration::from_millis(20);
 
 /// The breakdown of a request's latency.
@@ -34,7 +35,8 @@ pub struct LatencyBreakdown {
     pub replicas: Duration,
     /// Time waiting for other components, such as the controller or a coordinator's log.
     pub others: Duration,
-    /// Time waiting for new records or for group members, which is expected.
+    /// Time waiting for new records or for group members. Such waits are normal and do not make a
+    /// request slow.
     pub data: Duration,
     /// Time throttled by a client quota.
     pub quota: Duration,
@@ -57,7 +59,7 @@ pub struct Request {
     pub user: String,
     /// The client's IP address.
     pub host: IpAddr,
-    /// The topics in the response.
+    /// The names of the topics in the response to this request.
     pub topics: Vec<String>,
     /// The latency breakdown.
     pub spent: LatencyBreakdown,
@@ -68,7 +70,7 @@ pub struct Request {
 pub struct SlowRequestLog(BTreeMap<&'static str, Vec<Request>>);
 
 impl LatencyBreakdown {
-    /// Returns each component with its name.
+    /// Returns each phase of the request's latency as a name and a duration.
     pub fn parts(&self) -> [(&'static str, Duration); 8] {
         [
             ("queue", self.queue),
@@ -110,10 +112,11 @@ impl Request {
 }
 
 impl SlowRequestLog {
-    /// Keeps `request` if it is among the slowest. Returns the latency that the API's next request
-    /// must reach.
+    /// Keeps `request` if it is among the slowest of its API. Returns the latency that the next
+    /// request of that API must reach to be kept.
     ///
-    /// A throttled client is throttled on every request, so only its longest wait is kept.
+    /// A throttled client is throttled on every request, so only its slowest throttled request is
+    /// kept.
     pub fn add(&mut self, request: Request) -> Duration {
         let kept = self.0.entry(request.api).or_default();
         let is_throttled = request.spent.is_throttled();
@@ -148,7 +151,8 @@ impl SlowRequestLog {
         }
     }
 
-    /// Drops requests older than an hour. Returns each API's new latency threshold.
+    /// Drops the slow requests that are older than an hour. Returns, for each API, the latency that
+    /// a request must now reach to be kept.
     pub fn sweep(&mut self, now_ms: i64) -> Vec<(&'static str, Duration)> {
         let sweep = |(api, kept): (&&'static str, &mut Vec<Request>)| {
             kept.retain(|request| now_ms - request.at_ms < HOUR_MS);

@@ -15,16 +15,16 @@ use keld_types::{BrokerId, InjectedBug, LeaderEpoch, PartitionIndex, TopicId, To
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// One source broker's Metadata response.
+/// The Metadata response of one broker in a cluster link's source cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct BrokerView {
-    /// The brokers that it lists as alive.
+    /// The brokers that this Metadata response lists as alive.
     pub brokers: BTreeSet<BrokerId>,
-    /// The requested topics that it described without an error.
+    /// The requested topics that this Metadata response describes without an error.
     pub topics: BTreeMap<TopicName, TopicView>,
 }
 
-/// A topic in a [`BrokerView`].
+/// A topic as one source broker describes it in its Metadata response ([`BrokerView`]).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicView {
     /// The topic id; zero if the broker does not send ids.
@@ -33,7 +33,7 @@ pub struct TopicView {
     pub partitions: BTreeMap<PartitionIndex, PartitionView>,
 }
 
-/// A partition in a [`TopicView`].
+/// A partition of a [`TopicView`], as one source broker describes it in its Metadata response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartitionView {
     /// The current leader epoch.
@@ -44,31 +44,33 @@ pub struct PartitionView {
     pub isr: Vec<BrokerId>,
 }
 
-/// The source leader that a mirror partition fetches from.
+/// The partition leader in the source cluster from which a mirror partition fetches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SourceLeader {
     /// The topic's name at the source.
     pub topic: TopicName,
     /// The topic's id at the source; zero if the source does not send ids.
     pub topic_id: TopicId,
-    /// The partition.
+    /// The index of the mirrored partition.
     pub partition: PartitionIndex,
-    /// The broker that leads it.
+    /// The source broker that leads the partition.
     pub broker: BrokerId,
-    /// The epoch in which that broker leads.
+    /// The leader epoch in which the source broker leads the partition.
     pub epoch: LeaderEpoch,
 }
 
-/// Why the source does not confirm a leader.
+/// The reason why the source cluster's brokers do not confirm that a broker still leads a mirrored
+/// partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unconfirmed {
     /// A broker that is listed as alive did not answer.
     NoAnswer(BrokerId),
     /// A broker does not know the topic, or knows another topic of that name.
     OtherTopic(BrokerId),
-    /// A broker knows another leader epoch.
+    /// This source broker reports a different leader epoch for the partition.
     OtherEpoch(BrokerId),
-    /// The source topic has this many partitions, more than the mirror.
+    /// The source topic has more partitions than the mirror topic. Holds the source's partition
+    /// count.
     MorePartitions(usize),
     /// These replicas are down, and may have elected a leader among themselves.
     ReplicasDown(Vec<BrokerId>),
@@ -99,24 +101,27 @@ impl fmt::Display for Unconfirmed {
     }
 }
 
-/// The views of all source brokers that answered one round of Metadata requests.
+/// The Metadata responses of all source cluster brokers that answered one round of requests.
 #[derive(Clone, Debug)]
 pub struct SourceViews {
     views: BTreeMap<BrokerId, BrokerView>,
-    /// A broker that some view lists as alive and that did not answer.
+    /// A source broker that did not answer, although another broker's Metadata response lists it as
+    /// alive.
     silent: Option<BrokerId>,
 }
 
 impl SourceViews {
-    /// Takes the views by the id of the broker that sent each.
+    /// Collects the source brokers' Metadata responses, keyed by the ID of the broker that sent
+    /// each.
     pub fn new(views: BTreeMap<BrokerId, BrokerView>) -> Self {
         let mut alive = views.values().flat_map(|view| &view.brokers);
         let silent = alive.find(|id| !views.contains_key(id)).copied();
         Self { views, silent }
     }
 
-    /// Checks that no other leader had acknowledged a record when the round began, and that a mirror
-    /// with `partitions` partitions covers the whole topic.
+    /// Checks that no leader other than `leader` had acknowledged a record when the round of
+    /// Metadata requests began, and that a mirror with `partitions` partitions covers the whole
+    /// source topic.
     pub fn confirm(&self, leader: &SourceLeader, partitions: usize) -> Result<(), Unconfirmed> {
         let own = self.views.get(&leader.broker).ok_or(Unconfirmed::NoAnswer(leader.broker))?;
         let led = check_view(leader.broker, own, leader, partitions)?;
@@ -140,8 +145,8 @@ impl SourceViews {
     }
 }
 
-/// Checks that one view does not contradict `leader`. A view may lag: it may have an older epoch,
-/// or lack the partition.
+/// Checks that one broker's Metadata response does not contradict `leader`. The response may lag:
+/// it may have an older leader epoch, or lack the partition.
 fn check_view<'a>(
     id: BrokerId,
     view: &'a BrokerView,

@@ -23,7 +23,7 @@ use std::fmt;
 
 const NAME: &str = "keld.log.digest.";
 
-/// The most ranges in one response.
+/// The maximum number of offset ranges in one response to a log checksum query.
 const STRETCHES_MAX: usize = 10_000;
 
 /// A request for the [`Digest`] of part of a partition.
@@ -31,11 +31,12 @@ const STRETCHES_MAX: usize = 10_000;
 pub struct DigestQuery {
     /// The partition to read.
     pub partition: TopicPartition,
-    /// The digest starts with the batch that holds this offset.
+    /// The first offset to checksum. The checksums start with the batch that holds this offset.
     pub from: Offset,
-    /// The digest ends with the last batch that begins below this offset.
+    /// The exclusive end of the offsets to checksum. The checksums end with the last batch that
+    /// begins below this offset.
     pub to: Offset,
-    /// The number of offsets per range.
+    /// The number of offsets that each checksum covers.
     pub each: i64,
 }
 
@@ -44,33 +45,35 @@ pub struct DigestQuery {
 pub struct RangeChecksum {
     /// The number of records in the range.
     pub records: i64,
-    /// The wrapping sum of the hashes of its batches.
+    /// The wrapping sum of the hashes of the record batches that begin in the offset range.
     pub sum: u64,
 }
 
 /// The properties of a batch that a [`Digest`] covers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DigestedBatch {
-    /// The offset of its first record.
+    /// The offset of the batch's first record.
     pub first: Offset,
-    /// The offset of its last record.
+    /// The offset of the batch's last record.
     pub last: Offset,
-    /// Its record count.
+    /// The number of records in the batch.
     pub records: i32,
-    /// The CRC in its header.
+    /// The CRC that is stored in the batch header.
     pub noted: u32,
-    /// The CRC of its current bytes.
+    /// The CRC computed from the batch's current bytes.
     pub computed: u32,
 }
 
 /// The checksums of a log, by offset range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Digest {
-    /// The ranges, keyed by their first offset divided by the range length.
+    /// The checksum of each offset range, keyed by the range's first offset divided by the range
+    /// length.
     pub stretches: BTreeMap<i64, RangeChecksum>,
-    /// The first offset that is not covered.
+    /// The first offset that the checksums do not cover.
     pub next: Offset,
-    /// The reason why the log cannot be read at `next`.
+    /// The reason why the log cannot be read past the checksummed offsets. `None` if no read
+    /// failed.
     pub damage: Option<String>,
     each: i64,
 }
@@ -83,7 +86,8 @@ impl fmt::Display for DigestQuery {
 }
 
 impl DigestQuery {
-    /// Parses an option name; `None` if it is not a digest query.
+    /// Parses a log checksum query from the config name that encodes it. Returns `None` for any
+    /// other name.
     pub fn parse(name: &str) -> Option<Self> {
         let mut fields = name.strip_prefix(NAME)?.splitn(5, '.');
         let mut number = || fields.next()?.parse::<i64>().ok();
@@ -106,7 +110,7 @@ impl Digest {
         self.stretches.len() >= STRETCHES_MAX
     }
 
-    /// Adds a batch to its range.
+    /// Adds a record batch to the checksum of the offset range in which the batch begins.
     pub fn add(&mut self, batch: &DigestedBatch) {
         let DigestedBatch { first, last, records, noted, computed } = *batch;
         let stretch = self.stretches.entry(first.get().div_euclid(self.each)).or_default();
@@ -159,7 +163,8 @@ impl Digest {
         is_answered
     }
 
-    /// The numbers of the ranges in which two digests differ.
+    /// Returns the indexes (first offset divided by range length) of the offset ranges whose
+    /// checksums differ between this digest and `other`.
     pub fn differing<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = i64> + 'a {
         let both = self.stretches.keys().chain(other.stretches.keys());
         let numbers: std::collections::BTreeSet<i64> = both.copied().collect();

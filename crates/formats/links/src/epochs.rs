@@ -11,8 +11,9 @@ use keld_types::LeaderEpoch;
 const MILLION: i32 = 1_000_000;
 const THOUSAND: i32 = 1_000;
 
-/// The highest accepted `keld.mirror.epoch`. A leader epoch that reaches `i32::MAX` stops increasing
-/// and no longer fences old leaders; this limit leaves room for 147 million elections.
+/// The highest accepted value of `keld.mirror.epoch`, the topic option that sets a mirror's lowest
+/// leader epoch. A leader epoch that reaches `i32::MAX` stops increasing and no longer fences old
+/// leaders; this limit leaves room for 147 million elections.
 pub(crate) const MIRROR_EPOCH_MAX: i32 = 2_000 * MILLION;
 
 /// The lowest leader epoch for a mirror in `cluster` whose source is in epoch `source`.
@@ -35,7 +36,8 @@ pub fn own_epochs(leader: LeaderEpoch, cluster: &str) -> Option<LeaderEpoch> {
     (has_epochs_of_mirrors(leader) && least <= leader).then_some(least)
 }
 
-/// The offset of a cluster's epochs within a block of a million.
+/// The start of the range of a thousand leader epochs that `cluster` uses within each block of a
+/// million epochs. Derived from a hash of the cluster ID.
 fn cluster_offset(cluster: &str) -> i32 {
     // FNV-1a.
     let hash = cluster

@@ -11,7 +11,8 @@
 use crate::report::field;
 use std::collections::BTreeMap;
 
-/// The option name under which a broker compares its partitions of `topic` with the source of `link`.
+/// The hidden config name that, in a DescribeConfigs request, makes a broker compare its partitions
+/// of `topic` with the source cluster of `link`.
 pub fn history_option(link: &str, topic: &str) -> String {
     format!("keld.link.{link}.history.{topic}")
 }
@@ -19,20 +20,23 @@ pub fn history_option(link: &str, topic: &str) -> String {
 /// How a local partition relates to the source's partition of the same name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum History {
-    /// Both have the same record at the same offset and leader epoch.
+    /// The local and the source partition have the same record at the same offset and leader epoch.
     Shared,
-    /// No record can be compared, but the local log is empty or one side was a mirror before.
+    /// The local and the source partition have no record that can be compared, but the local log is
+    /// empty or one of the two was a mirror before.
     Compatible,
-    /// No record can be compared, and neither side was ever a mirror.
+    /// The local and the source partition have no record that can be compared, and neither was ever
+    /// a mirror.
     Disjoint,
-    /// The partition cannot follow the source, for this reason.
+    /// The local partition cannot mirror the source partition. Holds the reason.
     Conflict(String),
-    /// The comparison failed, for this reason.
+    /// The local partition could not be compared with the source partition. Holds the reason.
     Unknown(String),
 }
 
 impl History {
-    /// The line that reports this verdict for partition `index`.
+    /// Encodes the result of comparing partition `index` with its source as one line of a broker's
+    /// response.
     pub fn line(&self, index: i32) -> String {
         let (verdict, reason) = match self {
             Self::Shared => ("shared", ""),
@@ -44,7 +48,8 @@ impl History {
         format!("{index}\t{verdict}\t{}", field(reason))
     }
 
-    /// Parses a [`line`](Self::line) into the partition index and the verdict.
+    /// Parses a [`line`](Self::line) into the partition index and the result of comparing that
+    /// partition with its source.
     pub fn parse(line: &str) -> Option<(i32, Self)> {
         let mut fields = line.split('\t');
         let index = fields.next()?.parse().ok()?;
@@ -58,8 +63,9 @@ impl History {
         Some((index, verdict))
     }
 
-    /// The verdict for a topic with `partitions` partitions. One conflict decides it; otherwise one
-    /// shared record shows that the topics are related.
+    /// Combines the results of comparing each of a topic's `partitions` partitions with its source
+    /// into one result. One conflict decides the result; otherwise one shared record shows that the
+    /// topics are related.
     pub fn of_topic(partitions: i32, verdicts: &BTreeMap<i32, Self>) -> Self {
         let unreported = Self::Unknown("its leader in this cluster does not respond".to_owned());
         let rank = |verdict: &Self| match verdict {

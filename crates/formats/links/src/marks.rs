@@ -7,19 +7,20 @@ use crate::epochs::MIRROR_EPOCH_MAX;
 use keld_types::{LeaderEpoch, TopicId, TopicName, Uuid};
 use std::collections::BTreeMap;
 
-/// The link that feeds the topic. Clients can write to the topic only while this is unset.
+/// The topic option that names the cluster link that mirrors into the topic. Clients can write to
+/// the topic only while this option is unset.
 pub const MIRROR_LINK: &str = "keld.mirror.link";
-/// The id of the source topic.
+/// The topic option that holds the ID of a mirror's source topic.
 pub const MIRROR_SOURCE_ID: &str = "keld.mirror.source.id";
-/// The lowest leader epoch in which this cluster leads the mirror.
+/// The topic option that holds the lowest leader epoch in which this cluster leads a mirror topic.
 pub const MIRROR_EPOCH: &str = "keld.mirror.epoch";
-/// The options that a failover removes.
+/// The topic options that mark a topic as a mirror. A failover removes them.
 pub const MIRROR_OPTIONS: [&str; 3] = [MIRROR_LINK, MIRROR_SOURCE_ID, MIRROR_EPOCH];
 
 /// A topic's mirror options, parsed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Marks {
-    /// The link that feeds the topic.
+    /// The name of the cluster link that mirrors into the topic. `None` for a writable topic.
     pub link: Option<String>,
     /// The id that the source topic had when mirroring began.
     pub source_id: Option<TopicId>,
@@ -28,7 +29,8 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// Parses a topic's overrides. Empty and malformed values count as unset.
+    /// Parses the mirror options from a topic's config overrides. Empty and malformed values count
+    /// as unset.
     pub fn of(options: Option<&BTreeMap<String, String>>) -> Self {
         let text = |name: &str| mark(options?, name);
         let epoch = text(MIRROR_EPOCH).and_then(|epoch| epoch.parse().ok()).unwrap_or(0);

@@ -26,7 +26,8 @@ impl NameFilter {
     }
 }
 
-/// Whether `pattern` matches all of `name`. The time is at most the product of their lengths.
+/// Whether `pattern` matches all of `name`. The running time is at most proportional to the product
+/// of the two lengths.
 fn fits(pattern: &str, name: &str) -> bool {
     let mut parts = pattern.split('*');
     let first = parts.next().unwrap_or_default();

@@ -8,18 +8,20 @@ use keld_types::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Confirmations kept while the mirror catches up. Beyond this, every second one is dropped, which
-/// only makes the lag in time coarser.
+/// The maximum number of confirmed source end offsets that are remembered while a mirror catches
+/// up. Beyond this, every second one is dropped, which only makes the reported time lag coarser.
 const PENDING_MAX: usize = 32;
 
 /// The source leader's log end offset, confirmed by the other source brokers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Confirmation {
-    /// When the requests were sent. Every record acknowledged before this is below `end`.
+    /// When the requests to confirm the source's log end offset were sent. Every record that the
+    /// source acknowledged before this time is below that offset.
     pub at: Duration,
-    /// When `end` stops counting as current, because the next confirmation is overdue.
+    /// When the confirmed log end offset stops counting as current, because the next confirmation
+    /// is overdue.
     pub expires: Duration,
-    /// The leader's epoch.
+    /// The leader epoch of the source partition's confirmed leader.
     pub epoch: LeaderEpoch,
     /// The leader's log end offset.
     pub end: Offset,
@@ -30,20 +32,25 @@ pub struct Confirmation {
 pub struct Progress {
     /// The high watermark in the last fetch response.
     fetched_end: Option<Offset>,
-    /// The source epoch in which the last fetch found no divergence; `None` after a failed fetch.
+    /// The source's leader epoch in which the mirror's last fetch found no log divergence. `None`
+    /// after a failed fetch.
     matched_epoch: Option<LeaderEpoch>,
     /// When the source last answered a fetch, or tracking began.
     answered: Duration,
-    /// The result of the last attempt to confirm the leader.
+    /// The source leader's log end offset as the other source brokers last confirmed it. `None` if
+    /// the last attempt failed.
     latest: Option<Confirmation>,
-    /// Confirmations whose end offset is not committed here yet, oldest first.
+    /// The confirmed source end offsets that the mirror's high watermark has not reached yet,
+    /// oldest first.
     pending: VecDeque<Confirmation>,
-    /// The time of the newest confirmation whose end offset is committed here.
+    /// The time of the newest confirmed source end offset that the mirror's high watermark has
+    /// reached.
     complete: Option<Duration>,
 }
 
 impl Progress {
-    /// Starts tracking; nothing is known about the source yet.
+    /// Starts tracking a mirror partition's progress, with nothing known about the source partition
+    /// yet.
     pub fn new(now: Duration) -> Self {
         Self {
             fetched_end: None,
@@ -72,7 +79,8 @@ impl Progress {
         self.fetched_end
     }
 
-    /// Records an attempt to confirm the source leader; `None` if it failed.
+    /// Records the result of asking the source cluster's brokers to confirm the partition's leader
+    /// and end offset. `confirmation` is `None` if the attempt failed.
     pub fn confirmed(&mut self, confirmation: Option<Confirmation>) {
         self.latest = confirmation;
         let Some(new) = confirmation else { return };
@@ -107,7 +115,8 @@ impl Progress {
         is_current.then(|| now.saturating_sub(latest.at))
     }
 
-    /// Every record acknowledged longer ago than this is committed here; `None` if unknown.
+    /// The mirror's lag in time: every record that the source acknowledged longer ago than this is
+    /// committed in the mirror. `None` if unknown.
     pub fn lag(&self, now: Duration) -> Option<Duration> {
         self.complete.map(|complete| now.saturating_sub(complete))
     }

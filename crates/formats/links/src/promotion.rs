@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-/// Something that a promotion is waiting for.
+/// A condition that keeps `keld link promote` from making mirror topics writable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Blocker {
     /// The link is not active, or a broker of this cluster does not report on it.
@@ -23,15 +23,18 @@ pub enum Blocker {
     Topic {
         /// The topic's name in this cluster.
         name: String,
-        /// The reason.
+        /// The reason why the topic cannot be mirrored.
         problem: String,
     },
-    /// A partition lacks records, or the source does not confirm its end offset.
+    /// A mirror partition lacks records of its source, or the source cluster does not confirm the
+    /// partition's end offset.
     Partition(PartitionReport),
-    /// A transaction that began at this offset of the partition is still open. The source may have
-    /// committed it already, and a promotion would abort it.
+    /// A transaction is still open in a mirror partition. Holds the partition's name and the
+    /// transaction's first offset. The source may have committed the transaction already, and a
+    /// promotion would abort it.
     OpenTransaction(String, i64),
-    /// The end offset of this topic at the source has moved.
+    /// An end offset of the named topic has moved in the source cluster, so the topic is still
+    /// being written there.
     SourceWritten(String),
     /// The next sync of topics and their settings has not finished.
     TopicSync,
@@ -41,10 +44,11 @@ pub enum Blocker {
     Group {
         /// The group id.
         name: String,
-        /// The reason.
+        /// The reason why the group's offsets cannot be synced from the source cluster.
         problem: String,
     },
-    /// The source has not confirmed its end offsets since the syncs finished.
+    /// The source cluster has not confirmed its end offsets again since topics and group offsets
+    /// were last synced.
     FinalConfirmation,
 }
 
@@ -83,11 +87,14 @@ impl fmt::Display for Blocker {
 pub struct Promotion {
     /// The topics to promote; empty for all mirrors of the link.
     named: BTreeSet<String>,
-    /// The source's end offsets in the previous status.
+    /// The source cluster's end offsets in the previously observed link status, by topic and
+    /// partition index.
     ends: BTreeMap<(String, i32), Option<i64>>,
-    /// Since when every partition has been complete at `ends`.
+    /// The time since which every mirror partition has had all records up to the source's unchanged
+    /// end offsets.
     complete_since: Option<Duration>,
-    /// When the syncs that began after `complete_since` were first seen finished.
+    /// When the promotion first saw that topics and group offsets had been synced after the mirrors
+    /// caught up.
     synced_since: Option<Duration>,
 }
 
@@ -110,8 +117,9 @@ impl Promotion {
         self.named.is_empty() || self.named.contains(topic)
     }
 
-    /// Takes a status that was requested at `asked` and arrived at `now`, and returns what the
-    /// promotion still waits for. The mirrors may be made writable when that is empty.
+    /// Processes a link status that was requested at `asked` and arrived at `now`, and returns the
+    /// conditions that still block the promotion. The mirror topics may be made writable when the
+    /// list is empty.
     pub fn observe(&mut self, status: &LinkStatus, asked: Duration, now: Duration) -> Vec<Blocker> {
         let partitions = || status.mirrors.iter().filter(|(topic, _)| self.covers(topic));
         let partitions: Vec<_> = partitions().flat_map(|(_, all)| all.values()).collect();
@@ -151,12 +159,13 @@ impl Promotion {
         }
     }
 
-    /// The blockers that one status shows by itself, as a dry run reports them.
+    /// Returns the conditions that block a promotion judging by `status` alone, as a dry run
+    /// reports them.
     pub fn current_blockers(&self, status: &LinkStatus) -> Vec<Blocker> {
         self.record_blockers(status).into_iter().chain(self.group_blockers(status)).collect()
     }
 
-    /// The reasons why records may be missing here.
+    /// Returns the reasons why the mirror topics may lack records of the source cluster.
     fn record_blockers(&self, status: &LinkStatus) -> Vec<Blocker> {
         let mut blockers = Vec::new();
         blockers.extend(match status.state {

@@ -10,10 +10,11 @@ use keld_types::TopicName;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A query to one broker. `Display` gives its config name.
+/// A query about cluster links or mirrored logs to one broker. `Display` gives the hidden config
+/// name that carries the query in a DescribeConfigs request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LinkQuery {
-    /// The broker's report on a link.
+    /// Asks for the broker's status report on a cluster link.
     Status {
         /// The link name.
         link: String,
@@ -29,19 +30,21 @@ pub enum LinkQuery {
     Digest(DigestQuery),
 }
 
-/// One broker's response to the [`LinkQuery`] of the same name.
+/// One broker's response to a [`LinkQuery`]. Each variant answers the query variant of the same
+/// name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LinkResponse {
-    /// The lines of the report.
+    /// The entries of the broker's status report on a cluster link.
     Status(Vec<Report>),
-    /// The verdicts by partition index.
+    /// The result of comparing each local partition with its source partition, by partition index.
     History(BTreeMap<i32, History>),
     /// The checksums from the query's first offset up to [`Digest::next`].
     Digest(Digest),
 }
 
 impl LinkQuery {
-    /// Parses a config name; `None` if it is not a link query.
+    /// Parses a link query from the hidden config name that encodes it. Returns `None` for any
+    /// other name.
     pub fn parse(name: &str) -> Option<Self> {
         let Some(rest) = name.strip_prefix("keld.link.") else {
             return DigestQuery::parse(name).map(Self::Digest);
@@ -67,7 +70,8 @@ impl fmt::Display for LinkQuery {
 }
 
 impl LinkResponse {
-    /// Encodes the response.
+    /// Encodes the response as text lines, each of which is sent as the value of one
+    /// DescribeConfigs entry.
     pub fn lines(&self) -> Vec<String> {
         match self {
             Self::Status(report) => report.iter().map(Report::to_string).collect(),

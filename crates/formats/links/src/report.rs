@@ -19,7 +19,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// The option name under which a broker returns its report on `link`.
+/// The hidden config name that, in a DescribeConfigs request, makes a broker return its status
+/// report on `link`.
 pub fn status_option(link: &str) -> String {
     format!("keld.link.{link}.status")
 }
@@ -27,11 +28,11 @@ pub fn status_option(link: &str) -> String {
 /// The state of a link on one broker, from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LinkState {
-    /// The source answers.
+    /// The link's source cluster responds to requests.
     Active,
     /// An operator paused the link.
     Paused,
-    /// The source has not answered yet.
+    /// The link's source cluster has not responded yet.
     Connecting,
     /// The source does not answer, or is not the cluster that the link was created for.
     Failed,
@@ -68,15 +69,18 @@ pub struct PartitionReport {
     pub source_end: Option<i64>,
     /// The mirror's high watermark.
     pub end: Option<i64>,
-    /// Every record acknowledged longer ago than this is committed here.
+    /// The mirror's lag in time: every record that the source acknowledged longer ago than this is
+    /// committed in the mirror.
     pub lag: Option<Duration>,
     /// How long ago the source confirmed its end offset; `None` unless it currently does.
     pub confirmation_age: Option<Duration>,
     /// The first offset of the oldest transaction that is open in the mirror.
     pub open_transaction: Option<i64>,
-    /// Bytes fetched since this broker became the leader.
+    /// The bytes fetched from the source cluster since this broker became the mirror partition's
+    /// leader.
     pub bytes: i64,
-    /// Why the partition is not mirrored or not confirmed, and which records it lost; may be empty.
+    /// A message that says why the partition is not mirrored or its source end offset is not
+    /// confirmed, and which records the partition lost. Empty if there is no problem.
     pub problem: String,
 }
 
@@ -96,7 +100,7 @@ impl PartitionReport {
         }
     }
 
-    /// The number of records that are known to be missing; more may be.
+    /// A lower bound on the number of source records that the mirror partition lacks.
     pub fn missing_min(&self) -> i64 {
         self.source_end.zip(self.end).map_or(0, |(source, own)| source.saturating_sub(own).max(0))
     }
@@ -105,16 +109,18 @@ impl PartitionReport {
 /// Why a link does not mirror a topic, or not completely.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicProblem {
-    /// Decides whether the problem blocks a promotion.
+    /// The category of the topic's mirroring problem, which decides whether the problem blocks
+    /// `keld link promote`.
     pub kind: ProblemKind,
-    /// The cause and the next step.
+    /// A message for the operator, with the cause of the problem and the next step.
     pub message: String,
 }
 
 /// The kind of a [`TopicProblem`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ProblemKind {
-    /// A writable local topic has the name, as after a promotion. It can be failed back.
+    /// A writable local topic already has the mirror's name, as after a promotion. A failback can
+    /// turn that topic into a mirror.
     Taken,
     /// The link leaves the topic out on purpose.
     Skipped,
@@ -132,12 +138,14 @@ impl ProblemKind {
     }
 }
 
-/// Why a group's offsets here are not those of the source.
+/// The reason why a group's committed offsets in this cluster differ from those in the link's
+/// source cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupProblem {
-    /// The cause and the next step.
+    /// A message for the operator, with the cause of the problem and the next step.
     pub message: String,
-    /// The mirrors whose offsets are affected; empty if any may be.
+    /// The mirror topics on which the group's offsets are affected. Empty if any mirror topic may
+    /// be affected.
     pub topics: BTreeSet<String>,
 }
 
@@ -153,12 +161,12 @@ impl fmt::Display for GroupProblem {
     }
 }
 
-/// One line of a report.
+/// One line of a broker's status report on a cluster link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Report {
     /// The link as a whole.
     Link {
-        /// Its state on this broker.
+        /// The cluster link's state on the reporting broker.
         state: LinkState,
         /// The source's cluster id; empty if unknown.
         cluster_id: String,
@@ -172,44 +180,46 @@ pub enum Report {
     },
     /// A mirror topic, as this broker's metadata has it.
     Mirror {
-        /// The topic.
+        /// The name of the mirror topic.
         topic: String,
-        /// Its partition count.
+        /// The mirror topic's partition count.
         partitions: i32,
     },
     /// A topic that is not mirrored, or not completely.
     Topic {
-        /// Its name in this cluster.
+        /// The topic's name in this cluster.
         name: String,
-        /// The reason.
+        /// The reason why the topic is not mirrored, or not completely.
         problem: TopicProblem,
     },
     /// A group whose offsets are not synced.
     Group {
         /// The group id.
         name: String,
-        /// The reason.
+        /// The reason why the group's offsets are not synced from the source cluster.
         problem: GroupProblem,
     },
     /// A mirror partition.
     Partition(PartitionReport),
     /// A topic that was promoted or failed over while this broker led a partition of it.
     Failover {
-        /// The topic.
+        /// The name of the topic that was promoted or failed over.
         topic: String,
-        /// How long ago it became writable.
+        /// How long ago the former mirror topic became writable.
         age: Duration,
-        /// The time from the source's last response until then.
+        /// The time from the source cluster's last response until the mirror topic became writable.
         downtime: Duration,
     },
 }
 
-/// Milliseconds, rounded up so that nothing looks more recent than it is.
+/// Converts a duration to milliseconds, rounded up so that no event looks more recent than it is.
+/// `None` becomes −1.
 fn millis(time: Option<Duration>) -> i64 {
     time.map_or(-1, |time| i64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX))
 }
 
-/// Makes text safe to use as one field of a line.
+/// Replaces control characters with spaces, so that `text` fits in one field of a tab-separated
+/// line.
 pub(crate) fn field(text: &str) -> String {
     text.replace(char::is_control, " ")
 }

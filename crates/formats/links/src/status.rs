@@ -9,14 +9,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// The lag of a set of mirror partitions: what is lost if the source fails now.
+/// The lag of a set of mirror partitions: the records that would be lost if the source cluster
+/// failed now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Lag {
-    /// The number of missing records; `None` unless the source currently confirms every end offset.
+    /// The number of source records that the mirror partitions lack. `None` unless the source
+    /// cluster currently confirms every end offset.
     pub records: Option<i64>,
-    /// The number of records that are known to be missing.
+    /// A lower bound on the number of source records that the mirror partitions lack.
     pub records_min: i64,
-    /// Every record acknowledged longer ago than this is committed here; `None` if unknown.
+    /// The lag in time: every record that the source acknowledged longer ago than this is committed
+    /// in the mirror. `None` if unknown.
     pub time: Option<Duration>,
 }
 
@@ -38,7 +41,7 @@ impl Lag {
         Self { records: is_confirmed.then_some(records_min), records_min, time }
     }
 
-    /// [`time`](Self::time) in seconds.
+    /// The mirror's lag in [`time`](Self::time), in seconds. `None` if unknown.
     pub fn seconds(&self) -> Option<f64> {
         self.time.map(seconds)
     }
@@ -64,27 +67,29 @@ impl fmt::Display for Lag {
     }
 }
 
-/// When a topic became writable, and for how long nobody could write to it before.
+/// When a mirror topic became writable by a promotion or failover, and how long the downtime before
+/// that was.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FailoverTimes {
-    /// How long ago it became writable.
+    /// How long ago the former mirror topic became writable.
     pub age: Duration,
-    /// The time from the source's last response until then.
+    /// The time from the source cluster's last response until the mirror topic became writable.
     pub downtime: Duration,
 }
 
 /// The status of a link across all brokers.
 #[derive(Clone, Debug)]
 pub struct LinkStatus {
-    /// The worst state on any broker.
+    /// The worst state that the cluster link has on any broker.
     pub state: LinkState,
-    /// The reason for that state; may be empty.
+    /// The reason why the cluster link is in its worst reported state. May be empty.
     pub problem: String,
     /// The source's cluster id; empty if unknown.
     pub cluster_id: String,
     /// Brokers that sent no report, with the reason.
     pub silent_brokers: BTreeMap<BrokerId, String>,
-    /// The age of the oldest group sync on any broker; `None` if one has not completed a sync.
+    /// The age of the last complete sync of group offsets, on the broker where that sync is oldest.
+    /// `None` if a broker has not completed a sync.
     pub groups_age: Option<Duration>,
     /// Groups whose offsets are not synced, with the reason.
     pub group_problems: BTreeMap<String, GroupProblem>,

@@ -9,32 +9,33 @@ use std::collections::BTreeMap;
 /// A topic of the source cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SourceTopic {
-    /// Its name at the source.
+    /// The topic's name in the source cluster.
     pub name: TopicName,
-    /// Its id at the source; zero if the source does not send ids.
+    /// The topic's ID in the source cluster. Zero if the source does not send topic IDs.
     pub id: TopicId,
-    /// Its partition count.
+    /// The source topic's partition count.
     pub partitions: usize,
-    /// The highest leader epoch of its partitions.
+    /// The highest leader epoch among the source topic's partitions.
     pub leader_epoch: LeaderEpoch,
 }
 
 /// A local topic that is a mirror of the link, or has a name that a mirror would need.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LocalTopic {
-    /// The link that feeds it; `None` for a writable topic.
+    /// The name of the cluster link that mirrors into the topic. `None` for a writable topic.
     pub link: Option<String>,
     /// The id that the source topic had when mirroring began.
     pub source_id: Option<TopicId>,
-    /// Its partition count.
+    /// The local topic's partition count.
     pub partitions: usize,
-    /// Its `keld.mirror.epoch`.
+    /// The lowest leader epoch in which this cluster leads the mirror topic (the topic option
+    /// `keld.mirror.epoch`).
     pub epoch_min: LeaderEpoch,
-    /// The highest leader epoch of its partitions.
+    /// The highest leader epoch among the local topic's partitions.
     pub leader_epoch: LeaderEpoch,
 }
 
-/// The options of a link that decide which mirrors it has.
+/// The options of a cluster link that decide which source topics it mirrors, and under which names.
 #[derive(Clone, Debug)]
 pub struct MirrorSelection<'a> {
     /// The link's name.
@@ -47,17 +48,17 @@ pub struct MirrorSelection<'a> {
     pub prefix: &'a str,
 }
 
-/// A change to one mirror.
+/// A change that a cluster link must make to one mirror topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// Create the mirror.
     Create {
         /// The source topic.
         source: SourceTopic,
-        /// The mirror's `keld.mirror.epoch`.
+        /// The lowest leader epoch of the new mirror topic (the topic option `keld.mirror.epoch`).
         epoch: LeaderEpoch,
     },
-    /// Add partitions.
+    /// Add partitions to the mirror topic.
     Grow {
         /// The new partition count.
         partitions: usize,
@@ -67,7 +68,7 @@ pub enum Step {
     Raise {
         /// The source topic's id.
         id: TopicId,
-        /// The new `keld.mirror.epoch`.
+        /// The mirror topic's new lowest leader epoch (the topic option `keld.mirror.epoch`).
         epoch: LeaderEpoch,
     },
 }
@@ -75,15 +76,16 @@ pub enum Step {
 /// The reason why a source topic is not mirrored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SkipReason {
-    /// A writable local topic has the name.
+    /// A writable local topic already has the name that the mirror would need.
     Taken,
-    /// A mirror of this other link has the name.
+    /// A mirror topic of another cluster link already has the name that the mirror would need.
+    /// Holds that link's name.
     OtherLink(String),
     /// The source topic was deleted and recreated.
     Recreated,
     /// The source no longer lists the topic.
     Gone,
-    /// The topic here has more partitions than the source's.
+    /// The local topic has more partitions than the source topic.
     Larger,
     /// The name with the link's prefix is not a valid topic name.
     InvalidName,
@@ -120,7 +122,8 @@ impl From<&SkipReason> for TopicProblem {
     }
 }
 
-/// The result of [`plan`].
+/// The changes that bring a link's mirror topics in line with the source cluster, as computed by
+/// [`plan`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
     /// The changes to make, by mirror name.

@@ -95,7 +95,7 @@ pub enum BatchWriteError {
 pub struct BatchPosition {
     /// Offset of the batch's first record.
     pub base_offset: Offset,
-    /// The quorum's leader epoch.
+    /// The leader epoch of the KRaft quorum, to be written in the batch header.
     pub epoch: LeaderEpoch,
     /// The batch's timestamp in Unix milliseconds.
     pub timestamp_ms: i64,

@@ -43,7 +43,7 @@ pub struct BrokerRegistration {
     pub endpoints: Vec<BrokerEndpoint>,
     /// The feature levels that the broker supports.
     pub features: BTreeMap<String, VersionRange>,
-    /// `broker.rack`.
+    /// The broker's rack (`broker.rack`), if it has one.
     pub rack: Option<String>,
     /// Whether the broker is fenced, and so cannot lead or join an ISR.
     pub fenced: bool,

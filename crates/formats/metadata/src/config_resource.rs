@@ -5,22 +5,22 @@ use std::fmt;
 /// The type of a config resource. Each variant lists its protocol ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ConfigResourceType {
-    /// 2: a topic.
+    /// A topic (protocol ID 2).
     Topic,
-    /// 4: a broker. The empty name is the cluster-wide default.
+    /// A broker (protocol ID 4). The empty resource name selects the cluster-wide defaults.
     Broker,
-    /// 8: a broker's log levels. Never stored in the metadata.
+    /// A broker's log levels (protocol ID 8). Never stored in the metadata.
     BrokerLogger,
-    /// 16: a client-metrics subscription.
+    /// A client-metrics subscription (protocol ID 16).
     ClientMetrics,
-    /// 32: a group.
+    /// A group (protocol ID 32).
     Group,
     /// A resource type unknown to this release.
     Unknown(i8),
 }
 
 impl ConfigResourceType {
-    /// Converts a protocol ID.
+    /// Returns the config resource type that has protocol ID `id`.
     pub const fn from_id(id: i8) -> Self {
         match id {
             2 => Self::Topic,
@@ -32,7 +32,7 @@ impl ConfigResourceType {
         }
     }
 
-    /// The protocol ID.
+    /// Returns the number that identifies this resource type in the Kafka protocol.
     pub const fn id(self) -> i8 {
         match self {
             Self::Topic => 2,

@@ -15,7 +15,8 @@ use keld_wire::metadata_records as wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A record cannot be applied to the image, so the log and this node's state disagree.
+/// A metadata record cannot be applied to the metadata image, so the metadata log and this node's
+/// state disagree.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReplayError {
     /// The record refers to an unknown topic ID.
@@ -49,7 +50,7 @@ pub enum ReplayError {
     /// The record sets a `metadata.version` level unknown to this release.
     #[error("metadata.version {level} is not known to this release: {reason}")]
     MetadataVersion {
-        /// The unknown level.
+        /// The `metadata.version` level that this release does not know.
         level: i16,
         /// The underlying error message.
         reason: String,
@@ -57,7 +58,7 @@ pub enum ReplayError {
     /// A metadata transaction marker is out of order.
     #[error("{record} record {problem}")]
     Transaction {
-        /// The marker's record type.
+        /// The record type of the metadata transaction marker that is out of order.
         record: &'static str,
         /// A description of the problem.
         problem: &'static str,
@@ -103,7 +104,8 @@ impl ClusterDelta {
         }
     }
 
-    /// Replaces the image and marks all of its contents as changed.
+    /// Replaces the metadata image under construction with `image`, and marks all of its contents
+    /// as changed.
     pub(crate) fn replace_image(&mut self, image: &ClusterImage) {
         self.image = image.clone();
         self.created_topics = image.topics.keys().copied().collect();
@@ -129,7 +131,8 @@ impl ClusterDelta {
         &self.image
     }
 
-    /// Returns the new image, with `provenance` as its last record.
+    /// Returns the new metadata image. `provenance` identifies the last record that the image
+    /// contains.
     pub fn finish(&mut self, provenance: Provenance) -> ClusterImage {
         self.image.provenance = provenance;
         self.image.clone()

@@ -11,7 +11,8 @@ pub type FeatureLevel = i16;
 pub struct Feature {
     /// The feature's name in ApiVersions and UpdateFeatures.
     pub name: &'static str,
-    /// Indexed by level: the first `metadata.version` in which that level is the default.
+    /// For each level of the feature, the first `metadata.version` in which that level is the
+    /// default. Indexed by level.
     bootstrap: &'static [i16],
     /// Dependencies as (own level, other feature, required level of that feature).
     dependencies: &'static [(FeatureLevel, &'static str, FeatureLevel)],
@@ -39,15 +40,15 @@ static PRODUCTION: [Feature; 6] = [
 impl Feature {
     /// `kraft.version`: finalized by control records of the log, never by a feature record.
     pub const KRAFT_VERSION: &'static str = "kraft.version";
-    /// `eligible.leader.replicas.version`.
+    /// The name of the feature that enables eligible leader replicas (KIP-966).
     pub const ELR_VERSION: &'static str = "eligible.leader.replicas.version";
-    /// `transaction.version`.
+    /// The name of the feature that selects the version of the transaction protocol.
     pub const TRANSACTION_VERSION: &'static str = "transaction.version";
-    /// `group.version`.
+    /// The name of the feature that enables the consumer group protocol of KIP-848.
     pub const GROUP_VERSION: &'static str = "group.version";
-    /// `share.version`.
+    /// The name of the feature that enables share groups.
     pub const SHARE_VERSION: &'static str = "share.version";
-    /// `streams.version`.
+    /// The name of the feature that enables streams groups.
     pub const STREAMS_VERSION: &'static str = "streams.version";
 
     /// The production features of Kafka 4.4.0, in Kafka's order, without `metadata.version`.

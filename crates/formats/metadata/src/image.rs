@@ -19,10 +19,10 @@ use keld_wire::metadata_records::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Identifies the last record that an image contains.
+/// Identifies the last metadata log record that a metadata image contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Provenance {
-    /// The record's offset, or -1 for the empty image.
+    /// The offset of the last metadata record in the image, or -1 for the empty image.
     pub offset: Offset,
     /// The record's leader epoch.
     pub epoch: LeaderEpoch,
@@ -31,7 +31,7 @@ pub struct Provenance {
 }
 
 impl Provenance {
-    /// The provenance of the empty image.
+    /// The log position of the empty metadata image, which contains no record.
     pub const EMPTY: Self =
         Self { offset: Offset::NONE, epoch: LeaderEpoch::NONE, timestamp_ms: -1 };
 }
@@ -41,7 +41,8 @@ impl Provenance {
 pub struct FeaturesImage {
     /// `metadata.version`, or `None` before it is first set.
     pub metadata_version: Option<MetadataVersion>,
-    /// Every other finalized feature, never at level 0.
+    /// The levels of all finalized features except `metadata.version`, by name. Features at level 0
+    /// are omitted.
     pub finalized: BTreeMap<String, FeatureLevel>,
 }
 
@@ -74,7 +75,7 @@ pub type ConfigMap = BTreeMap<String, String>;
 /// Invariant: `topic_ids` has exactly the names of `topics`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ClusterImage {
-    /// The last record that the image contains.
+    /// The offset, epoch and timestamp of the last metadata record that the image contains.
     pub provenance: Provenance,
     /// Finalized features.
     pub features: Arc<FeaturesImage>,
@@ -92,7 +93,7 @@ pub struct ClusterImage {
     pub client_quotas: Arc<BTreeMap<QuotaEntity, BTreeMap<String, f64>>>,
     /// The first unallocated producer ID, or -1 before the first block is allocated.
     pub next_producer_id: i64,
-    /// ACLs.
+    /// The cluster's ACLs, by ACL ID.
     pub acls: Arc<BTreeMap<Uuid, AccessControlEntryRecord>>,
     /// SCRAM credentials by mechanism and user.
     pub scram: Arc<BTreeMap<(i8, String), UserScramCredentialRecord>>,

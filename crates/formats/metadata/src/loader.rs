@@ -17,11 +17,11 @@ pub struct ImageLoader {
 /// The metadata change made by one batch or snapshot.
 #[derive(Clone, Debug)]
 pub struct LoadedDelta {
-    /// The image before the change.
+    /// The metadata image before the batch or snapshot was applied.
     pub before: ClusterImage,
-    /// The image after the change.
+    /// The metadata image after the batch or snapshot was applied.
     pub after: ClusterImage,
-    /// The entities that changed.
+    /// The topics, partitions, brokers and other entities that the batch or snapshot changed.
     pub delta: ClusterDelta,
 }
 

@@ -61,7 +61,7 @@ static VERSIONS: [VersionInfo; 28] = [
 pub struct UnknownMetadataVersion(String);
 
 impl MetadataVersion {
-    /// The feature's name.
+    /// The feature name under which the metadata version is finalized.
     pub const FEATURE_NAME: &'static str = "metadata.version";
     /// The oldest level that Kafka 4 reads: 3.3-IV3.
     pub const MINIMUM: Self = Self(7);

@@ -14,16 +14,16 @@ use keld_wire::{Decode, DecodeError, Decoder, Encode, EncodeError, Encoder, Mess
 /// A metadata record could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordFrameError {
-    /// The frame version is not 1.
+    /// The frame version, which precedes the type and version of a metadata record, is not 1.
     #[error("metadata record has frame version {version}, only 1 is known")]
     FrameVersion {
-        /// The frame version found.
+        /// The unsupported frame version at the start of the metadata record.
         version: u32,
     },
     /// The record type is unknown to this release.
     #[error("metadata record has the unknown type {record_type}")]
     UnknownType {
-        /// The record type found.
+        /// The unknown numeric type of the metadata record.
         record_type: u32,
     },
     /// The record version is unknown to this release.
@@ -31,7 +31,7 @@ pub enum RecordFrameError {
     UnknownVersion {
         /// The record type.
         record_type: u32,
-        /// The record version found.
+        /// The unknown schema version of the metadata record.
         version: u32,
     },
     /// Extra bytes follow the record.
@@ -39,7 +39,7 @@ pub enum RecordFrameError {
     Trailing {
         /// The record type.
         record_type: u32,
-        /// The number of extra bytes.
+        /// The number of extra bytes after the end of the metadata record.
         length: usize,
     },
     /// The body does not match its schema.
@@ -174,7 +174,8 @@ impl MetadataRecord {
 }
 
 impl VersionedRecord {
-    /// Encodes the record with its frame, as the value of a log record.
+    /// Encodes the metadata record, preceded by its frame version, type and schema version, as the
+    /// value of a log record.
     pub fn encode(&self) -> Result<Bytes, EncodeError> {
         let mut out = Encoder::new();
         out.unsigned_varint(1);
@@ -184,7 +185,7 @@ impl VersionedRecord {
         out.finish_bytes()
     }
 
-    /// Decodes the value of a log record.
+    /// Decodes a metadata record from the value of a log record.
     pub fn decode(bytes: &Bytes) -> Result<Self, RecordFrameError> {
         let mut input = Decoder::new(bytes.clone());
         let frame_version = input.unsigned_varint()?;

@@ -36,7 +36,8 @@ pub struct SnapshotId {
 }
 
 impl SnapshotId {
-    /// The ID of the voters-only snapshot that formatting writes for a dynamic quorum.
+    /// The ID of the initial snapshot, which holds only the voters and is written when storage is
+    /// formatted for a dynamic quorum.
     pub const BOOTSTRAP: Self = Self { end_offset: Offset::ZERO, epoch: LeaderEpoch::new(0) };
 
     /// Parses the file name of a complete snapshot. Returns `None` for any other name.
@@ -56,7 +57,7 @@ impl SnapshotId {
 }
 
 impl fmt::Display for SnapshotId {
-    /// The file name without its suffix.
+    /// Formats the snapshot ID as the snapshot's file name without its suffix.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:020}-{:010}", self.end_offset.get(), self.epoch.get())
     }
@@ -67,7 +68,8 @@ impl fmt::Display for SnapshotId {
 pub struct SnapshotHeader {
     /// Timestamp of the last record in the snapshot, in Unix milliseconds.
     pub last_contained_timestamp_ms: i64,
-    /// `kraft.version`. 0 means a static quorum and is not written.
+    /// The level of the feature `kraft.version`. Level 0 means a static quorum and is not written
+    /// to the snapshot.
     pub kraft_version: i16,
     /// The voters of a dynamic quorum.
     pub voters: Option<VotersRecord>,
@@ -78,7 +80,7 @@ pub struct SnapshotHeader {
 pub struct Snapshot {
     /// The snapshot's header.
     pub header: SnapshotHeader,
-    /// The image's records.
+    /// The metadata records that make up the snapshot's image.
     pub records: Vec<VersionedRecord>,
 }
 

@@ -19,7 +19,7 @@ pub enum LeaderRecoveryState {
 }
 
 impl LeaderRecoveryState {
-    /// The value stored in records.
+    /// Returns the number that represents this leader recovery state in metadata records.
     pub const fn id(self) -> i8 {
         match self {
             Self::Recovered => 0,
@@ -27,7 +27,8 @@ impl LeaderRecoveryState {
         }
     }
 
-    /// Converts a stored value. Anything but 1 counts as recovered.
+    /// Converts the number stored in a metadata record to a leader recovery state. Anything but 1
+    /// counts as recovered.
     pub const fn from_id(id: i8) -> Self {
         if id == 1 { Self::Recovering } else { Self::Recovered }
     }
@@ -170,7 +171,8 @@ fn plain_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }
 
-/// Replicas from before directory assignment was supported are marked `MIGRATING`.
+/// Returns the log directory of each replica. Replicas from before directory assignment was
+/// supported are marked `MIGRATING`.
 fn directories(ids: Option<&Vec<keld_types::Uuid>>, replicas: usize) -> Vec<DirectoryId> {
     match ids {
         Some(ids) if ids.len() == replicas => ids.iter().copied().map(DirectoryId::new).collect(),

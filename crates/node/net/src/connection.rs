@@ -36,13 +36,15 @@ const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
 /// Maximum requests handled before yielding to the worker's other connections.
 const TURN_REQUESTS: usize = 64;
-/// Approximate size limit of Produce requests dispatched as one group. They pin the read buffer.
+/// The approximate size limit, in bytes, of the consecutive Produce requests that are passed to the
+/// handler together. The requests keep the connection's read buffer allocated.
 const GROUP_BYTES: usize = 1024 * 1024;
 /// A connection releases its read buffer after this long without traffic in either direction.
 const BUFFER_RELEASE_DELAY: Duration = Duration::from_secs(5);
 /// Responses are flushed once this many bytes are queued, or when no more requests are ready.
 const SEND_BYTES: usize = 64 * 1024;
-/// Each time this many bytes of a request arrive, its deadline extends by [`Limits::receive`].
+/// Each time this many bytes of a partly received request arrive, the deadline for receiving the
+/// rest extends by [`Limits::receive`].
 const RECEIVE_BYTES_MIN: usize = 64 * 1024;
 /// Bytes per second below which a client is disconnected when request memory is short.
 const SLOW_BYTES_PER_SECOND: usize = 64 * 1024;
@@ -55,11 +57,13 @@ pub(crate) struct Connection {
     clock: Arc<dyn Clock>,
     stats: Arc<ServerStats>,
     phases: Arc<ShutdownState>,
-    /// The waker registered for this connection in `phases`.
+    /// The waker that this connection has registered to be woken when the server's shutdown phase
+    /// changes.
     registered: Option<Waker>,
     receive: ReadBuffer,
     account: Account,
-    /// Bytes of unsent in-memory responses that are charged to `account`.
+    /// The bytes of unsent in-memory responses that are charged to the connection's share of the
+    /// request memory pool.
     charged_output_bytes: usize,
     in_flight: VecDeque<InFlight>,
     /// Number of in-flight requests other than Produce.
@@ -77,7 +81,8 @@ pub(crate) struct Connection {
     idle_connections: Arc<IdleConnections>,
     state: State,
     counts: TurnCounters,
-    /// Scratch buffers for a group of Produce requests and their responses. Empty between turns.
+    /// A scratch buffer for Produce requests that are passed to the handler together; `answers` is
+    /// the buffer for their responses. Both are empty between polls of the connection.
     group: Vec<Bytes>,
     answers: Vec<Answer>,
     affinity: WorkerAffinity,
@@ -86,15 +91,17 @@ pub(crate) struct Connection {
 /// Tracks the client's transfer rate, to detect slow clients.
 #[derive(Debug)]
 struct TransferProgress {
-    /// When a request last completed, a response was queued, or a new transfer began.
+    /// The start of the period over which the client's transfer rate is measured: when a request
+    /// last completed, a response was queued, or a new transfer began.
     since: Monotonic,
-    /// Bytes received and sent since `since`.
+    /// The bytes received and sent in the current period of measuring the client's transfer rate.
     bytes: usize,
     /// A request is partly received or a response is partly sent.
     is_busy: bool,
 }
 
-/// Counters for one turn, added to the shared [`ServerStats`] once at its end.
+/// The traffic counters of one poll of a connection, added to the shared [`ServerStats`] once when
+/// the poll ends.
 #[derive(Default)]
 struct TurnCounters {
     received_bytes: u64,
@@ -119,8 +126,8 @@ pub(crate) struct ConnectionParts {
     pub(crate) affinity: WorkerAffinity,
 }
 
-/// `Open -> Draining -> (closed)`. A draining connection stops reading and finishes its in-flight
-/// requests.
+/// The state of a connection: `Open -> Draining -> (closed)`. A draining connection stops reading
+/// and finishes its in-flight requests.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     Open,
@@ -136,7 +143,8 @@ enum RequestKind {
 
 struct InFlight {
     kind: RequestKind,
-    /// Total size of a group of Produce requests, recorded on the last request of the group.
+    /// The total size in bytes of the Produce requests that were dispatched together. Recorded only
+    /// on the last of those requests.
     bytes: usize,
     outcome: ResponseState,
 }
@@ -220,8 +228,8 @@ impl Connection {
         None
     }
 
-    /// Returns whether the server is aborting, and registers this task to be woken on a phase
-    /// change.
+    /// Returns whether the server is aborting its connections, and registers this task to be woken
+    /// when the server's shutdown phase changes.
     fn is_aborted(&mut self, context: &Context<'_>) -> bool {
         if !self.registered.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             let waker = context.waker().clone();
@@ -557,9 +565,9 @@ impl Connection {
         self.progress.since.saturating_add(self.limits.receive.saturating_mul(parts + 1))
     }
 
-    /// Handles a request to release memory. Returns `true` if the client is too slow and must be
-    /// disconnected. Otherwise the connection keeps only what it uses now and becomes the last
-    /// eviction candidate.
+    /// Handles the memory pool's request that this connection release memory. Returns `true` if the
+    /// client is too slow and must be disconnected. Otherwise the connection keeps only the memory
+    /// that it uses now and becomes the last eviction candidate.
     #[cold]
     fn must_close_for_memory(&mut self) -> bool {
         let elapsed = self.clock.monotonic().saturating_sub(self.progress.since);
@@ -607,11 +615,12 @@ impl Connection {
 }
 
 enum Dispatch {
-    /// This many requests were dispatched.
+    /// Requests were passed to the handler. Holds their number.
     Handled(usize),
     MustWait,
     NeedsBytes,
-    /// Queued responses must be flushed first.
+    /// No request was dispatched, because queued responses must be flushed first or the connection
+    /// may not take more requests in this poll.
     Nothing,
 }
 

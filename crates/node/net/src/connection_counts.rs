@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// Open connections per key. Keys with no connections are removed.
+/// The number of open connections per key, such as a principal. Keys with no connections are
+/// removed.
 #[derive(Debug)]
 pub(crate) struct ConnectionCounts<K>(Mutex<BTreeMap<K, usize>>);
 

@@ -4,13 +4,14 @@ use keld_env::Monotonic;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// One second's worth of connections is accepted as a burst. Further ones wait.
+/// The burst size of the connection rate limit: as many connections as the rate allows in this time
+/// are accepted at once. Further connections wait.
 const BURST: Duration = Duration::from_secs(1);
 
 /// A token bucket for new connections.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionRateLimiter {
-    /// The time at which the bucket is full again.
+    /// The time at which the token bucket for new connections is full again.
     used_up: Mutex<Monotonic>,
 }
 

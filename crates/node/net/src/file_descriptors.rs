@@ -6,9 +6,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// One eighth of all file descriptors is reserved.
+/// The process's open file limit is divided by this to get the number of file descriptors that
+/// connections may not use.
 const RESERVE_PART: usize = 8;
-/// Upper limit on the number of reserved file descriptors.
+/// The maximum number of file descriptors that are reserved for uses other than connections.
 const RESERVE_MAX: usize = 4096;
 
 /// Decides whether enough file descriptors are left for a new connection.
@@ -30,13 +31,13 @@ pub(crate) enum Availability {
 }
 
 impl DescriptorReserve {
-    /// `max` is the process's open file limit.
+    /// Creates the file descriptor reserve for a process whose open file limit is `max`.
     pub(crate) fn new(max: usize) -> Self {
         Self { max, is_short: AtomicBool::new(false) }
     }
 
-    /// Checks availability given the new connection's descriptor number. Logs when a shortage
-    /// begins and ends.
+    /// Checks whether enough file descriptors are left to serve a new connection, judging by the
+    /// connection's descriptor number. Logs when a shortage begins and ends.
     pub(crate) fn room(&self, descriptor: Option<usize>) -> Availability {
         let reserve = (self.max / RESERVE_PART).min(RESERVE_MAX);
         let Some(used) = descriptor else { return Availability::Enough };

@@ -12,7 +12,7 @@ pub enum Part {
     Bytes(Bytes),
     /// A file range. Large ranges are sent with zero-copy I/O.
     File {
-        /// The file, kept open until the response is sent.
+        /// The file that holds this part of the response, kept open until the response is sent.
         file: Arc<dyn File>,
         /// Byte offset of the range in the file.
         position: u64,
@@ -44,7 +44,7 @@ impl Frame {
         Self::default()
     }
 
-    /// Appends a part. Empty parts are skipped.
+    /// Appends a part to the response frame. Empty parts are skipped.
     pub fn push(&mut self, part: Part) {
         let length = part.length();
         if length > 0 {

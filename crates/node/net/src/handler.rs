@@ -19,7 +19,8 @@ pub enum Outcome {
     Nothing,
     /// Close the connection after sending the earlier responses.
     Close,
-    /// Apply the outcome, then mute the connection for the duration (throttling).
+    /// Apply the inner outcome, then stop reading the connection's requests for the duration, to
+    /// throttle the client.
     Paused(Box<Outcome>, Duration),
 }
 
@@ -50,8 +51,8 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// read buffer, so copy any data that is kept for long.
     fn handle(&self, session: &mut Session, frame: Bytes) -> Answer;
 
-    /// How long to hold a new connection from this address before closing it unserved. Zero accepts
-    /// the connection.
+    /// Returns how long to hold a new connection from `_peer` before closing it without serving a
+    /// request. Zero accepts the connection.
     fn pause_of(&self, _peer: IpAddr) -> Duration {
         Duration::ZERO
     }
@@ -63,8 +64,8 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// block.
     fn closed(&self, _session: &Session) {}
 
-    /// Handles Produce requests that were read together and pushes one result per request, in
-    /// order. An [`Outcome::Close`] stops the group early.
+    /// Handles Produce requests that were read together, and appends one result per request to the
+    /// output list, in order. An [`Outcome::Close`] stops the handling of the remaining requests.
     fn handle_produce(
         &self,
         session: &mut Session,

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The time the connection became idle, and its ID.
 type Key = (Monotonic, u64);
 
-/// Connections that can be evicted, oldest first.
+/// The idle connections that the server may close to free resources, longest idle first.
 #[derive(Debug, Default)]
 pub(crate) struct IdleConnections(Mutex<BTreeMap<Key, Arc<AtomicBool>>>);
 
@@ -50,8 +50,9 @@ impl IdleConnections {
         self.held().remove(&quiet.key);
     }
 
-    /// If the list has `max` entries, evicts the oldest and returns its connection ID. Fails if
-    /// that entry is not older than `until`.
+    /// If the list of evictable connections has `max` entries, evicts the oldest and returns its
+    /// connection ID. Returns `Ok(None)` if the list has room. Fails if the oldest entry was added
+    /// at or after `until`.
     pub(crate) fn make_room(&self, max: usize, until: Monotonic) -> Result<Option<u64>, ()> {
         let mut held = self.held();
         if held.len() < max {

@@ -33,11 +33,14 @@ pub struct Limits {
     pub connections_per_ip_max: usize,
     /// `keld.max.connections.per.principal`: maximum open connections per authenticated user.
     pub connections_per_principal_max: usize,
-    /// `max.connections.per.ip.overrides`.
+    /// `max.connections.per.ip.overrides`: the maximum open connections of specific addresses, in
+    /// place of the general per-address limit.
     pub connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
-    /// `socket.send.buffer.bytes` and `keld.tcp.congestion.control`.
+    /// The socket options of client connections: `socket.send.buffer.bytes` and the TCP congestion
+    /// control algorithm (`keld.tcp.congestion.control`).
     pub tuning: Tuning,
-    /// `socket.listen.backlog.size`.
+    /// `socket.listen.backlog.size`: the maximum number of connections that wait to be accepted on
+    /// a listener.
     pub backlog: u32,
     /// Maximum in-flight requests per connection. Further requests stay in the socket.
     pub in_flight_max: usize,
@@ -52,13 +55,14 @@ pub struct ListenerLimits {
     pub connections_max: Option<usize>,
     /// The listener's `max.connection.creation.rate`, if set.
     pub creation_rate: Option<u32>,
-    /// The listener's `keld.tcp.congestion.control`, if set.
+    /// The TCP congestion control algorithm of the listener's connections
+    /// (`keld.tcp.congestion.control`), if set.
     pub congestion_control: Option<String>,
 }
 
 impl Default for Limits {
-    /// The defaults of the options, with 64 in-flight requests and 128 KiB of unsent responses per
-    /// connection.
+    /// Returns the default of every connection limit, including 64 in-flight requests and 128 KiB
+    /// of unsent responses per connection.
     fn default() -> Self {
         Self {
             request_bytes_max: 100 * 1024 * 1024,

@@ -18,21 +18,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-/// Memory per connection that is not charged to the pool. Covers the initial buffer and a small
-/// request.
+/// The bytes that each connection may use without reserving them in the request memory pool. Covers
+/// the initial read buffer and a small request.
 pub(crate) const FREE_BYTES: usize = 16 * 1024;
-/// Read size when the pool is exhausted and no request is partly received.
+/// The size of a socket read, in bytes, when the request memory pool is exhausted and no request is
+/// partly received.
 const SMALL_BYTES: usize = 8 * 1024;
-/// Accounts grow in steps of this size, to lock the pool less often.
+/// A connection's memory reservation grows in steps of this many bytes, so that the shared pool is
+/// locked less often.
 const STEP_BYTES: usize = 64 * 1024;
-/// One connection's in-flight requests may use a quarter of the pool.
+/// The size of the request memory pool is divided by this to get the memory that one connection's
+/// in-flight requests may use.
 const SHARE_PART: usize = 4;
 /// Minimum time a connection holds memory or a handshake slot before it can be evicted.
 pub(crate) const EVICTION_GRACE: Duration = Duration::from_secs(1);
-/// Interval at which the first waiter retries its reservation.
+/// The interval at which the first connection in the queue for request memory retries its
+/// reservation.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// The first waiter loses its position if it does not retry within this time, because it is then
-/// blocked on something else.
+/// The first connection in the queue for request memory loses its position if it does not retry
+/// within this time, because it is then blocked on something else.
 const FIRST_WAITER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The request memory pool, limited by `queued.max.request.bytes`.
@@ -47,9 +51,11 @@ pub(crate) struct MemoryPool {
 
 #[derive(Debug, Default)]
 struct PoolState {
-    /// Bytes reserved by all accounts, excluding each one's `FREE_BYTES`.
+    /// The bytes reserved by all connections, excluding the `FREE_BYTES` that each connection may
+    /// use without a reservation.
     held: usize,
-    /// Accounts above `FREE_BYTES`, keyed by reservation time and connection ID.
+    /// The connections that use more than their free allowance (`FREE_BYTES`), keyed by reservation
+    /// time and connection ID.
     holders: BTreeMap<(Monotonic, u64), Holder>,
     /// Connections waiting for memory in FIFO order, with the time of their last attempt.
     waiting: VecDeque<(u64, Monotonic)>,
@@ -68,9 +74,10 @@ pub struct Account {
     connection: u64,
     /// Bytes the connection may use without reserving more.
     allowed: usize,
-    /// Bytes in use outside the read buffer.
+    /// The bytes of request memory that the connection uses outside its read buffer.
     busy: usize,
-    /// The account's key in `PoolState::holders`, if it has reserved memory.
+    /// When the connection reserved memory, which is part of its key in `PoolState::holders`.
+    /// `None` if it has no reservation.
     since: Option<Monotonic>,
     should_release: Arc<AtomicBool>,
     is_waiting: bool,
@@ -81,7 +88,7 @@ pub struct Account {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Reservation {
     Granted,
-    /// Not granted yet. Other connections may release memory.
+    /// The memory cannot be reserved yet. Other connections may release some.
     NotYet,
     /// Other connections are ahead in the wait queue.
     Queued,
@@ -111,9 +118,9 @@ impl MemoryPool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Grows `account` to `allowed` if the pool has room and no connection is queued ahead.
-    /// Otherwise queues it if `waits` is set. The only holder may exceed the pool size, or it would
-    /// wait forever.
+    /// Grows the reservation `account` to `allowed` bytes if the pool has room and no connection is
+    /// queued ahead. Otherwise queues the connection if `waits` is set. A connection that is the
+    /// only one with a reservation may exceed the pool size, or it would wait forever.
     fn try_reserve(&self, account: &mut Account, allowed: usize, waits: bool) -> Reservation {
         let now = self.clock.monotonic();
         let mut state = self.state();
@@ -145,7 +152,8 @@ impl MemoryPool {
         Reservation::NotYet
     }
 
-    /// Grows `account` unconditionally, for memory that is already allocated.
+    /// Grows the reservation `account` to `allowed` bytes even if the pool is full, because that
+    /// memory is already allocated.
     fn force_reserve(&self, account: &mut Account, allowed: usize) {
         let now = self.clock.monotonic();
         let mut state = self.state();
@@ -172,7 +180,7 @@ impl MemoryPool {
         self.stats.request_memory_bytes.store(state.held, Ordering::Relaxed);
     }
 
-    /// Wakes the first waiter so that it retries.
+    /// Wakes the first connection in the queue for memory, so that it retries its reservation.
     fn wake_first(&self, mut state: MutexGuard<'_, PoolState>, now: Monotonic) {
         let first = state.waiting.front_mut().map(|(connection, last_attempt)| {
             *last_attempt = now;
@@ -205,8 +213,8 @@ impl PoolState {
         self.waiting.retain(|(waiting, _)| *waiting != connection);
     }
 
-    /// Flags the longest holders for eviction until they cover `bytes`. Returns the connections to
-    /// wake.
+    /// Asks the connections that have held memory longest, other than `by`, to release it, until
+    /// their reservations add up to `bytes`. Returns the IDs of the connections to wake.
     fn request_release(&self, by: u64, bytes: usize, now: Monotonic) -> Vec<u64> {
         let mut missing = bytes;
         let mut asked = Vec::new();
@@ -227,8 +235,8 @@ impl PoolState {
 }
 
 impl Account {
-    /// Creates an empty account. The pool sets `should_release` and wakes the connection when it
-    /// needs the memory back.
+    /// Creates a connection's empty reservation in the request memory pool. The pool sets
+    /// `should_release` and wakes the connection when it needs the memory back.
     pub(crate) fn new(
         memory: &Arc<MemoryPool>,
         connection: u64,
@@ -317,7 +325,7 @@ impl Account {
         self.busy > self.memory.bytes_max / SHARE_PART
     }
 
-    /// Records bytes in use outside the read buffer.
+    /// Records that the connection uses `bytes` more bytes of memory outside its read buffer.
     #[inline]
     pub(crate) fn occupy(&mut self, bytes: usize) {
         self.busy += bytes;
@@ -337,7 +345,8 @@ impl Account {
         }
     }
 
-    /// Shrinks the reservation to current usage and makes this the last eviction candidate.
+    /// Shrinks the connection's memory reservation to its current usage, and makes the connection
+    /// the last one that the pool asks to release memory.
     pub(crate) fn shrink_to_usage(&mut self, buffer_bytes: usize) {
         self.should_release.store(false, Ordering::Release);
         if self.since.is_some() {

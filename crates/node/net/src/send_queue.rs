@@ -25,7 +25,8 @@ use std::task::{Context, Poll, ready};
 /// The header of a larger range is sent on its own. Holding it back with `MSG_MORE` wakes the
 /// client later and costs 1.5 times as much.
 const COPIED_BYTES_MAX: usize = 96 * 1024;
-/// A `writev` stops gathering parts once it has this many bytes.
+/// The send queue stops adding response parts to one `writev` call once the call has this many
+/// bytes.
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
 const SLICES_MAX: usize = 64;
 /// Bytes of a file range that are checked and loaded into the page cache ahead of sending.
@@ -42,19 +43,22 @@ pub(crate) struct SendQueue {
     bytes: usize,
     /// Bytes sent since the last `take_sent`.
     sent: usize,
-    /// Reads uncached data off the worker. If `None`, disk reads block the worker.
+    /// Loads file data that is not in the page cache without blocking the worker thread. If `None`,
+    /// disk reads block the worker thread.
     cold: Option<Arc<ColdReads>>,
-    /// The part of the first file range that is known to be in the page cache.
+    /// The file positions, within the first unsent file range of the queued responses, that are
+    /// known to be in the page cache.
     warm: Range<u64>,
     warming: Option<BoxFuture<io::Result<()>>>,
 }
 
-/// The source of one slice of the next `writev`.
+/// The location of the bytes for one slice of the next `writev` call.
 #[derive(Clone, Copy)]
 enum Piece {
-    /// An in-memory part.
+    /// The slice is a response part that is already in memory.
     Held,
-    /// This many bytes of the `COPIES` buffer.
+    /// The slice is a small file range that was copied into the `COPIES` scratch buffer. Holds its
+    /// length in bytes.
     Copied(usize),
 }
 
@@ -83,7 +87,7 @@ impl SendQueue {
         std::mem::take(&mut self.sent)
     }
 
-    /// Bytes not yet sent.
+    /// The number of queued response bytes that have not been sent yet.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -144,7 +148,8 @@ impl SendQueue {
         }
     }
 
-    /// Bytes of the first range that can be sent without a disk read. `None` if a read was started.
+    /// Returns how many bytes of the given file range can be sent without a disk read. Returns
+    /// `None` if a disk read had to be started.
     fn ready_bytes(&mut self, file: &Arc<dyn File>, position: u64, length: usize) -> Option<usize> {
         if self.warm.contains(&position) {
             let ready = usize::try_from(self.warm.end - position).unwrap_or(usize::MAX);

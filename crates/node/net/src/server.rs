@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 /// Backoff after a failed `accept`, usually from running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// One entry of `listeners`.
+/// The name and address of one listener in the `listeners` config.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListenerSpec {
     /// The listener name, as in `listener.security.protocol.map`.
@@ -80,9 +80,11 @@ struct Shared {
     /// Connections in their TLS or SASL handshake.
     handshakes: IdleConnections,
     memory: Arc<MemoryPool>,
-    /// Reads response data that is not in the page cache.
+    /// Loads response data that is not in the page cache, so that disk reads do not block the
+    /// worker threads.
     cold: Arc<ColdReads>,
-    /// Number of migrated connections on each worker.
+    /// For each worker thread, the number of connections that have migrated to it from another
+    /// worker.
     guest_counts: Arc<GuestCounts>,
     /// Notified when a connection closes or the limits change.
     closed: Notify,
@@ -412,8 +414,9 @@ impl Shared {
         self.env.spawn.spawn("throttled connection", Box::pin(waiting));
     }
 
-    /// Takes a handshake slot, evicting the oldest handshake if all are taken. Returns `None` if
-    /// even the oldest is within its grace period.
+    /// Reserves one of the limited slots for concurrent TLS or SASL handshakes, evicting the oldest
+    /// handshake if all slots are taken. Returns `None` if even the oldest began too recently to be
+    /// evicted.
     fn begin_handshake(&self, connection: u64) -> Option<IdleEntry> {
         let now = self.env.clock.monotonic();
         let until = now.saturating_sub(EVICTION_GRACE);
@@ -470,9 +473,9 @@ impl Shared {
         Some(ConnectionParts { stream, session, handler, receive, account, ..parts })
     }
 
-    /// Whether a connection can be served without exhausting the descriptor reserve. During a
-    /// shortage it replaces the longest idle connection. Two are closed, because the freed low
-    /// descriptor number lets the next connection pass this check.
+    /// Whether a new connection can be served without using up the reserved file descriptors.
+    /// During a shortage the new connection replaces the longest idle one. Two idle connections are
+    /// closed, because the freed low descriptor number lets the next connection pass this check.
     fn has_descriptor_for(&self, stream: &dyn Stream) -> bool {
         match self.descriptors.room(stream.descriptor_number()) {
             Availability::Enough => true,

@@ -39,7 +39,8 @@ impl ShutdownState {
         }
     }
 
-    /// Advances to `phase` and wakes all connections. The phase never moves back.
+    /// Advances the server's shutdown to `phase` and wakes all connections. The phase never moves
+    /// back.
     pub(crate) fn enter(&self, phase: Phase) {
         // Update under the lock, so that a concurrent registration cannot miss the change.
         let wakers = {
@@ -56,7 +57,8 @@ impl ShutdownState {
         waker.into_iter().for_each(Waker::wake);
     }
 
-    /// Registers a connection's waker. The caller must check the phase again afterwards.
+    /// Registers a connection's waker for changes of the shutdown phase. The caller must check the
+    /// phase again afterwards.
     pub(crate) fn register(&self, connection: u64, waker: Waker) {
         self.wakers().insert(connection, waker);
     }

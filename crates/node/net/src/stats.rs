@@ -21,7 +21,8 @@ pub struct ServerStats {
     pub request_memory_max_bytes: AtomicUsize,
     /// Slow connections that were closed to reclaim memory.
     pub gave_way: AtomicU64,
-    /// Connections closed by the receive timeout.
+    /// The number of connections that were closed because the client took too long to finish
+    /// sending a request.
     pub late_requests: AtomicU64,
     /// Total bytes read from clients.
     pub received_bytes: AtomicU64,

@@ -17,28 +17,32 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 
-/// The score at which a connection migrates. A fetch woken by the candidate worker raises the
-/// score, and any other fetch lowers it. It fills when that worker alone wakes over a third of the
-/// fetches, and after at least 32. A migration costs about as much as one wakeup.
+/// The affinity score at which a connection migrates to another worker thread. A fetch that this
+/// worker wakes raises the score, and any other fetch lowers it. The score reaches this value when
+/// that worker alone wakes over a third of the fetches, and after at least 32 fetches. A migration
+/// costs about as much as one wakeup.
 const SCORE_MAX: u32 = 64;
 const HIT_REWARD: u32 = 2;
 const MISS_PENALTY: u32 = 1;
 const OTHER_WORKER_PENALTY: u32 = 8;
 
-/// A fetch that waited this long timed out, or is woken too rarely to justify a migration.
+/// A fetch that waited this long does not count towards migrating its connection to another worker
+/// thread: the fetch timed out, or is woken too rarely to justify a migration.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 
-/// Responses of this size or more cost more than a cross-worker wakeup.
+/// A fetch response of this many bytes or more does not count towards migrating its connection,
+/// because sending it costs more than a wakeup from another worker thread.
 const ANSWER_BYTES_MAX: usize = 32 << 10;
 
-/// Maximum migrated connections per worker. They are served one after another, and the partition's
-/// producer waits for all of them.
+/// The maximum number of connections that may migrate to one worker thread. The worker serves their
+/// fetches one after another, and the producer whose append woke them waits for all of them.
 const GUESTS_MAX: usize = 4;
 
-/// Marks a fetch that did not wait, or that was woken by a non-worker thread.
+/// The worker index that is recorded for a fetch that did not wait, or that was woken by a thread
+/// other than a worker.
 const NO_WORKER: usize = usize::MAX;
 
-/// Number of migrated connections on each worker.
+/// For each worker thread, the number of connections that have migrated to it from another worker.
 #[derive(Debug)]
 pub(crate) struct GuestCounts {
     spawn: Arc<dyn Spawn>,
@@ -50,12 +54,15 @@ pub(crate) struct GuestCounts {
 pub(crate) struct WorkerAffinity {
     guest_counts: Arc<GuestCounts>,
     home: usize,
-    /// The current worker, or the target of a pending migration.
+    /// The index of the worker thread that serves the connection, or that the connection is about
+    /// to migrate to.
     worker: usize,
-    /// The worker that woke the recent fetches. `score` measures how consistently.
+    /// The index of the worker thread that woke the connection's recent fetches. `score` measures
+    /// how consistently it did so.
     candidate: usize,
     score: u32,
-    /// Created when a fetch first waits in the current task.
+    /// The waker that records which worker thread wakes the connection's fetches. Created when a
+    /// fetch first waits in the connection's current task.
     watch: Option<(Arc<TrackingWaker>, Waker)>,
 }
 
@@ -121,7 +128,8 @@ impl WorkerAffinity {
         waker
     }
 
-    /// Updates the score after a fetch response of `bytes` that waited for `waited`.
+    /// Updates the score that decides whether the connection migrates to another worker thread,
+    /// after a fetch that waited for `waited` and returned `bytes` bytes.
     pub(crate) fn answered(&mut self, bytes: usize, waited: Duration) {
         let by = self.watch.as_ref().map(|(watch, _)| watch.by.swap(NO_WORKER, Ordering::Relaxed));
         let counts = bytes < ANSWER_BYTES_MAX && waited < WAIT_MAX;

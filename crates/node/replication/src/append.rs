@@ -20,13 +20,14 @@ use std::task::{Context, Poll, Waker};
 /// A request to append one batch as the leader.
 #[derive(Debug)]
 pub struct Append<'a> {
-    /// The batch. The topic's settings may cause it to be rewritten.
+    /// The record batch to append. The topic's settings may cause the broker to rewrite it.
     pub batch: &'a RecordBatch,
     /// Whether the append comes from a client or a coordinator.
     pub origin: AppendOrigin,
     /// The producer's `acks` setting.
     pub acks: RequiredAcks,
-    /// If set, the append requires this leader epoch. Used by coordinators.
+    /// If set, the append fails unless this is the partition's current leader epoch. Used by
+    /// coordinators.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
@@ -41,18 +42,20 @@ pub struct Appended {
     pub leader_epoch: LeaderEpoch,
     /// Whether the append is already committed.
     pub is_committed: bool,
-    /// Whether the topic demands a flush before any acknowledgement, whatever the producer's acks.
+    /// Whether the topic's settings require the batch to be flushed to disk before it is
+    /// acknowledged, whatever the producer's `acks`.
     pub must_be_durable: bool,
 }
 
 /// The last thing that an append waited for before it was committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CommitBottleneck {
-    /// Nothing: the append was already committed when first polled.
+    /// The append did not wait: it was already committed when its future was first polled.
     Nobody,
-    /// The local disk sync finished last.
+    /// The append was committed as soon as the leader's own disk sync finished.
     Disk,
-    /// Followers finished last. The local sync had completed at the given time.
+    /// The append still waited for followers after the leader's own disk sync had finished. Holds
+    /// the time of that sync.
     Replicas(Monotonic),
 }
 
@@ -63,7 +66,8 @@ pub struct Committed {
     partition: Arc<Partition>,
     required: Offset,
     leader_epoch: LeaderEpoch,
-    /// The wakeup slot, allocated when the future first has to wait.
+    /// Holds this future's waker while it is in the partition's wait list. Allocated when the
+    /// future first has to wait.
     slot: Option<Arc<CommitSlot>>,
 }
 
@@ -218,16 +222,17 @@ impl Partition {
         }
     }
 
-    /// Submits this partition to the committer returned by
-    /// [`State::submission`](crate::state::State::submission).
+    /// Queues this partition for the next round of disk syncs of `committer`, the group committer
+    /// that [`State::submission`](crate::state::State::submission) returned.
     pub(crate) fn submit_to(&self, committer: &Arc<Committer>) {
         if let Some(this) = self.this() {
             committer.submit(Some(this), CommitDemand { appends: 1, bytes: 0, is_awaited: true });
         }
     }
 
-    /// Prepares this partition's flush for a group commit round of `dir`, if there is anything to
-    /// sync. `is_lone` means that a request waits for the round and no other partition is in it.
+    /// Prepares this partition's flush for the next round of disk syncs (group commit) in the log
+    /// directory `dir`. Returns `None` if there is nothing to sync. `is_lone` means that a request
+    /// waits for the round and no other partition is in it.
     pub(crate) fn prepare_commit(&self, dir: &Path, is_lone: bool) -> Option<FlushJob> {
         let mut state = self.state();
         if state.log.as_ref().is_some_and(|log| log.log_dir() != dir) {
@@ -256,8 +261,9 @@ impl Partition {
         }
     }
 
-    /// Applies this partition's flush result and advances the high watermark. Collects wakers in
-    /// `woken`, which the caller wakes when the whole round is complete.
+    /// Applies the result of this partition's disk sync and advances the high watermark. Adds the
+    /// wakers of waiting requests to `woken`; the caller wakes them when all partitions of the
+    /// group commit round are complete.
     pub(crate) fn complete_commit(
         &self,
         outcome: FlushOutcome,
@@ -337,7 +343,8 @@ impl State {
         Ok(self.leader(Some(epoch))?.0)
     }
 
-    /// A committed append is acknowledged only if the ISR still meets `min.insync.replicas`.
+    /// Fails if the ISR no longer meets `min.insync.replicas`, in which case a committed append
+    /// must not be acknowledged.
     fn check_min_isr_after_append(&self) -> Result<(), PartitionError> {
         let Role::Leader(leadership) = &self.role else { return Ok(()) };
         let (size, min) = (self.followers.maximal_size(&leadership.isr), self.min_isr(leadership));
@@ -386,7 +393,8 @@ impl State {
         Some(infos.into_iter().map(|info| self.note(info, by)).collect())
     }
 
-    /// Records the effects of one append. `Partition::finish` sets `is_committed` afterwards.
+    /// Updates the partition's state after one append and returns the append's result.
+    /// `Partition::finish` sets the result's `is_committed` afterwards.
     pub(crate) fn note(&mut self, info: AppendInfo, by: By<'_>) -> Appended {
         let required = info.last_offset.next();
         let mut must_be_durable = false;
@@ -411,7 +419,8 @@ impl State {
 }
 
 impl Committed {
-    /// The cause of the append's last wait. Valid once the future has completed.
+    /// Returns whether the append last waited for the leader's disk, for followers or not at all.
+    /// Valid once the future has completed.
     pub fn bottleneck(&self) -> CommitBottleneck {
         match self.slot.as_ref().map(|slot| slot.synced_at()) {
             None => CommitBottleneck::Nobody,

@@ -30,45 +30,55 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-/// With at least this many syncs, sync the whole volume instead (`docs/adr/0002-group-commit.md`).
+/// A group commit round that needs at least this many file syncs syncs the whole volume instead
+/// (`docs/adr/0002-group-commit.md`).
 const VOLUME_SYNCS_MIN: usize = 16;
 
-/// Maximum number of concurrent syncs. The file system lets them share journal commits.
+/// The maximum number of concurrent file syncs in one group commit round. The file system lets
+/// concurrent syncs share journal commits.
 const SYNC_THREADS_MAX: usize = 16;
 
-/// Maximum delay, in time and bytes, of a round that no request waits for.
+/// The longest that a group commit is delayed if no request waits for it. `LAZY_BYTES` is the
+/// corresponding limit on appended bytes.
 const LAZY_DELAY: Duration = Duration::from_millis(5);
 const LAZY_BYTES: usize = 1 << 20;
 
-/// Initial estimate of the cost of one sync among many.
+/// The initial estimate of the time that one file sync adds to a group commit round of many syncs.
 const SYNC_COST: Duration = Duration::from_micros(100);
 
-/// A volume sync faster than this never counts as slow.
+/// A sync of the whole volume that takes less than this never counts as slow, so the next group
+/// commit round may sync the volume again.
 const VOLUME_COST_MIN: Duration = Duration::from_millis(4);
 
-/// Maximum backoff, in rounds, after slow volume syncs.
+/// The maximum number of group commit rounds that sync individual files, after slow syncs of the
+/// whole volume, before a volume sync is tried again.
 const VOLUME_BACKOFF_MAX: u32 = 1024;
 
-/// A node's group committers, one per log directory.
+/// A node's group committers, one per log directory. Each syncs the appends of its directory's
+/// partitions to disk in shared rounds.
 #[derive(Debug)]
 pub struct GroupCommitters {
     env: Env,
     by_dir: Mutex<BTreeMap<PathBuf, Arc<Committer>>>,
 }
 
-/// The group committer of one log directory.
+/// Syncs the appends of one log directory's partitions to disk in shared rounds (group commit).
 #[derive(Debug)]
 pub(crate) struct Committer {
     env: Env,
     dir: PathBuf,
+    /// The volume of the log directory, through which all its files can be synced in one call.
     /// `None` where volumes cannot be synced as a whole.
     volume: Option<Arc<dyn Volume>>,
     queue: Mutex<Queue>,
-    /// Signalled when all appends that a lingering round expects have arrived.
+    /// Wakes a group commit round that has delayed its start for expected appends, once all of them
+    /// have arrived.
     bell: Arc<dyn Wakeup>,
-    /// Used by the round in flight only.
+    /// The measured costs of syncing files and whole volumes. Only the group commit round in flight
+    /// uses them.
     costs: Mutex<SyncCosts>,
-    /// Used by the round in flight only.
+    /// Decides how long a group commit round waits for further appends before it syncs. Only the
+    /// round in flight uses it.
     linger: Mutex<Linger>,
 }
 
@@ -76,9 +86,11 @@ pub(crate) struct Committer {
 /// than syncing each file.
 #[derive(Debug)]
 struct SyncCosts {
-    /// Moving average of the cost of one file sync among many.
+    /// The moving average of the time that one file sync adds to a group commit round of many
+    /// syncs.
     of_sync: Duration,
-    /// Rounds left before the next volume sync is tried. `next_backoff` is the next backoff.
+    /// The number of group commit rounds left before a sync of the whole volume is tried again. It
+    /// is set to `next_backoff` after a slow volume sync.
     backoff: u32,
     next_backoff: u32,
 }
@@ -86,15 +98,16 @@ struct SyncCosts {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Vec<Arc<Partition>>,
-    /// The appends queued for the next round.
+    /// The number and size of the appends that are queued for the next group commit round.
     demand: CommitDemand,
-    /// Appends expected in the next round: those of the last round plus those that arrived during
-    /// it.
+    /// The number of appends expected in the next group commit round: those of the last round plus
+    /// those that arrived during it.
     expected: usize,
     phase: Phase,
-    /// Whether the round is lingering for the expected appends.
+    /// Whether a group commit round is delaying its start until the expected appends have arrived.
     is_gathering: bool,
-    /// Whether a timer thread will start a round if the phase is still `Lazy` when it wakes.
+    /// Whether a timer thread is running that will start a group commit round if, when it wakes,
+    /// partitions are still queued without one (phase `Lazy`).
     has_sleeper: bool,
 }
 
@@ -102,9 +115,9 @@ struct Queue {
 enum Phase {
     #[default]
     Idle,
-    /// Partitions are queued, but no request waits for them.
+    /// Partitions are queued for a disk sync, but no request waits for the sync, so it is delayed.
     Lazy,
-    /// A round is in flight.
+    /// A group commit round is syncing partitions to disk.
     Running,
 }
 
@@ -113,7 +126,7 @@ enum Phase {
 pub(crate) struct CommitDemand {
     pub(crate) appends: usize,
     pub(crate) bytes: usize,
-    /// Whether a request is waiting for the round.
+    /// Whether a request is waiting for these appends to be synced to disk.
     pub(crate) is_awaited: bool,
 }
 
@@ -124,11 +137,12 @@ struct Round {
     syncs: usize,
     appends: usize,
     parts: Vec<Mutex<SyncShard>>,
-    /// Parts not yet synced.
+    /// The number of threads in this group commit round that have not finished syncing their
+    /// partitions.
     left: AtomicUsize,
 }
 
-/// The partitions that one thread of a round syncs sequentially.
+/// The partitions that one thread of a group commit round syncs, one after another.
 #[derive(Default)]
 struct SyncShard {
     jobs: Vec<(Arc<Partition>, FlushJob)>,
@@ -136,7 +150,8 @@ struct SyncShard {
 }
 
 impl GroupCommitters {
-    /// Creates an empty set. A committer is created with the first partition of its directory.
+    /// Creates a node's empty set of group committers. A log directory's committer is created when
+    /// the directory's first partition needs it.
     pub fn new(env: Env) -> Arc<Self> {
         Arc::new(Self { env, by_dir: Mutex::default() })
     }
@@ -145,7 +160,7 @@ impl GroupCommitters {
         &self.env
     }
 
-    /// The committer of a log directory.
+    /// Returns the group committer that syncs the partitions of the log directory `dir`.
     pub(crate) fn of(&self, dir: &Path) -> Arc<Committer> {
         let mut by_dir = self.by_dir.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(held) = by_dir.get(dir) {
@@ -173,8 +188,8 @@ impl GroupCommitters {
 }
 
 impl GroupCommitters {
-    /// The typical duration of a round in each log directory, from its first sync to its
-    /// completion.
+    /// The typical duration of a group commit round in each log directory, from the round's first
+    /// sync to its completion.
     pub fn rounds(&self) -> Vec<(PathBuf, Duration)> {
         let by_dir = locked(&self.by_dir);
         let of = |(dir, committer): (&PathBuf, &Arc<Committer>)| {
@@ -189,7 +204,8 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Committer {
-    /// Queues a partition for the next round. Pass `None` if it is already queued.
+    /// Queues a partition and its appends for the next group commit round. Pass `None` as the
+    /// partition if it is already queued.
     pub(crate) fn submit(
         self: &Arc<Self>,
         partition: Option<Arc<Partition>>,
@@ -221,12 +237,13 @@ impl Committer {
         }
     }
 
-    /// Signals that a request now waits for the queued appends.
+    /// Signals that a request now waits for the queued appends, so that their disk sync is no
+    /// longer delayed.
     pub(crate) fn expedite(self: &Arc<Self>) {
         self.submit(None, CommitDemand { is_awaited: true, ..CommitDemand::default() });
     }
 
-    /// Starts a round after `LAZY_DELAY`, unless one has started by then.
+    /// Starts a group commit round after `LAZY_DELAY`, unless a round has started by then.
     fn sleep(self: Arc<Self>) {
         self.env.spawn.pause(LAZY_DELAY);
         let mut queue = locked(&self.queue);
@@ -238,7 +255,7 @@ impl Committer {
         }
     }
 
-    /// Runs one round, then further rounds while any is due.
+    /// Runs one group commit round, then further rounds for as long as one is due.
     fn run(self: Arc<Self>) {
         if self.round() {
             self.run_due_rounds();
@@ -246,7 +263,8 @@ impl Committer {
         // Otherwise the last sync thread to finish continues.
     }
 
-    /// Runs further rounds while any is due, then becomes idle or lazy.
+    /// Runs group commit rounds for as long as one is due. The committer then becomes idle, or
+    /// delays the next round if partitions are still queued.
     fn run_due_rounds(self: Arc<Self>) {
         loop {
             {
@@ -272,7 +290,8 @@ impl Committer {
         }
     }
 
-    /// Runs one round. Returns false if other threads are still syncing.
+    /// Runs one group commit round. Returns `false` if other threads are still syncing the round's
+    /// partitions.
     fn round(self: &Arc<Self>) -> bool {
         self.gather();
         let (partitions, demand) = {
@@ -290,7 +309,8 @@ impl Committer {
         self.sync(jobs, demand.appends)
     }
 
-    /// Lingers for new appends from the clients that the last round acknowledged.
+    /// Briefly delays a group commit round for new appends from the clients that the previous round
+    /// acknowledged.
     fn gather(&self) {
         if locked(&self.queue).is_complete() {
             return;
@@ -304,8 +324,8 @@ impl Committer {
         locked(&self.linger).note_wait(all_came);
     }
 
-    /// Waits until all expected appends have arrived or `until` passes. Returns whether they
-    /// arrived.
+    /// Waits until all appends that are expected in the next group commit round have arrived, or
+    /// until the time `until`. Returns whether the appends arrived.
     fn wait(&self, until: Monotonic) -> bool {
         loop {
             let left = until.saturating_sub(self.env.clock.monotonic());
@@ -325,7 +345,8 @@ impl Committer {
         }
     }
 
-    /// Syncs the jobs and completes the round. Returns false if other threads are still syncing.
+    /// Runs the flush jobs of a group commit round and completes the round. Returns `false` if
+    /// other threads are still running some of the jobs.
     fn sync(self: &Arc<Self>, jobs: Vec<(Arc<Partition>, FlushJob)>, appends: usize) -> bool {
         let syncs: usize = jobs.iter().map(|(_, job)| job.syncs()).sum();
         let begun = self.env.clock.monotonic();
@@ -394,12 +415,12 @@ impl Committer {
 }
 
 impl Queue {
-    /// Whether the round has no reason to linger.
+    /// Whether the next group commit round has no reason to wait for further appends.
     fn is_complete(&self) -> bool {
         !self.demand.is_awaited || self.demand.appends >= self.expected
     }
 
-    /// Whether the next round is to begin now.
+    /// Whether the next group commit round must begin now.
     fn is_due(&self) -> bool {
         self.demand.is_awaited || self.demand.bytes >= LAZY_BYTES
     }
@@ -412,7 +433,8 @@ impl Default for SyncCosts {
 }
 
 impl SyncCosts {
-    /// Whether this round syncs the whole volume.
+    /// Whether a group commit round that needs `syncs` file syncs should sync the whole volume
+    /// instead.
     fn prefers_volume(&mut self, syncs: usize) -> bool {
         if syncs < VOLUME_SYNCS_MIN {
             return false;
@@ -442,7 +464,8 @@ impl SyncCosts {
 }
 
 impl Round {
-    /// Syncs one part. True when it was the last one and the round is complete.
+    /// Syncs the partitions in shard `index` of the group commit round. Returns `true` if this was
+    /// the last shard to finish, so that the round is complete.
     fn sync(&self, index: usize) -> bool {
         if let Some(part) = self.parts.get(index) {
             let mut part = locked(part);

@@ -10,25 +10,28 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// A node's list of partitions that need background maintenance.
 #[derive(Debug, Default)]
 pub struct DirtyPartitions {
-    /// Each partition appears at most once, which bounds the list.
+    /// The partitions that need background maintenance. Each appears at most once, which bounds the
+    /// list.
     partitions: Mutex<Vec<TopicIdPartition>>,
 }
 
-/// A partition's dirty flag and the list that it reports to.
+/// A partition's flag that it needs background maintenance, with the node's list to which setting
+/// the flag adds the partition.
 #[derive(Debug, Default)]
 pub(crate) struct DirtyFlag {
     list: Option<Arc<DirtyPartitions>>,
-    /// Whether the partition is already listed, or has no list to report to.
+    /// Whether the partition is already in the node's list of partitions that need maintenance.
+    /// Also true if there is no such list.
     is_listed: bool,
 }
 
 impl DirtyPartitions {
-    /// Takes all listed partitions.
+    /// Removes and returns all partitions that need background maintenance.
     pub fn take(&self) -> Vec<TopicIdPartition> {
         std::mem::take(&mut self.partitions.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Whether no partition is listed.
+    /// Whether no partition needs background maintenance.
     pub fn is_empty(&self) -> bool {
         self.partitions.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
@@ -39,17 +42,18 @@ impl DirtyPartitions {
 }
 
 impl DirtyFlag {
-    /// Creates a cleared flag that reports to `list`.
+    /// Creates a cleared dirty flag. Setting it adds the partition to `list`.
     pub(crate) const fn on(list: Arc<DirtyPartitions>) -> Self {
         Self { list: Some(list), is_listed: false }
     }
 
-    /// Clears the flag after maintenance.
+    /// Clears the partition's dirty flag after its background maintenance has run.
     pub(crate) const fn clear(&mut self) {
         self.is_listed = false;
     }
 
-    /// Sets the flag, adding the partition to the list if the flag was clear.
+    /// Marks the partition as needing maintenance, and adds it to the node's list of dirty
+    /// partitions unless it is already marked.
     pub(crate) fn set(&mut self, partition: impl FnOnce() -> TopicIdPartition) {
         if !std::mem::replace(&mut self.is_listed, true)
             && let Some(list) = &self.list

@@ -13,7 +13,7 @@ pub enum PartitionError {
     NotLeader {
         /// The partition.
         partition: TopicPartition,
-        /// This node.
+        /// The ID of this broker, which does not lead the partition.
         broker: BrokerId,
     },
     /// The request's leader epoch is older than this broker's. FENCED_LEADER_EPOCH.
@@ -86,7 +86,7 @@ pub enum PartitionError {
     UnknownReplica {
         /// The partition.
         partition: TopicPartition,
-        /// The follower.
+        /// The broker ID of the follower that sent the fetch.
         replica: BrokerId,
         /// The leader's epoch.
         epoch: LeaderEpoch,
@@ -103,12 +103,12 @@ pub enum PartitionError {
     StaleReplica {
         /// The partition.
         partition: TopicPartition,
-        /// The follower.
+        /// The broker ID of the follower that sent the fetch.
         replica: BrokerId,
         /// The broker epoch in the fetch.
         found: BrokerEpoch,
     },
-    /// The leader's response is inconsistent and was rejected.
+    /// This follower rejected the leader's Fetch response because the response is inconsistent.
     #[error("invalid response from the leader of {partition}: {reason}")]
     RefusedAnswer {
         /// The partition.
@@ -133,7 +133,7 @@ pub enum PartitionError {
     InvalidOffset {
         /// The partition.
         partition: TopicPartition,
-        /// The offset.
+        /// The invalid offset in the DeleteRecords request.
         offset: Offset,
     },
     /// A conditional append expected a different log end offset. OFFSET_OUT_OF_RANGE.

@@ -37,7 +37,8 @@ pub struct FollowerPosition {
     pub last_fetched_epoch: Option<LeaderEpoch>,
     /// The follower's log start offset, which the leader tracks to complete DeleteRecords.
     pub log_start: Offset,
-    /// Whether the follower must wait for [`Partition::durable`] before it reports this position.
+    /// Whether the follower must wait until its log is synced to disk ([`Partition::durable`])
+    /// before it sends this position to the leader in a fetch.
     pub awaits_durability: bool,
 }
 
@@ -55,9 +56,9 @@ pub struct Fetched {
 /// The result of appending fetched records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FollowerAppend {
-    /// Bytes written.
+    /// The number of fetched bytes that the follower appended to its log.
     pub bytes: usize,
-    /// Whether these bytes count towards the follower replication throttle.
+    /// Whether the appended bytes count towards the follower replication throttle.
     pub is_throttled: bool,
     /// The next position to fetch from.
     pub next: FollowerPosition,
@@ -72,7 +73,8 @@ pub struct Truncated {
     pub is_below_high_watermark: bool,
 }
 
-/// Completes when everything below an offset is durable, or the role changed.
+/// A future that completes when all records of a replica below an offset are synced to disk, or
+/// when the replica's role changes.
 #[derive(Debug)]
 pub struct Durable {
     partition: Arc<Partition>,
@@ -92,7 +94,8 @@ impl Partition {
         self.settings().throttled_following.contains(self.topic_partition().partition)
     }
 
-    /// Applies a leader's Fetch response. Returns `None` and does nothing if the response is stale.
+    /// Applies a leader's Fetch response to this follower's log. Returns `None` and does nothing if
+    /// the leader, leader epoch or fetch offset has changed since the request.
     pub fn append_fetched(
         &self,
         asked: &FollowerPosition,
@@ -264,7 +267,8 @@ impl State {
         }))
     }
 
-    /// Whether the leader, epoch and fetch offset are still those of the request.
+    /// Whether this follower's leader, leader epoch and fetch offset are still those in `asked`,
+    /// the position of an earlier Fetch request.
     fn is_at(&self, asked: &FollowerPosition) -> Result<bool, PartitionError> {
         Ok(self.follower_position()?.is_some_and(|now| {
             now.leader == asked.leader

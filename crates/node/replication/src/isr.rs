@@ -14,20 +14,20 @@ use keld_types::{PartitionIndex, TopicId};
 /// Whether an ISR change adds or removes replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum IsrChangeKind {
-    /// A replica joins.
+    /// The replica on this broker joins the ISR.
     Expand(BrokerId),
-    /// Replicas leave.
+    /// The replicas on these brokers leave the ISR.
     Shrink(Vec<BrokerId>),
 }
 
 /// An ISR change that the leader requests with AlterPartition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct IsrChange {
-    /// The topic.
+    /// The ID of the topic whose partition changes its ISR.
     pub topic_id: TopicId,
-    /// The partition.
+    /// The index of the partition whose ISR changes.
     pub partition: PartitionIndex,
-    /// The sender's leader epoch.
+    /// The leader epoch of the leader that requests the ISR change.
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch on which the change is based.
     pub partition_epoch: PartitionEpoch,
@@ -51,20 +51,22 @@ pub struct AlterPartitionResult {
 /// Whether an ISR change must be sent again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IsrOutcome {
-    /// No further action is needed.
+    /// The ISR change does not need to be sent to the controller again.
     Settled,
-    /// Send the same change again.
+    /// The leader must send the same ISR change to the controller again.
     Retry,
 }
 
 /// How the leader handles an AlterPartition error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum IsrErrorAction {
-    /// The change was definitely not applied, so revert to the committed ISR.
+    /// The controller definitely did not apply the ISR change, so the leader reverts to the
+    /// committed ISR.
     Revert,
-    /// The change may have been applied, so keep it pending until the next metadata update.
+    /// The controller may have applied the ISR change, so the leader keeps it pending until the
+    /// next metadata update.
     Await,
-    /// Send the change again.
+    /// The leader sends the ISR change to the controller again.
     Retry,
 }
 
@@ -76,7 +78,8 @@ impl IsrChange {
 }
 
 impl IsrErrorAction {
-    /// Classifies the controller's error code for the partition.
+    /// Returns how the leader must handle `code`, the error that the controller returned for a
+    /// partition in an AlterPartition response.
     pub(crate) fn of(code: ErrorCode) -> Self {
         match code {
             ErrorCode::OPERATION_NOT_ATTEMPTED | ErrorCode::INELIGIBLE_REPLICA => Self::Revert,

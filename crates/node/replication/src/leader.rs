@@ -22,8 +22,8 @@ use std::task::{Context, Poll, Waker};
 pub struct Deleted {
     /// The offset below which deletion was requested.
     pub offset: Offset,
-    /// The lowest log start offset of all live replicas. The request completes when it reaches
-    /// `offset`.
+    /// The lowest log start offset of all live replicas. The DeleteRecords request completes when
+    /// this reaches the requested offset.
     pub low_watermark: Offset,
     /// The leader epoch of the deletion.
     pub leader_epoch: LeaderEpoch,
@@ -37,7 +37,7 @@ pub struct LowWatermarkWait {
     slot: Option<Arc<CommitSlot>>,
 }
 
-/// An ISR change and the handle through which to propose it.
+/// An ISR change, with the broker service that sends it to the controller.
 type Proposal = (Arc<dyn ReplicationContext>, Arc<IsrChange>);
 
 impl Partition {
@@ -80,9 +80,10 @@ impl Partition {
         Ok(read)
     }
 
-    /// Registers `alarm` to receive the caller's token on the next append or role change. Returns
-    /// false without registering unless the follower is in sync and fully caught up, everything is
-    /// committed, and nothing changed since `seen`.
+    /// Lets a follower's fetch session skip this idle partition: registers `alarm` to receive the
+    /// caller's token on the next append or role change. Returns `false` without registering unless
+    /// the follower is in sync and fully caught up, all records are committed, and the log end
+    /// offset and leader epoch still equal `seen`.
     pub fn watch_idle(
         &self,
         alarm: &Arc<SessionNotifier>,
@@ -132,7 +133,8 @@ impl Partition {
     }
 
     /// Re-evaluates the high and low watermarks after broker metadata changed. A fenced broker's
-    /// replica no longer holds them back, and it sends no fetch that would trigger this.
+    /// replica no longer holds the watermarks back, but that broker sends no fetch that would
+    /// trigger their update.
     pub fn look_again(&self) {
         let mut woken = Vec::new();
         let mut state = self.state();
@@ -142,8 +144,9 @@ impl Partition {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// Proposes adding a newly eligible broker to the ISR if its replica is caught up. Otherwise
-    /// this would wait for the replica's next fetch, which the leader may be delaying.
+    /// Proposes adding the newly eligible broker `id` to the ISR if its replica is caught up.
+    /// Without this call the proposal would wait for the replica's next fetch, which the leader may
+    /// be delaying.
     pub fn expand_isr(self: &Arc<Self>, id: BrokerId) {
         let mut state = self.state();
         let proposal = self.propose_expansion(&mut state, id);
@@ -199,8 +202,9 @@ impl Partition {
         IsrOutcome::Settled
     }
 
-    /// A replica may join the ISR once it has reached both the high watermark and the start of this
-    /// leader epoch. Otherwise it could be elected without records that a former leader committed.
+    /// Returns a proposal to add replica `id` to the ISR, if it may join. The replica must have
+    /// reached both the high watermark and the start of this leader epoch. Otherwise it could be
+    /// elected without records that a former leader committed.
     fn propose_expansion(self: &Arc<Self>, state: &mut State, id: BrokerId) -> Option<Proposal> {
         let Role::Leader(leadership) = &state.role else { return None };
         let replica = state.followers.get(id)?;
@@ -292,7 +296,8 @@ impl Partition {
         Ok(Deleted { offset, low_watermark, leader_epoch })
     }
 
-    /// Waits until every live replica has deleted what was asked for.
+    /// Returns a future that completes when every live replica has deleted the records below the
+    /// offset in `deleted`.
     pub fn all_deleted(self: &Arc<Self>, deleted: Deleted) -> LowWatermarkWait {
         LowWatermarkWait { partition: Arc::clone(self), deleted, slot: None }
     }

@@ -22,12 +22,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A broker's leadership lease, shared by all its partitions.
+/// A broker's permission to act as a partition leader on its cached metadata, shared by all its
+/// partitions. The broker loses it if its process was paused for so long that the controller may
+/// have elected other leaders.
 #[derive(Debug)]
 pub struct Lease {
     state: Mutex<State>,
-    /// Expiry time in monotonic nanoseconds, cached from `state` for the lock-free check on every
-    /// request.
+    /// When the broker's leadership lease expires, in monotonic nanoseconds. Cached from `state` so
+    /// that every request can check it without a lock.
     until: AtomicU64,
 }
 
@@ -36,9 +38,10 @@ struct State {
     session: Duration,
     /// When the process was last known to be running.
     ran_at: Monotonic,
-    /// The send time of the last acknowledged heartbeat.
+    /// When the broker sent the last heartbeat that the controller acknowledged.
     heard_at: Monotonic,
-    /// When the loss of the lease was detected.
+    /// When the broker detected that a pause of its process had cost it the leadership lease.
+    /// `None` while the lease is not lost.
     lost_at: Option<Monotonic>,
 }
 
@@ -49,7 +52,8 @@ impl Lease {
         Self { state: Mutex::new(state), until: AtomicU64::new(nanos(state.until())) }
     }
 
-    /// Resets the lease to valid. This is safe because a starting broker leads no partition.
+    /// Makes the leadership lease valid from `now`, at broker startup. This is safe because a
+    /// starting broker leads no partition.
     pub fn begin(&self, now: Monotonic) {
         self.change(|state| {
             *state = State { session: state.session, ran_at: now, heard_at: now, lost_at: None };
@@ -66,14 +70,16 @@ impl Lease {
         self.state().lost_at.is_some()
     }
 
-    /// Records that the process is running. Call it several times per session timeout. Returns the
-    /// length of the pause if it cost the lease.
+    /// Records that the broker process is running. Call it several times per session timeout. If
+    /// the process was paused since the last call and thereby lost the leadership lease, returns
+    /// the length of the pause.
     pub fn ran(&self, now: Monotonic) -> Option<Duration> {
         self.change(|state| state.ran(now))
     }
 
-    /// Records the response to a heartbeat sent at `sent_at`. The response may have been queued
-    /// during a pause, so this first checks for one, as [`ran`](Self::ran) does.
+    /// Records the controller's response to a heartbeat sent at `sent_at`. The response may have
+    /// been queued while the process was paused, so this first checks for a pause and returns its
+    /// length if it cost the leadership lease, as [`ran`](Self::ran) does.
     pub fn heard(&self, sent_at: Monotonic, now: Monotonic) -> Option<Duration> {
         self.change(|state| {
             let lost = state.ran(now);
@@ -82,8 +88,8 @@ impl Lease {
         })
     }
 
-    /// Records that the local metadata has everything committed by `as_of`. Returns true if this
-    /// restores the lease.
+    /// Records that the broker's metadata contains every change that was committed by the time
+    /// `as_of`. Returns `true` if this restores a lost leadership lease.
     pub fn complete(&self, as_of: Monotonic) -> bool {
         self.change(|state| state.lost_at.take_if(|lost_at| *lost_at <= as_of).is_some())
     }

@@ -33,7 +33,7 @@ use keld_record::{BatchHeader, Validated};
 use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use std::sync::{Arc, MutexGuard};
 
-/// The fetch position of a mirror's leader.
+/// The position from which the leader of a mirror partition fetches from the source cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MirrorPosition {
     /// This node's leader epoch, which is higher than the epoch of any source batch.
@@ -46,10 +46,11 @@ pub struct MirrorPosition {
     pub log_start: Offset,
 }
 
-/// A transaction that began before the last failover and is still open.
+/// A transaction in a former mirror partition that began before the last failover and is still
+/// open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeftOpen {
-    /// The producer that began it.
+    /// The ID of the producer that began the transaction.
     pub producer_id: ProducerId,
     /// The producer's epoch.
     pub producer_epoch: ProducerEpoch,
@@ -224,11 +225,12 @@ impl Partition {
         })
     }
 
-    /// Acknowledges a marker without writing it if this is a mirror in which the transaction is not
-    /// open. Returns `None` if the marker has to be appended.
+    /// Acknowledges a transaction marker without writing it, if this partition is a mirror in which
+    /// the transaction is not open. Returns `None` if the marker has to be appended.
     ///
-    /// The coordinator forgets the transaction after the acknowledgement, so the marker or truncation
-    /// that closed it here must survive a leader change first.
+    /// The coordinator forgets the transaction after the acknowledgement, so the acknowledgement
+    /// waits until the marker or truncation that closed the transaction here would survive a leader
+    /// change.
     pub(crate) fn skip_marker_in_mirror(
         &self,
         marker: &TransactionMarker,
@@ -283,8 +285,8 @@ impl State {
         })
     }
 
-    /// The current leader epoch and its start offset, while no batch records them. A mirror's own
-    /// epoch has no batch, so it always starts at the log end.
+    /// The current leader epoch and its start offset, if no batch in the log records that epoch
+    /// yet. A mirror's own leader epoch never has a batch, so it always starts at the log end.
     pub(crate) fn begun_epoch(&self) -> Option<(LeaderEpoch, Offset)> {
         match (&self.role, &self.log) {
             (Role::Leader(leadership), Some(log)) if self.settings.mirror.is_some() => {
@@ -294,7 +296,8 @@ impl State {
         }
     }
 
-    /// Refuses local appends to a mirror, except transaction markers before it begins to follow.
+    /// Fails for a local append to a mirror partition. Only transaction markers are allowed, and
+    /// only until the mirror begins to fetch from its source.
     #[inline]
     pub(crate) fn check_appendable(&self, batches: &[Validated]) -> Result<(), PartitionError> {
         let Some(mirror) = &self.settings.mirror else { return Ok(()) };
@@ -304,7 +307,7 @@ impl State {
         self.check_writable()
     }
 
-    /// Refuses a client's change to a mirror.
+    /// Fails if the partition is a mirror, which clients must not change.
     pub(crate) fn check_writable(&self) -> Result<(), PartitionError> {
         match &self.settings.mirror {
             None => Ok(()),

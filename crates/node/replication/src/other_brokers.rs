@@ -29,10 +29,11 @@ pub trait ReplicationContext: Send + Sync + Debug {
     /// Whether this broker's leadership [`Lease`](crate::Lease) is valid.
     fn holds_lease(&self) -> bool;
 
-    /// Milliseconds of the monotonic clock.
+    /// The current time of the monotonic clock, in milliseconds.
     fn now_ms(&self) -> i64;
 
-    /// `replica.lag.time.max.ms`.
+    /// `replica.lag.time.max.ms`: how long a follower may lag before the leader removes it from the
+    /// ISR.
     fn lag_max_ms(&self) -> i64;
 
     /// Sends an ISR change to the controller. Called without the partition lock. The result is

@@ -22,9 +22,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 /// and consumer visibility.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AckPolicy {
-    /// When the record is on stable storage.
+    /// A replica counts as having a record once the record is on stable storage.
     Durable,
-    /// When it is appended, as in Kafka.
+    /// A replica counts as having a record once it has appended the record to its log, even without
+    /// a disk sync, as in Kafka.
     Appended,
 }
 
@@ -34,9 +35,10 @@ pub struct Settings {
     /// The log's configuration. The partition enforces `flush.messages` itself, so that flushes run
     /// off the worker threads.
     pub log: LogConfig,
-    /// `min.insync.replicas`.
+    /// `min.insync.replicas`: the smallest ISR with which the partition accepts `acks=all` writes.
     pub min_insync_replicas: usize,
-    /// `keld.durability`.
+    /// `keld.durability`: whether a replica must sync a record to disk, or only append it, before
+    /// the record counts towards the high watermark.
     pub ack_policy: AckPolicy,
     /// The partitions subject to the leader replication throttle.
     pub throttled_leading: ThrottledPartitions,
@@ -51,8 +53,9 @@ pub struct Settings {
 pub struct Mirror {
     /// The name of the cluster link.
     pub link: Arc<str>,
-    /// Whether the link may append to the log and truncate it. False from the moment a topic is
-    /// marked until the link has recorded the id of the source topic.
+    /// Whether the cluster link may append to the mirror's log and truncate it. False from the
+    /// moment the topic is configured as a mirror until the link has recorded the ID of the source
+    /// topic.
     pub is_following: bool,
 }
 
@@ -66,14 +69,16 @@ pub struct Partition {
     this: Weak<Partition>,
     topic_partition: TopicPartition,
     topic_id: TopicId,
-    /// Lock it through [`Self::state`], which also marks the partition as dirty.
+    /// The replica's mutable state. Lock it through [`Self::state`], which also marks the partition
+    /// as needing background maintenance.
     state: Mutex<State>,
 }
 
 /// The effect of applying a partition registration to the local replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Applied {
-    /// The registration was older than the current one and was ignored.
+    /// The partition's metadata update had an older partition epoch than the replica's and was
+    /// ignored.
     Stale,
     /// This node is the leader.
     Leader {
@@ -175,19 +180,21 @@ impl Partition {
         self.this.upgrade()
     }
 
-    /// Locks the state for modification and marks the partition as dirty.
+    /// Locks the partition's state for modification and marks the partition as needing background
+    /// maintenance.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.locked();
         state.dirty.set(|| self.id());
         state
     }
 
-    /// Locks the state without marking the partition as dirty.
+    /// Locks the partition's state without marking the partition as needing background maintenance.
     pub(crate) fn locked(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reads the state without marking the partition as dirty.
+    /// Runs `look` on the partition's state without marking the partition as needing background
+    /// maintenance.
     pub(crate) fn peek<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.locked())
     }
@@ -202,7 +209,8 @@ impl Partition {
         result
     }
 
-    /// Adds the partition to the dirty list now and whenever it is modified.
+    /// Adds the partition to `touched`, the node's list of partitions that need background
+    /// maintenance, now and whenever the partition is modified.
     pub fn report_to(&self, touched: &Arc<DirtyPartitions>) {
         let mut state = self.locked();
         state.dirty = DirtyFlag::on(Arc::clone(touched));
@@ -214,7 +222,7 @@ impl Partition {
         self.state().tail.allow(tails);
     }
 
-    /// This node's role.
+    /// Whether this node leads or follows the partition, with the current epochs.
     pub fn role(&self) -> Role {
         self.peek(|state| state.role.clone())
     }
@@ -297,7 +305,8 @@ impl Partition {
         self.state().brokers = Some(brokers);
     }
 
-    /// Records a pending leader epoch in the log's epoch cache. May block.
+    /// Records a new leader epoch that no append has recorded yet in the log's leader epoch cache.
+    /// May block.
     pub fn write_epoch(&self) -> Result<(), PartitionError> {
         let mut state = self.state();
         let Some((epoch, start)) = state.pending_epoch else { return Ok(()) };
@@ -339,8 +348,8 @@ impl Partition {
         self.peek(|state| Arc::clone(&state.settings))
     }
 
-    /// Runs something on the log, under the partition's lock: it must not block. `None` while the
-    /// log directory is offline.
+    /// Runs `work` on the partition's log under the partition lock, so `work` must not block.
+    /// Returns `None` while the log directory is offline.
     pub fn with_log<T>(&self, work: impl FnOnce(&mut PartitionLog) -> T) -> Option<T> {
         let mut state = self.state();
         let result = state.log.as_mut().map(work);

@@ -14,9 +14,10 @@ use std::sync::Arc;
 /// The kind of caller, which determines the upper bound of a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadFrom {
-    /// A consumer: to the high watermark or the last stable offset.
+    /// A consumer, which reads up to the high watermark or, with `read_committed`, the last stable
+    /// offset.
     Consumer(IsolationLevel),
-    /// A replica, or this node itself: to the log's end.
+    /// Another replica or this node itself, which reads up to the log end offset.
     Replica,
 }
 
@@ -77,9 +78,10 @@ pub enum ServedBy {
 /// Whether a lookup may block on the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Waiting {
-    /// Block on a page cache miss.
+    /// The read may block on the disk if the data is not in the page cache.
     Allowed,
-    /// Fail with [`LogError::Cold`], which names the range to load.
+    /// The read must not block on the disk. On a page cache miss it fails with [`LogError::Cold`],
+    /// which names the file range to load.
     Refused,
 }
 
@@ -88,7 +90,7 @@ pub enum Waiting {
 pub enum OffsetQuery {
     /// The log start offset.
     Earliest,
-    /// The end of the range that the caller may read.
+    /// The offset after the last record that the caller may read.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -108,7 +110,7 @@ pub struct ListOffsetsResult {
 }
 
 impl ListOffsetsResult {
-    /// No such record.
+    /// The ListOffsets result when no record matches the query.
     pub const NONE: Self =
         Self { timestamp: -1, offset: Offset::NONE, leader_epoch: LeaderEpoch::NONE };
 }
@@ -146,7 +148,8 @@ impl State {
         }
     }
 
-    /// Reads from the tail cache if it has the offset, otherwise from the log.
+    /// Reads records from the in-memory cache of the log's most recent batches if the cache has the
+    /// offset, otherwise from the log.
     fn read_data(
         &mut self,
         offset: Offset,
@@ -178,7 +181,7 @@ impl State {
 }
 
 impl Partition {
-    /// Reads as the leader.
+    /// Reads records from the partition. Fails unless this node is the leader.
     pub fn read(&self, request: &ReadRequest, waiting: Waiting) -> Result<Read, PartitionError> {
         self.read_in(&mut self.state(), request, ServedBy::Leader, waiting)
     }
@@ -236,8 +239,9 @@ impl Partition {
         Ok(Read { offsets, seen, data: Some(data?), diverging: None, throttled: Throttled::No })
     }
 
-    /// Registers `waiter` for new data, identifying this partition by the caller's token. Returns
-    /// false if the partition changed since `seen`, in which case the caller must read again.
+    /// Registers the delayed fetch `waiter` to be notified of new data in this partition, which
+    /// `token` identifies to the caller. Returns `false` if the partition changed since the read
+    /// that returned `seen`, in which case the caller must read again.
     pub fn watch(&self, waiter: &Arc<Waiter>, token: u32, from: ReadFrom, seen: Seen) -> bool {
         self.watch_as(ServedBy::Leader, waiter, token, from, seen)
     }
@@ -351,8 +355,9 @@ impl Partition {
         }
     }
 
-    /// If only this leader's disk sync keeps appended records from being committed, starts the sync
-    /// now and returns their commit. A producer with `acks=1` may already have been acknowledged.
+    /// If appended records wait only for this leader's disk sync to be committed, starts the sync
+    /// now and returns a future that completes when they are committed. A producer with `acks=1`
+    /// may already have been acknowledged for those records.
     pub fn pending_sync(self: &Arc<Self>) -> Option<Committed> {
         let state = self.state();
         let (Role::Leader(leadership), Some(log)) = (&state.role, &state.log) else { return None };
@@ -372,8 +377,9 @@ impl Partition {
         Some(self.committed(replicated, epoch))
     }
 
-    /// Registers `waiter` while a new leader's high watermark is below the start of its epoch.
-    /// Returns false if it has caught up or this node is no longer the leader.
+    /// Registers `waiter` for a wakeup while a new leader's high watermark is below the start
+    /// offset of its leader epoch. Returns `false` if the high watermark has reached that offset or
+    /// this node is no longer the leader.
     pub fn watch_catching_up(&self, waiter: &Arc<Waiter>) -> bool {
         let mut state = self.state();
         let Ok((log, leadership)) = state.leader(None) else { return false };

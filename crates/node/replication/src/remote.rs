@@ -16,9 +16,11 @@ use std::task::Waker;
 const NEVER_MS: i64 = i64::MIN / 2;
 /// The broker epoch of a fetch that does not include one.
 const NO_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
-/// Maximum number of uncommitted appends tracked individually. Further ones are merged.
+/// The maximum number of appends above the high watermark whose sizes the leader tracks
+/// individually. Further appends are merged.
 const UNCOMMITTED_MAX: usize = 1024;
-/// Stands in for the size of appends that were not tracked.
+/// A very large byte count that stands in for the unknown size of the appends made while the
+/// partition had no followers.
 const UNCOUNTED: usize = usize::MAX >> 2;
 
 /// A follower's state, as learned from its fetches.
@@ -62,7 +64,8 @@ pub(crate) struct Followers {
     pub(crate) pending: Option<Arc<IsrChange>>,
     /// Follower fetches waiting at the log end offset.
     pub(crate) waiters: Waiters,
-    /// Fetch sessions that skip this partition until it changes.
+    /// The followers' fetch sessions that skip this idle partition and must be notified when it
+    /// changes.
     pub(crate) idle_sessions: SessionWatchers,
     /// The end offset and size of each append above the high watermark.
     uncommitted: VecDeque<(Offset, usize)>,
@@ -129,7 +132,8 @@ impl RemoteReplica {
         std::mem::replace(&mut self.log_end, offset) != offset
     }
 
-    /// Resets the state for a new leader epoch that starts at `epoch_start`.
+    /// Resets the leader's view of this follower for a new leader epoch that starts at offset
+    /// `epoch_start`.
     fn reset(&mut self, now_ms: i64, epoch_start: Offset, is_new_leader: bool, in_sync: bool) {
         let then_ms = if in_sync { now_ms } else { NEVER_MS };
         self.last_caught_up_ms = then_ms;
@@ -161,8 +165,9 @@ impl Followers {
         self.replicas.iter_mut().find(|replica| replica.id == id)
     }
 
-    /// Applies a replica assignment, keeping the state of the remaining replicas. Uncommitted
-    /// appends were not tracked while there were no followers.
+    /// Updates the list of followers to the assignment `replicas`, keeping the state of the
+    /// followers that remain. If there were no followers before, the sizes of the uncommitted
+    /// appends were not tracked and count as unknown.
     pub(crate) fn assign(&mut self, local: BrokerId, replicas: &[BrokerId], log_end: Offset) {
         let others = || replicas.iter().filter(|id| **id != local);
         let was_empty = self.is_empty();
@@ -180,7 +185,7 @@ impl Followers {
         }
     }
 
-    /// Clears the state when this node loses leadership.
+    /// Forgets all followers when this node loses leadership of the partition.
     pub(crate) fn clear(&mut self) {
         self.replicas.clear();
         self.pending = None;
@@ -212,7 +217,8 @@ impl Followers {
         isr.contains(&id) || self.pending.as_ref().is_some_and(|change| change.expands_by(id))
     }
 
-    /// Whether an injected bug excludes a replica whose removal from the ISR is still pending.
+    /// Whether the high watermark ignores replica `id` although its removal from the ISR is still
+    /// pending. True only when a test injects this bug on purpose.
     fn is_left_out(&self, id: BrokerId) -> bool {
         let leaves = |change: &Arc<IsrChange>| change.isr.iter().all(|(stays, _)| *stays != id);
         InjectedBug::ShrinkCountsEarly.is_injected() && self.pending.as_ref().is_some_and(leaves)
@@ -226,8 +232,9 @@ impl Followers {
         isr.len() + self.replicas.iter().filter(joins).count()
     }
 
-    /// Caps a high watermark candidate at the log end offset of each replica in the maximal ISR.
-    /// Eligible, recently caught-up replicas count too, or they could never reach it and join.
+    /// Caps a proposed high watermark at the log end offset of each replica that is in the ISR or
+    /// is being added to it. Eligible replicas that were recently caught up count too, or they
+    /// could never reach the high watermark and join the ISR.
     pub(crate) fn bound(
         &self,
         target: Offset,
@@ -290,8 +297,9 @@ impl Followers {
         self.idle_sessions.notify(|waker| woken.push(waker));
     }
 
-    /// Returns an upper bound on the bytes that a new high watermark makes readable. An append that
-    /// spans it counts in full, both now and later.
+    /// Returns an upper bound on the bytes that become readable when the high watermark advances to
+    /// `high_watermark`. An append that is only partly below it counts in full, both now and at the
+    /// next advance.
     pub(crate) fn take_readable(&mut self, high_watermark: Offset) -> usize {
         let mut bytes = 0_usize;
         while let Some((end, size)) = self.uncommitted.front() {

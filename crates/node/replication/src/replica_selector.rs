@@ -14,14 +14,15 @@ use keld_types::BrokerId;
 pub struct PreferredReplica {
     /// The broker to fetch from.
     pub id: BrokerId,
-    /// The leader's offsets, without data.
+    /// The read result to return with the redirect: the leader's offsets and no records.
     pub read: Read,
 }
 
 impl Partition {
-    /// Selects the preferred read replica among the nearby ISR members that have the offset: the
-    /// highest log end offset wins, then the most recently caught up. Returns `None` if this node
-    /// is not the leader or is itself nearby, or if no replica qualifies.
+    /// Selects the replica that a consumer should read from, among the ISR members near the
+    /// consumer that have the fetch offset. The highest log end offset wins, then the most recently
+    /// caught up. Returns `None` if this node is not the leader or is itself near the consumer, or
+    /// if no replica qualifies.
     ///
     /// Out-of-sync replicas are never selected, because a consumer that fell behind on one would be
     /// redirected to it forever.

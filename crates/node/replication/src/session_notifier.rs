@@ -6,8 +6,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll, Waker};
 
-/// Collects the registered partitions that have changed, reporting each once. As a future, it is
-/// ready while any change is pending.
+/// Tells a follower's fetch session which of its idle partitions have changed, reporting each
+/// partition once. As a future, it is ready while any change is unreported.
 #[derive(Debug, Default)]
 pub struct SessionNotifier(Mutex<PendingChanges>);
 
@@ -22,7 +22,8 @@ impl SessionNotifier {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the tokens of the partitions that changed since the last call.
+    /// Returns the tokens under which the fetch session registered the partitions that changed
+    /// since the last call.
     pub fn take(&self) -> Vec<u64> {
         std::mem::take(&mut self.pending().places)
     }

@@ -76,29 +76,32 @@ pub(crate) struct State {
     pub(crate) partition: TopicPartition,
     pub(crate) local: BrokerId,
     pub(crate) role: Role,
-    /// Absent while the log directory is offline, and after deletion.
+    /// The replica's log. `None` while the log directory is offline, and after the partition is
+    /// deleted.
     pub(crate) log: Option<PartitionLog>,
     pub(crate) is_deleted: bool,
     pub(crate) settings: Arc<Settings>,
-    /// The new leader epoch and its start offset, until the first append or a background task
-    /// passes it to the log. Losing an epoch without records in a crash is harmless, because the
-    /// next one starts at the same offset.
+    /// A new leader epoch and its start offset that the log does not know yet. The first append or
+    /// a background task passes them to the log. Losing an epoch without records in a crash is
+    /// harmless, because the next epoch starts at the same offset.
     pub(crate) pending_epoch: Option<(LeaderEpoch, Offset)>,
-    /// The offset at which a flush required by `flush.messages` holds the high watermark.
+    /// The offset that the high watermark must not pass until a flush required by `flush.messages`
+    /// completes.
     pub(crate) held_at: Option<Offset>,
-    /// The committer of the log's directory.
+    /// The group committer that syncs the partitions of this log's directory to disk.
     pub(crate) committer: Option<Arc<Committer>>,
     /// Whether the partition is queued for the next group commit round.
     pub(crate) is_submitted: bool,
-    /// Bytes appended since the last round was prepared. `bytes_in_round` are those that become
-    /// readable when the current round completes.
+    /// The bytes appended since the partition last entered a group commit round. `bytes_in_round`
+    /// counts the bytes that become readable when the current round completes.
     pub(crate) bytes_appended: usize,
     pub(crate) bytes_in_round: usize,
     pub(crate) waiters: Waiters,
     pub(crate) tail: TailCache,
     /// Requests waiting for the high watermark to reach an offset.
     pub(crate) commits: Vec<(Offset, Arc<CommitSlot>)>,
-    /// Requests waiting for the durable offset to reach an offset.
+    /// The requests that wait until the log is synced to disk up to an offset, each with that
+    /// offset.
     pub(crate) durables: Vec<(Offset, Arc<CommitSlot>)>,
     /// Requests waiting for the low watermark to reach an offset.
     pub(crate) deletions: Vec<(Offset, Arc<CommitSlot>)>,
@@ -106,9 +109,10 @@ pub(crate) struct State {
     pub(crate) followers: Followers,
     /// Access to broker metadata and the controller. `None` without replication.
     pub(crate) brokers: Option<Arc<dyn ReplicationContext>>,
-    /// Verifications of transactions that may start in this partition.
+    /// The checks with the transaction coordinator that allow producers to start transactions in
+    /// this partition.
     pub(crate) verifications: Verifications,
-    /// Whether the partition is on the node's dirty list.
+    /// Whether the partition is on the node's list of partitions that need background maintenance.
     pub(crate) dirty: DirtyFlag,
     /// Why the log could not be opened.
     pub(crate) offline_reason: Option<String>,
@@ -118,8 +122,8 @@ pub(crate) struct State {
 #[derive(Debug, Default)]
 pub(crate) struct CommitSlot {
     waker: Mutex<Option<Waker>>,
-    /// When the local sync completed, in nanoseconds, if followers were still outstanding.
-    /// Otherwise 0.
+    /// When the leader's disk sync completed, in monotonic nanoseconds, if the append then still
+    /// waited for followers. Otherwise 0.
     synced_ns: AtomicU64,
 }
 
@@ -128,19 +132,21 @@ impl CommitSlot {
         self.waker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that the local sync completed while followers were still outstanding.
+    /// Records that the leader's disk sync completed at `at` while the append still waited for
+    /// followers.
     pub(crate) fn note_synced(&self, at: Monotonic) {
         let ns = u64::try_from(at.as_nanos()).unwrap_or(u64::MAX).max(1);
         self.synced_ns.store(ns, Ordering::Relaxed);
     }
 
-    /// When the local sync completed, if followers were still outstanding then.
+    /// When the leader's disk sync completed, if the append then still waited for followers.
     pub(crate) fn synced_at(&self) -> Option<Monotonic> {
         let ns = self.synced_ns.load(Ordering::Relaxed);
         (ns > 0).then(|| Monotonic::from_nanos(ns))
     }
 
-    /// Stores the waker. Returns true if the slot was empty and must be added to a wait list.
+    /// Stores the waiting request's waker. Returns `true` if no waker was stored before, in which
+    /// case the caller must add this slot to the partition's wait list.
     pub(crate) fn arm(&self, context: &mut Context<'_>) -> bool {
         let mut waker = self.waker();
         match &mut *waker {
@@ -258,7 +264,7 @@ impl State {
         true
     }
 
-    /// Adds appended batches to the tail cache.
+    /// Adds appended batches to the in-memory cache that serves caught-up consumers.
     pub(crate) fn note_appended(&mut self, batches: &[Validated]) {
         if let Some(log) = &mut self.log {
             self.tail.push(log, batches);
@@ -307,8 +313,9 @@ impl State {
         take_reached(&mut self.durables, log.durable_offset(), woken);
     }
 
-    /// The bytes that the new high watermark made readable, given `bytes` appended since it last
-    /// moved.
+    /// Returns the number of bytes that the last advance of the high watermark made readable.
+    /// `bytes` is the number appended since the previous advance, which is the result if there are
+    /// no followers.
     pub(crate) fn readable(&mut self, bytes: usize) -> usize {
         match &self.log {
             Some(log) if !self.followers.is_empty() => {
@@ -327,7 +334,8 @@ impl State {
         }
     }
 
-    /// Marks the partition as queued and returns its committer, unless it is already queued.
+    /// Marks the partition as queued for the next group commit round and returns the committer to
+    /// submit it to. Returns `None` if the partition is already queued.
     pub(crate) fn submission(&mut self) -> Option<Arc<Committer>> {
         let committer = self.committer.as_ref().filter(|_| !self.is_submitted)?;
         self.is_submitted = true;
@@ -351,7 +359,8 @@ impl State {
     }
 }
 
-/// Removes the entries at or below `reached` and collects their wakers.
+/// Removes the waiting requests whose offset is at or below `reached` from the wait list, and
+/// collects their wakers.
 pub(crate) fn take_reached(
     waiting: &mut Vec<(Offset, Arc<CommitSlot>)>,
     reached: Offset,

@@ -38,7 +38,8 @@ pub struct Awaited {
 }
 
 impl Partition {
-    /// Returns a snapshot, or `None` unless this node is the leader and its log is usable.
+    /// Returns the partition's current offsets, size and replication state, or `None` unless this
+    /// node is the leader and its log is usable.
     pub fn glance(&self) -> Option<PartitionStats> {
         self.peek(|state| {
             let log = state.log.as_ref().filter(|log| !log.is_failed())?;

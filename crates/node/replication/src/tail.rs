@@ -25,18 +25,22 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// Maximum distance from the log end, in bytes, that the cache serves.
+/// The maximum distance from the log end, in bytes, at which a partition's cache of recent batches
+/// serves reads.
 const SPAN_BYTES: u64 = 4 << 20;
 /// Maximum number of batches per partition cache.
 const BATCHES_MAX: usize = 4096;
 /// Maximum record bytes cached per partition.
 const CACHED_BYTES_MAX: usize = 64 << 10;
-/// Responses of at least this size are file ranges, and the bytes of such batches are not cached.
+/// Fetch responses of at least this many bytes are sent as file ranges instead of being copied from
+/// the tail cache. The bytes of batches this large are not cached.
 const RANGE_BYTES_MIN: usize = 32 << 10;
-/// The memory cost of one batch entry.
+/// The bytes that the tail cache's memory budget charges for one batch's entry, excluding its
+/// record data.
 const BATCH_COST: usize = size_of::<Batch>();
 
-/// The node-wide memory budget and LRU state of the partitions' tail caches.
+/// The node-wide memory budget and LRU state of the tail caches, which hold each partition's most
+/// recent batches for caught-up consumers.
 #[derive(Debug)]
 pub struct TailCaches {
     bytes_max: usize,
@@ -47,7 +51,8 @@ pub struct TailCaches {
     slots: Mutex<Vec<Weak<Slot>>>,
 }
 
-/// A response buffer that counts against the copy budget until it is dropped.
+/// A fetch response that was copied from a tail cache. Its bytes count against the node's limit on
+/// such copies until it is dropped.
 struct CopiedResponse {
     tails: Arc<TailCaches>,
     bytes: Vec<u8>,
@@ -66,7 +71,8 @@ impl Drop for CopiedResponse {
     }
 }
 
-/// One partition's cache, shared with the evictor. Lock it after the partition's state.
+/// One partition's tail cache, shared between the partition and the node-wide LRU eviction. To
+/// avoid a deadlock, lock the partition's state first.
 #[derive(Debug)]
 struct Slot {
     tails: Arc<TailCaches>,
@@ -85,14 +91,15 @@ pub(crate) struct TailCache {
 /// The cached batches of a partition.
 #[derive(Debug, Default)]
 struct CachedBatches {
-    /// The log's end mark after the last cached batch, or `None` if the cache is empty.
+    /// The position of the log's end after the last cached batch. The cache is ignored once the
+    /// log's end differs. `None` if the cache is empty.
     end: Option<EndMark>,
     file: Option<Arc<dyn File>>,
-    /// Contiguous batches that end at `end`.
+    /// The cached batches, which are contiguous and end at the recorded end of the log.
     batches: VecDeque<Batch>,
-    /// The file's last bytes before `end`.
+    /// A copy of the last bytes of the segment file, up to the recorded end of the log.
     bytes: VecDeque<u8>,
-    /// Bytes appended since the last read.
+    /// The bytes appended to the partition since its tail cache was last read.
     unread: u64,
     /// This cache's contribution to [`TailCaches::bytes`].
     counted: usize,
@@ -101,7 +108,8 @@ struct CachedBatches {
 /// The result of a read from the tail cache.
 #[derive(Debug)]
 pub(crate) struct TailRead {
-    /// The data as the log would return it, without the aborted transactions.
+    /// The fetched data as a read from the log would return it, but without the list of aborted
+    /// transactions.
     pub(crate) data: FetchData,
     /// The segment's base offset and the end position of the data, or `None` if there is no data.
     pub(crate) end: Option<(Offset, u64)>,
@@ -137,7 +145,8 @@ impl TailCaches {
         self.copied.load(Ordering::Relaxed)
     }
 
-    /// Reserves `length` bytes of the copy budget, or returns `None` if it is exhausted.
+    /// Reserves `length` bytes for a response that is copied from a tail cache. Returns `None` if
+    /// the node's limit on such copies is reached.
     fn copy(self: &Arc<Self>, length: usize) -> Option<CopiedResponse> {
         let before = self.copied.fetch_add(length, Ordering::Relaxed);
         let copied = CopiedResponse { tails: Arc::clone(self), bytes: Vec::new(), length };
@@ -209,12 +218,13 @@ impl Drop for Slot {
 }
 
 impl TailCache {
-    /// Enables caching within the budget of `tails`.
+    /// Allows this partition to cache its most recent batches, within the node-wide memory budget
+    /// `tails`.
     pub(crate) fn allow(&mut self, tails: &Arc<TailCaches>) {
         self.tails = (tails.bytes_max > 0).then(|| Arc::clone(tails));
     }
 
-    /// Starts caching, because a consumer is waiting at the log end.
+    /// Starts caching the partition's new batches, because a consumer is waiting at the log end.
     pub(crate) fn open(&mut self) {
         match (&self.slot, &self.tails) {
             (Some(slot), _) => slot.used_at.store(slot.tails.tick(), Ordering::Relaxed),
@@ -264,7 +274,8 @@ impl TailCache {
 }
 
 impl CachedBatches {
-    /// Adds batches. Returns false if the cache should be dropped.
+    /// Adds newly appended batches to the partition's tail cache. Returns `false` if the cache
+    /// should be dropped.
     fn push(&mut self, log: &mut PartitionLog, batches: &[Validated]) -> bool {
         let size = batches.iter().map(|batch| batch.header.size()).sum();
         let end = log.end_mark();

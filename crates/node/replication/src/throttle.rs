@@ -11,7 +11,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The minimum nonzero allowance is the per-second limit divided by this.
+/// While a replication quota is not exceeded, a transfer may always use at least the
+/// bytes-per-second limit divided by this number.
 const QUANTUM_DIVISOR: u64 = 10;
 
 /// The sampling window of a replication quota.
@@ -26,11 +27,11 @@ pub struct ThrottleWindow {
 /// The number of bytes that a throttle currently allows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Allowance {
-    /// No limit applies.
+    /// The replication throttle has no limit.
     Unlimited,
-    /// Up to this many bytes.
+    /// The replication throttle allows up to this many bytes now.
     Bytes(u64),
-    /// No bytes for this duration.
+    /// The replication quota is exhausted: no bytes may be transferred for this duration.
     Nothing(Duration),
 }
 
@@ -38,7 +39,8 @@ pub enum Allowance {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RateWindow {
     window: ThrottleWindow,
-    /// Oldest first. There can be one extra sample, because the oldest extends beyond the window.
+    /// The byte counts of the rate's sampling intervals, oldest first. There can be one more than
+    /// the configured number, because the oldest extends beyond the window.
     samples: VecDeque<Sample>,
 }
 
@@ -53,12 +55,12 @@ struct Sample {
 /// (`leader.replication.throttled.replicas`, `follower.replication.throttled.replicas`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum ThrottledPartitions {
-    /// No partition.
+    /// The replication throttle applies to none of the topic's partitions.
     #[default]
     None,
-    /// All partitions.
+    /// The replication throttle applies to all of the topic's partitions.
     All,
-    /// The listed partitions.
+    /// The replication throttle applies to the listed partitions of the topic.
     Some(Arc<BTreeSet<PartitionIndex>>),
 }
 
@@ -67,7 +69,7 @@ pub enum ThrottledPartitions {
 pub enum Throttled {
     /// The replica is not throttled.
     No,
-    /// The bytes count towards the quota.
+    /// The replica is throttled, and the transferred bytes count towards the replication quota.
     Counted,
     /// No data was returned because the quota is exhausted.
     HeldBack,
@@ -85,7 +87,7 @@ impl ThrottledPartitions {
 }
 
 impl Allowance {
-    /// The allowance that remains after sending `bytes`.
+    /// Returns how many bytes the throttle still allows after `bytes` have been sent.
     pub fn less(self, bytes: u64) -> Self {
         match self {
             Self::Bytes(left) if left > bytes => Self::Bytes(left - bytes),
@@ -164,7 +166,8 @@ impl RateWindow {
         bytes as f64 / time.as_secs_f64()
     }
 
-    /// The current allowance under `limit` bytes per second, or unlimited for `None`.
+    /// Returns how many bytes may be transferred now under a quota of `limit` bytes per second.
+    /// Unlimited if `limit` is `None`.
     pub fn allowance(&mut self, limit: Option<u64>, now: Monotonic) -> Allowance {
         let Some(limit) = limit else { return Allowance::Unlimited };
         let (bytes, time) = self.measure(now);

@@ -37,8 +37,9 @@ fn is_open(producer: &ProducerInfo, epoch: ProducerEpoch) -> bool {
 }
 
 impl Partition {
-    /// Starts verifying that this partition is in the producer's transaction. Call it before asking
-    /// the coordinator. Returns `None` if the transaction is already open here.
+    /// Starts verifying with the coordinator that this partition is in the producer's transaction.
+    /// Call it before asking the coordinator, and pass the returned guard to the append. Returns
+    /// `None` if the transaction is already open in this partition.
     pub fn begin_verification(
         &self,
         first: FirstBatch,
@@ -158,9 +159,10 @@ impl State {
         Ok(())
     }
 
-    /// Rejects a stale marker. The log already rejects older epochs. With per-transaction epochs, a
-    /// marker with the open transaction's own epoch belongs to the previous transaction
-    /// (KAFKA-19446). If no transaction is open, it is a harmless retry (KAFKA-19999).
+    /// Rejects a stale transaction marker. The log already rejects markers of older producer
+    /// epochs. If each transaction has its own producer epoch, a marker with the open transaction's
+    /// epoch belongs to the previous transaction (KAFKA-19446). If no transaction is open, such a
+    /// marker is a harmless retry (KAFKA-19999).
     fn check_marker(
         &mut self,
         marker: &TransactionMarker,

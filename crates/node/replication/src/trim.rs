@@ -5,14 +5,16 @@
 
 use keld_log::FetchData;
 
-/// Maximum number of batches scanned. Beyond that, one partial batch is negligible.
+/// The maximum number of batches that are scanned to find a partial batch at the end of a fetch
+/// response. In a response with more batches, one partial batch is negligible.
 const BATCHES_MAX: usize = 256;
 
-/// Size of a batch's base offset and length fields, which the length does not include.
+/// The size in bytes of a record batch's base offset and length fields. The batch's length field
+/// does not count them.
 const PREFIX_BYTES: usize = 12;
 
-/// Removes a trailing partial batch unless it is the only one. Does nothing if the batch headers
-/// are not in the page cache.
+/// Removes a partial record batch from the end of fetched data, unless it is the only batch. Does
+/// nothing if the batch headers are not in the page cache.
 pub(crate) fn trim_partial_batch(data: &mut FetchData) {
     if let Some(bytes) = &mut data.bytes {
         let prefix = |at: usize| {
@@ -36,7 +38,8 @@ pub(crate) fn trim_partial_batch(data: &mut FetchData) {
     data.length = range.length;
 }
 
-/// Returns the length of the complete batches, or `length` if there are none or it is unknown.
+/// Returns how many of the `length` fetched bytes belong to complete record batches. Returns
+/// `length` if no batch is complete or the batch lengths cannot be determined.
 fn complete_length(length: usize, prefix: impl Fn(usize) -> Option<[u8; PREFIX_BYTES]>) -> usize {
     let mut end = 0;
     for _ in 0..BATCHES_MAX {

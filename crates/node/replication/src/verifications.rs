@@ -3,8 +3,9 @@
 use keld_types::{LeaderEpoch, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;
 
-/// Maximum number of tracked verifications. Beyond it the oldest is dropped and its append
-/// rejected. Each lasts from a producer's first batch to its marker, so real counts are far lower.
+/// The maximum number of transaction verifications that a partition tracks. Beyond this, the oldest
+/// is dropped and its append rejected. A verification lasts from a producer's first batch to its
+/// transaction marker, so real counts are far lower.
 const VERIFICATIONS_MAX: usize = 10_000;
 
 /// A token that ties a coordinator's verification to the transaction that is about to start.
@@ -24,7 +25,8 @@ pub struct FirstBatch {
     pub has_own_epoch: bool,
 }
 
-/// The verifications that are in flight or whose transaction is open.
+/// A partition's checks with the coordinator that it belongs to a producer's transaction. Holds the
+/// checks that are in flight or whose transaction is open.
 #[derive(Debug, Default)]
 pub(crate) struct Verifications {
     epoch: Option<LeaderEpoch>,
@@ -36,13 +38,15 @@ pub(crate) struct Verifications {
 pub(crate) struct Verification {
     pub(crate) guard: VerificationGuard,
     pub(crate) producer_epoch: ProducerEpoch,
-    /// The lowest sequence number being verified. A later batch must not start the transaction.
+    /// The lowest sequence number among the producer's batches that await transaction verification.
+    /// A batch with a higher sequence number must not start the transaction.
     pub(crate) lowest_sequence: i32,
     pub(crate) has_own_epoch: bool,
 }
 
 impl Verifications {
-    /// Returns the verifications of a leader epoch, discarding those of any other epoch.
+    /// Returns the transaction verifications of leader epoch `epoch` by producer, discarding those
+    /// of any other epoch.
     pub(crate) fn of(&mut self, epoch: LeaderEpoch) -> &mut BTreeMap<ProducerId, Verification> {
         if self.epoch != Some(epoch) {
             self.epoch = Some(epoch);

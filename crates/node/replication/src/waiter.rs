@@ -35,14 +35,17 @@ struct Inner {
 /// The partition changes that a delayed fetch has accumulated.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Changes {
-    /// The tokens of the partitions that received bytes, in order of arrival.
+    /// The partitions that received bytes, in order of arrival. Each is identified by the token
+    /// under which the delayed fetch registered with it.
     pub places: Vec<u32>,
-    /// Whether a partition changed in another way, so that all partitions must be read again.
+    /// Whether a partition changed other than by receiving bytes, so that the delayed fetch must
+    /// read all its partitions again.
     pub all: bool,
 }
 
 impl Waiter {
-    /// Creates a waiter for `bytes` more bytes, or at least one.
+    /// Creates a delayed fetch that completes once its partitions have received `bytes` more bytes,
+    /// or one byte if `bytes` is 0.
     pub fn new(bytes: usize) -> Arc<Self> {
         Arc::new(Self {
             missing: AtomicI64::new(i64::try_from(bytes).unwrap_or(i64::MAX).max(1)),
@@ -55,7 +58,7 @@ impl Waiter {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes the changes accumulated so far.
+    /// Returns and clears the partition changes that the delayed fetch has accumulated.
     pub fn take_changes(&self) -> Changes {
         std::mem::take(&mut self.inner().changes)
     }
@@ -79,7 +82,7 @@ impl Waiter {
         self.inner().waker.take()
     }
 
-    /// Completes the waiter and requests a new read of all partitions.
+    /// Completes the delayed fetch and makes it read all its partitions again.
     pub fn complete(&self) {
         self.inner().changes.all = true;
         if let Some(waker) = self.finish() {
@@ -105,14 +108,16 @@ impl Future for &Waiter {
     }
 }
 
-/// The delayed fetches of one partition. Dead entries are purged whenever the list has doubled.
+/// The delayed fetches that wait on one partition. Entries of fetches that have ended are purged
+/// whenever the list has doubled in length.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     waiters: Vec<(Weak<Waiter>, u32)>,
     sweep_at: usize,
 }
 
-/// Minimum list length for a purge.
+/// The minimum length of a partition's list of delayed fetches at which the entries of ended
+/// fetches are purged.
 const SWEEP_MIN: usize = 16;
 
 impl Waiters {
@@ -125,7 +130,8 @@ impl Waiters {
         self.waiters.push((Arc::downgrade(waiter), token));
     }
 
-    /// Whether the list is empty. Dead entries count until they are purged.
+    /// Whether the partition has no delayed fetches. Fetches that have ended count until they are
+    /// purged from the list.
     pub(crate) fn is_empty(&self) -> bool {
         self.waiters.is_empty()
     }
@@ -140,7 +146,8 @@ impl Waiters {
         });
     }
 
-    /// Completes all waiters after a state change.
+    /// Completes all delayed fetches that wait on the partition, after the partition's state
+    /// changed.
     pub(crate) fn complete(&mut self) {
         for (waiter, _) in self.waiters.drain(..) {
             if let Some(waiter) = waiter.upgrade() {

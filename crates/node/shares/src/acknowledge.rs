@@ -11,20 +11,21 @@ use std::time::Duration;
 /// A share consumer's acknowledgement type. Each variant lists its protocol ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AcknowledgeType {
-    /// 0: there is no record at this offset.
+    /// There is no record at the acknowledged offset (protocol ID 0).
     Gap,
-    /// 1: the record was processed successfully.
+    /// The consumer processed the record successfully (protocol ID 1).
     Accept,
-    /// 2: the record should be redelivered.
+    /// The record should be redelivered (protocol ID 2).
     Release,
-    /// 3: the record cannot be processed and must not be redelivered.
+    /// The consumer cannot process the record, which must not be redelivered (protocol ID 3).
     Reject,
-    /// 4: the record is still being processed, so its acquisition lock is extended.
+    /// The consumer is still processing the record, so its acquisition lock is extended (protocol
+    /// ID 4).
     Renew,
 }
 
 impl AcknowledgeType {
-    /// Converts a protocol ID.
+    /// Returns the acknowledgement type with protocol ID `id`, or `None` if the ID is unknown.
     pub const fn from_id(id: i8) -> Option<Self> {
         Some(match id {
             0 => Self::Gap,
@@ -49,14 +50,14 @@ impl AcknowledgeType {
     }
 }
 
-/// A member's acknowledgement of a range of offsets.
+/// A share group member's acknowledgement of a range of offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Acknowledged<'a> {
     /// The first offset of the range.
     pub first: Offset,
     /// The last offset of the range, inclusive.
     pub last: Offset,
-    /// Either one type for the whole range, or one per offset.
+    /// The acknowledgement types: either one for the whole offset range, or one per offset.
     pub types: &'a [AcknowledgeType],
 }
 
@@ -88,8 +89,9 @@ pub enum Refused {
 }
 
 impl SharePartition {
-    /// Applies a member's acknowledgements atomically. Returns the ticket of the state write to
-    /// wait for, or `None` if no write is needed. Offsets below the start offset are ignored.
+    /// Applies a share group member's acknowledgements atomically. Returns a ticket for the write
+    /// to the share coordinator that the response must wait for, or `None` if no write is needed.
+    /// Offsets below the share partition's start offset are ignored.
     pub fn acknowledge(
         &mut self,
         member: &MemberId,

@@ -7,7 +7,7 @@ use keld_types::{MemberId, Offset};
 use std::ops::Range;
 use std::time::Duration;
 
-/// A member's request to acquire records.
+/// A share group member's request to acquire records.
 #[derive(Clone, Copy, Debug)]
 pub struct AcquireRequest<'a> {
     /// The member that acquires the records.
@@ -17,8 +17,8 @@ pub struct AcquireRequest<'a> {
     /// Whether `records_max` is a hard limit. Otherwise whole log batches are acquired, which is
     /// cheaper.
     pub is_strict: bool,
-    /// The size at which a new acquired range is started. A member acknowledges each range as a
-    /// unit.
+    /// The number of records after which the acquired records are split into a new offset range
+    /// (`batch_size` in ShareFetch). A member acknowledges each range as a unit.
     pub lot_size: i64,
 }
 
@@ -38,11 +38,12 @@ pub struct Batch {
 pub enum BatchPayload {
     /// Records that can be delivered.
     Records,
-    /// Control records, or aborted records under `read_committed`.
+    /// The batch has nothing to deliver: it holds control records, or aborted records under
+    /// `read_committed`.
     Nothing,
 }
 
-/// A range of records that a member has acquired.
+/// A range of records that a share group member has acquired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Acquired {
     /// The first offset of the range.
@@ -82,8 +83,9 @@ impl AcquiredRanges {
 }
 
 impl SharePartition {
-    /// Acquires the available records in `batches`, which were read starting at the offset that
-    /// [`next`](Self::next) returned. Batches must be in order. Offsets between them are gaps.
+    /// Acquires the available records in `batches` for a share group member. The batches must be in
+    /// offset order and must have been read starting at the offset that [`next`](Self::next)
+    /// returned. Offsets between the batches count as having no record.
     pub fn acquire(
         &mut self,
         wanted: &AcquireRequest<'_>,
@@ -134,8 +136,8 @@ impl SharePartition {
         got.ranges
     }
 
-    /// Acquires the first run of `range` if it is available. Returns the offset to continue at, or
-    /// `None` to stop acquiring.
+    /// Acquires the leading records of `range` that share one delivery state, if they are
+    /// available. Returns the offset to continue at, or `None` to stop acquiring.
     fn acquire_run(
         &mut self,
         wanted: &AcquireRequest<'_>,

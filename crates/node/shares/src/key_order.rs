@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyQueues {
     pub(crate) by_key: BTreeMap<u64, BTreeSet<Offset>>,
-    /// The value of [`Window::freed`] when the queues were last checked.
+    /// The value of the counter of finished and released records ([`Window::freed`]) when the
+    /// per-key queues were last checked for records that became available.
     pub(crate) checked_at: u64,
 }
 

@@ -21,7 +21,7 @@ pub struct SharePartition {
     pub(crate) window: Window,
     /// No record below this offset is available, whether now or after a delay.
     pub(crate) available_from: Offset,
-    /// The earliest time at which a lock expires or a delivery delay ends.
+    /// The earliest time at which a record's acquisition lock expires or its delivery delay ends.
     pub(crate) alarm: Option<Duration>,
     pub(crate) writes: PendingWrites,
     /// Number of undelivered records held back by a delivery time or by key ordering.
@@ -32,10 +32,11 @@ pub struct SharePartition {
 /// How a member's share session ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionEnd {
-    /// The member closed its session. Records it still holds were not processed, so their delivery
-    /// does not count.
+    /// The member closed its share session. The records that it still holds were not processed, so
+    /// their delivery does not count towards the delivery limit.
     Clean,
-    /// The connection was lost. A held record may be the cause, so the deliveries count.
+    /// The member's connection was lost. A record that it held may be the cause, so the deliveries
+    /// of its records count towards the delivery limit.
     Lost,
 }
 
@@ -112,7 +113,8 @@ impl SharePartition {
         Ok(partition)
     }
 
-    /// The share partition start offset: the first record that is not finished.
+    /// The share partition start offset: the offset of the first record that is neither
+    /// acknowledged nor archived.
     pub fn start(&self) -> Offset {
         self.window.start()
     }
@@ -154,14 +156,15 @@ impl SharePartition {
         ready.or_else(|| self.has_room(rules).then_some(end))
     }
 
-    /// Whether new records may be acquired under the lock limit. Held-back records do not count
-    /// toward it, but have their own limit.
+    /// Whether new records may be acquired under `share.partition.max.record.locks`. Records that
+    /// wait for their delivery time or for an earlier record of their key do not count towards that
+    /// limit, but have their own.
     pub(crate) fn has_room(&self, rules: &DeliverySettings) -> bool {
         self.window.outstanding() - self.parked < rules.locks_max && self.parked < PARKED_MAX
     }
 
-    /// Releases records whose lock has expired and ends due delays. Returns whether any record
-    /// changed.
+    /// Releases the records whose acquisition lock has expired, and makes records available whose
+    /// delivery delay has ended. Returns whether any record changed.
     pub fn expire(&mut self, rules: &DeliverySettings, now: Duration) -> bool {
         if self.alarm.is_none_or(|alarm| now < alarm) {
             return false;
@@ -225,7 +228,7 @@ impl SharePartition {
         self.window.advance();
     }
 
-    /// Drops the state below the log start offset.
+    /// Drops the delivery state of the records below `offset`, the partition's log start offset.
     pub fn log_starts_at(&mut self, offset: Offset) {
         if offset > self.window.start() {
             self.window.cut_before(offset);
@@ -234,7 +237,8 @@ impl SharePartition {
         }
     }
 
-    /// Drops the state beyond the log end offset, after a leader change lost those records.
+    /// Drops the delivery state of the records from `offset`, the log end offset, on. Call it after
+    /// a leader change lost those records.
     pub fn log_ends_at(&mut self, offset: Offset) {
         if offset < self.window.end() {
             self.window.cut_from(offset);

@@ -44,8 +44,9 @@ impl SharePartition {
         }
     }
 
-    /// Like [`acquire`](Self::acquire), with per-record constraints. `singles` must list every
-    /// record from `from` up to `end`, in order.
+    /// Like [`acquire`](Self::acquire), but honours each record's ordering key and earliest
+    /// delivery time. `singles` must list these for every record from `from` up to `end`, in offset
+    /// order.
     pub fn acquire_each(
         &mut self,
         wanted: &AcquireRequest<'_>,
@@ -78,7 +79,8 @@ impl SharePartition {
         self.finish_acquire(got, lock.until)
     }
 
-    /// Acquires one record if its constraints allow. Returns `false` to stop acquiring.
+    /// Acquires one record if its ordering key and earliest delivery time allow it. Returns `false`
+    /// if the caller must stop acquiring.
     fn acquire_one(
         &mut self,
         single: &RecordConstraints,

@@ -11,7 +11,9 @@ use keld_types::Offset;
 use std::time::Duration;
 
 impl SharePartition {
-    /// Starts the next state write. Returns `None` if one is in flight or nothing has changed.
+    /// Returns the next update of the share partition's state to write to the share coordinator,
+    /// and marks it as in flight. Returns `None` if a write is already in flight or nothing has
+    /// changed.
     pub fn begin_write(&mut self) -> Option<Write> {
         let has_changes = !self.writes.changed.is_empty() || self.writes.is_start_dirty;
         if self.writes.in_flight.is_some() || !has_changes {
@@ -72,7 +74,8 @@ impl SharePartition {
         Some(Write { start, finished: i32::try_from(finished).unwrap_or(i32::MAX), batches })
     }
 
-    /// Completes the in-flight write. Requests with a ticket up to the returned one can get their
+    /// Completes the in-flight write of the share partition's state to the share coordinator, and
+    /// returns its ticket. Requests that wait for this ticket or an earlier one can get their
     /// response.
     ///
     /// If the write failed, acknowledged records go back to being acquired by their members. Other
@@ -121,7 +124,8 @@ impl SharePartition {
         WriteTicket(number)
     }
 
-    /// The ticket of the write that will carry the changes made so far.
+    /// Returns the ticket that identifies the next write to the share coordinator, which will
+    /// persist the state changes made so far.
     pub fn next_ticket(&self) -> WriteTicket {
         WriteTicket(self.writes.next)
     }
@@ -131,7 +135,8 @@ impl SharePartition {
         std::mem::take(&mut self.writes.letters)
     }
 
-    /// Archives a dead letter's records, after it was written or abandoned.
+    /// Archives the records in `letter`, after their write to the dead-letter queue succeeded or
+    /// was abandoned.
     pub fn archive_dead_letter(&mut self, letter: &DeadLetter) {
         let range = letter.first..letter.last.next();
         self.window.change(&range, |record| {

@@ -13,21 +13,22 @@ use std::time::Duration;
 /// The availability time of a record that waits for an earlier record of its key.
 pub(crate) const AFTER_EARLIER_KEY: Duration = Duration::MAX;
 
-/// A record's persisted delivery state. Each variant lists its ID in Kafka.
+/// A record's delivery state in a share group, as it is persisted. Each variant lists its state ID
+/// in Kafka.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeliveryState {
-    /// 0: the record can be delivered.
+    /// The record can be delivered (state ID 0).
     Available,
-    /// 2: the record was processed successfully.
+    /// The record was processed successfully (state ID 2).
     Acknowledged,
-    /// 3: the record awaits its write to the dead-letter queue.
+    /// The record awaits its write to the dead-letter queue (state ID 3).
     Archiving,
-    /// 4: the record will not be delivered again.
+    /// The record will not be delivered again (state ID 4).
     Archived,
 }
 
 impl DeliveryState {
-    /// The persisted ID.
+    /// Returns the number under which the share coordinator persists this delivery state.
     pub const fn id(self) -> i8 {
         match self {
             Self::Available => 0,
@@ -37,8 +38,8 @@ impl DeliveryState {
         }
     }
 
-    /// Converts a persisted ID. Acquired (1) loads as available, because locks do not survive a
-    /// reload.
+    /// Returns the delivery state for a persisted state ID. Kafka's `Acquired` (ID 1) loads as
+    /// available, because acquisition locks do not survive a reload.
     pub const fn from_id(id: i8) -> Option<Self> {
         match id {
             0 | 1 => Some(Self::Available),
@@ -93,19 +94,20 @@ impl Outcome {
 /// A record's in-memory delivery state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum State {
-    /// Can be acquired from time `from` on.
+    /// A share group member can acquire the record from the time `from` on.
     Available {
         from: Duration,
     },
-    /// Locked by a member.
+    /// A share group member holds the record's acquisition lock.
     Acquired(Lock),
-    /// Acknowledged by the member, with the state write still pending.
+    /// A member has acknowledged the record, but the share coordinator has not persisted the
+    /// acknowledgement yet.
     Settling {
         lock: Lock,
         outcome: Outcome,
         write: u64,
     },
-    /// Awaiting its write to the dead-letter queue.
+    /// The record awaits its write to the dead-letter queue, for the given reason.
     Archiving(DeadLetterCause),
     Acknowledged,
     Archived,
@@ -114,7 +116,7 @@ pub(crate) enum State {
 /// The delivery state of one record, or of a run of adjacent records.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Record {
-    /// The delivery count.
+    /// The number of times that the record has been delivered to a share group member.
     pub(crate) deliveries: i16,
     pub(crate) state: State,
 }
@@ -136,7 +138,7 @@ impl Record {
         matches!(self.state, State::Acquired(_) | State::Settling { .. })
     }
 
-    /// The state to persist for the record in the current write.
+    /// Returns the record's delivery state as it is to be persisted with the share coordinator.
     pub(crate) const fn written_state(&self) -> DeliveryState {
         match &self.state {
             State::Available { .. } | State::Acquired(_) => DeliveryState::Available,

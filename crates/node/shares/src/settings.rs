@@ -23,8 +23,8 @@ pub struct DeliverySettings {
 }
 
 impl DeliverySettings {
-    /// The delivery count from which records are redelivered in smaller groups (KAFKA-19889), so
-    /// that one poison record does not use up its neighbours' delivery attempts.
+    /// The delivery count from which fewer records are redelivered at a time (KAFKA-19889), so that
+    /// one poison record does not use up its neighbours' delivery attempts.
     pub(crate) fn isolation_threshold(&self) -> i16 {
         (self.deliveries_max / 2 + self.deliveries_max % 2).max(2)
     }

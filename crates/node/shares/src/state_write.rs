@@ -13,22 +13,25 @@ pub struct StateBatch {
     pub last: Offset,
     /// The ID of a [`DeliveryState`](crate::DeliveryState).
     pub state: i8,
-    /// The delivery count.
+    /// The number of times that each record in the range has been delivered.
     pub deliveries: i16,
 }
 
 /// A state update to persist with the share coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Write {
-    /// The share partition start offset: the first unfinished record.
+    /// The share partition start offset: the offset of the first record that is neither
+    /// acknowledged nor archived.
     pub start: Offset,
-    /// The number of finished records after `start`.
+    /// The number of acknowledged or archived records above the share partition's start offset.
     pub finished: i32,
-    /// The changed ranges from `start` on, in offset order.
+    /// The offset ranges whose delivery state changed, from the share partition's start offset on,
+    /// in offset order.
     pub batches: Vec<StateBatch>,
 }
 
-/// Identifies the state write that an acknowledgement waits for.
+/// Identifies a write of share partition state to the share coordinator, so that an acknowledgement
+/// can wait for it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct WriteTicket(pub(crate) u64);
 
@@ -39,23 +42,26 @@ pub struct DeadLetter {
     pub first: Offset,
     /// The last offset of the range, inclusive.
     pub last: Offset,
-    /// The delivery count.
+    /// The number of times that each of the failed records was delivered.
     pub deliveries: i16,
     /// The reason the records failed.
     pub cause: DeadLetterCause,
 }
 
-/// Tracks the next state write and the one in flight.
+/// Tracks a share partition's next state write to the share coordinator, and the write in flight.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingWrites {
-    /// Sequence number of the next write.
+    /// The sequence number of the next state write to the share coordinator.
     pub(crate) next: u64,
-    /// The ranges that changed since the last write began.
+    /// The offset ranges whose delivery state changed since the last write to the share coordinator
+    /// began.
     pub(crate) changed: Vec<Range<Offset>>,
-    /// Whether the start offset must be written even if no range changed.
+    /// Whether the share partition's start offset must be persisted even if no record's delivery
+    /// state changed.
     pub(crate) is_start_dirty: bool,
     pub(crate) in_flight: Option<Vec<Range<Offset>>>,
-    /// The records that the write in flight marks for the dead-letter queue.
+    /// The offset ranges that the in-flight write to the share coordinator marks for the
+    /// dead-letter queue.
     pub(crate) archiving: Vec<Range<Offset>>,
     /// Dead letters that are ready to send. They are queued after the write of their `Archiving`
     /// state.
@@ -76,7 +82,8 @@ impl Default for PendingWrites {
 }
 
 impl PendingWrites {
-    /// Marks `range` as changed.
+    /// Marks the delivery state of the offsets in `range` as changed, so that the next write to the
+    /// share coordinator includes it.
     pub(crate) fn note(&mut self, range: Range<Offset>) {
         match self.changed.last_mut() {
             Some(last) if last.end == range.start => last.end = range.end,

@@ -12,7 +12,7 @@ use keld_types::Offset;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Kafka's defaults.
+/// Kafka's default delivery settings for a share group.
 const RULES: DeliverySettings = DeliverySettings {
     lock: Duration::from_secs(30),
     deliveries_max: 5,

@@ -11,9 +11,11 @@ struct Run {
     record: Record,
 }
 
-/// The delivery state of the offsets `start..end`, run-length encoded.
+/// The delivery state of a share partition's offsets `start..end`, stored as runs of consecutive
+/// offsets with equal state.
 ///
-/// Invariants: the runs cover the range without gaps, none is empty, and neighbours differ.
+/// Invariants: the runs cover the range without gaps, no run is empty, and neighbouring runs differ
+/// in state.
 #[derive(Clone, Debug)]
 pub(crate) struct Window {
     start: Offset,
@@ -21,17 +23,19 @@ pub(crate) struct Window {
     runs: BTreeMap<Offset, Run>,
     /// Number of records that have not reached a final state.
     outstanding: i64,
-    /// Incremented when records are finished or released.
+    /// A counter that is incremented whenever records reach a final delivery state or are released
+    /// for redelivery.
     freed: u64,
 }
 
 impl Window {
-    /// Creates an empty window at offset `at`.
+    /// Creates an empty range of tracked delivery states that starts and ends at offset `at`.
     pub(crate) const fn new(at: Offset) -> Self {
         Self { start: at, end: at, runs: BTreeMap::new(), outstanding: 0, freed: 0 }
     }
 
-    /// The first unfinished offset, or the end if there is none.
+    /// The offset of the first record that has not reached a final delivery state, or the end of
+    /// the tracked offsets if there is none.
     pub(crate) const fn start(&self) -> Offset {
         self.start
     }
@@ -55,7 +59,7 @@ impl Window {
         (run.end > offset).then_some(&run.record)
     }
 
-    /// Whether the record at `offset` is in the window and unfinished.
+    /// Whether the record at `offset` is tracked and has not reached a final delivery state.
     pub(crate) fn is_outstanding(&self, offset: Offset) -> bool {
         self.at(offset).is_some_and(Record::is_outstanding)
     }
@@ -71,14 +75,16 @@ impl Window {
         self.at(offset).is_some_and(waits)
     }
 
-    /// The runs from offset `from` on, with the first one clipped.
+    /// Iterates over the ranges of offsets with equal delivery state, from offset `from` on. The
+    /// first range is clipped to start there.
     pub(crate) fn from(&self, from: Offset) -> impl Iterator<Item = (Range<Offset>, &Record)> {
         let first = self.runs.range(..=from).next_back().map_or(from, |(first, _)| *first);
         let runs = self.runs.range(first..).filter(move |(_, run)| run.end > from);
         runs.map(move |(first, run)| ((*first).max(from)..run.end, &run.record))
     }
 
-    /// The runs that overlap `range`, clipped to it.
+    /// Iterates over the ranges of offsets with equal delivery state that overlap `range`, clipped
+    /// to `range`.
     pub(crate) fn within(
         &self,
         range: &Range<Offset>,
@@ -88,7 +94,7 @@ impl Window {
         runs.map(move |(run, record)| (run.start..run.end.min(end), record))
     }
 
-    /// Extends the window up to `to` with a run in the state `record`.
+    /// Extends the tracked offsets up to `to`, giving the new offsets the delivery state `record`.
     pub(crate) fn push(&mut self, to: Offset, record: Record) {
         let first = self.end;
         if to <= first {
@@ -102,7 +108,8 @@ impl Window {
         self.merge(&(first..to));
     }
 
-    /// Applies `change` to the records in `range`. Offsets outside the window are ignored.
+    /// Applies `change` to the delivery state of the records in `range`. Offsets that are not
+    /// tracked are ignored.
     pub(crate) fn change(&mut self, range: &Range<Offset>, mut change: impl FnMut(&mut Record)) {
         let range = range.start.max(self.start)..range.end.min(self.end);
         if range.start >= range.end {
@@ -126,7 +133,8 @@ impl Window {
         self.merge(&range);
     }
 
-    /// Moves the start past finished records. Returns whether it moved.
+    /// Moves the start offset past the records that have reached a final delivery state. Returns
+    /// whether the start offset moved.
     pub(crate) fn advance(&mut self) -> bool {
         let before = self.start;
         while let Some(first) = self.runs.first_entry()
@@ -175,7 +183,8 @@ impl Window {
         self.end = to;
     }
 
-    /// Splits the run that contains `at`, so that a run starts there.
+    /// Splits the range of offsets with equal delivery state that contains `at`, so that a range
+    /// starts at `at`.
     fn split(&mut self, at: Offset) {
         let Some((_, run)) = self.runs.range_mut(..at).next_back() else { return };
         if run.end <= at {
@@ -186,7 +195,8 @@ impl Window {
         self.runs.insert(at, behind);
     }
 
-    /// Merges equal neighbouring runs within `range` and at its ends.
+    /// Merges neighbouring offset ranges that have equal delivery state, within `range` and at its
+    /// ends.
     fn merge(&mut self, range: &Range<Offset>) {
         let before = self.runs.range(..range.start).next_back();
         let mut at = before.map_or(range.start, |(first, _)| *first);
@@ -207,7 +217,8 @@ impl Window {
         }
     }
 
-    /// Asserts the invariants.
+    /// Asserts that the stored ranges of delivery states have no gaps, that none is empty, and that
+    /// neighbouring ranges differ.
     #[cfg(test)]
     pub(crate) fn check(&self) {
         let mut at = self.start;

@@ -71,7 +71,8 @@ impl Admin {
         &self.client
     }
 
-    /// `api_timeout` in milliseconds.
+    /// The timeout of an admin call including its retries (`default.api.timeout.ms`), in
+    /// milliseconds.
     fn timeout_ms(&self) -> i32 {
         in_ms(self.client.config().api_timeout)
     }

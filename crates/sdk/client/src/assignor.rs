@@ -84,7 +84,7 @@ pub(crate) struct Subscription {
     pub(crate) topics: BTreeSet<TopicName>,
     /// Partitions that the member owned in its last generation.
     pub(crate) owned: BTreeSet<TopicPartition>,
-    /// The generation of `owned`, or −1.
+    /// The group generation in which the member owned the partitions that it reports, or −1.
     pub(crate) generation: i32,
     /// `group.instance.id`, which keeps a static member's position in the sort order stable.
     pub(crate) instance_id: Option<String>,

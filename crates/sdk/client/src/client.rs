@@ -29,17 +29,20 @@ const OUTAGE_LOG_DELAY: Duration = Duration::from_secs(2);
 pub struct Client {
     inner: Arc<Inner>,
     lane: u32,
-    /// Held while a new connection of this lane is handed to its waiters: see `in_order`.
+    /// Locked while a newly opened connection is handed to the requests that wait for it, so that a
+    /// newer request cannot overtake them. See `in_order`.
     handover: Arc<Mutex<()>>,
 }
 
 #[derive(Debug)]
 struct Inner {
     env: Env,
-    /// `env` with the configured TLS and SASL applied to its connections.
+    /// The runtime environment that opens connections to brokers, with the configured TLS and SASL
+    /// applied.
     to_brokers: Env,
     config: ClientConfig,
-    /// One slot per address and lane. A lane is a separate set of connections: see `separate`.
+    /// The open or opening connections, by broker address and lane. A lane is a numbered,
+    /// independent set of connections, which `separate` creates.
     slots: Mutex<BTreeMap<(Address, u32), Slot>>,
     lanes: AtomicU32,
     state: Mutex<State>,
@@ -153,10 +156,11 @@ impl Client {
         Self { inner: Arc::clone(&self.inner), lane, handover: Arc::default() }
     }
 
-    /// Runs a task that pipelines requests, so that they reach the broker in the order of creation.
+    /// Runs `task`, which pipelines requests, so that its requests reach the broker in the order in
+    /// which they were created.
     ///
-    /// On a multi-thread runtime, a connection could otherwise open in the middle of a poll. A new
-    /// request would then use it ahead of the older requests that waited for it.
+    /// On a multi-thread runtime, a connection could otherwise open while `task` is being polled. A
+    /// new request would then use that connection ahead of the older requests that waited for it.
     pub(crate) async fn in_order<T>(&self, task: impl Future<Output = T>) -> T {
         let mut task = pin!(task);
         poll_fn(|context| {
@@ -262,7 +266,7 @@ impl Client {
         self.state().metadata.partition(topic, partition).cloned()
     }
 
-    /// Sends to any broker.
+    /// Sends a request to any reachable broker and returns the response.
     pub(crate) async fn call_any<R: Rpc + Clone>(
         &self,
         request: R,
@@ -270,7 +274,7 @@ impl Client {
         self.call_any_up_to(request, R::LATEST_STABLE_VERSION).await
     }
 
-    /// Sends to any broker at a version no higher than `version_max`.
+    /// Sends a request to any reachable broker, at an API version no higher than `version_max`.
     pub(crate) async fn call_any_up_to<R: Rpc + Clone>(
         &self,
         request: R,
@@ -543,7 +547,8 @@ impl Client {
         over.await.unwrap_or(Err(ClientError::Closed))
     }
 
-    /// Opens the connection of a slot, and empties the slot if that fails.
+    /// Opens the pooled connection to `address` for the callers that wait for it. If that fails,
+    /// removes the pool's entry for the connection.
     async fn connect_slot(self, address: Address) {
         let opened = Connection::open(&self.inner.to_brokers, self.config(), &address).await;
         let opened = opened.map(|(connection, versions)| {

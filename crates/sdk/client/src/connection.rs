@@ -61,7 +61,7 @@ impl Connection {
         self.transport.is_alive()
     }
 
-    /// Whether both are handles to one connection.
+    /// Whether `self` and `other` are handles to the same connection.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.transport.is_same(&other.transport)
     }

@@ -69,14 +69,16 @@ impl fmt::Debug for Subscription {
 struct PartitionState {
     /// The offset of the next record to return.
     position: Option<Offset>,
-    /// The leader epoch of the record before `position`, if known.
+    /// The leader epoch of the record before the consumer's position in the partition, if known.
     leader_epoch: Option<LeaderEpoch>,
-    /// A pending position lookup, set by seeks and offset resets.
+    /// The offset lookup that must run before the partition has a position again. Set by seeks and
+    /// offset resets.
     reset: Option<OffsetSpec>,
     is_paused: bool,
     high_watermark: Option<Offset>,
     buffer: Option<Buffer>,
-    /// Round-robin counter: partitions that were served most recently go last.
+    /// The partition's place in the round-robin order in which `poll` returns records. The
+    /// partition that was served most recently goes last.
     turn: u64,
 }
 
@@ -100,7 +102,8 @@ pub struct Consumer {
     snapshot: Option<BTreeMap<TopicName, usize>>,
     matched: BTreeSet<TopicName>,
     retry_at: Option<Monotonic>,
-    /// The earliest time of the next metadata refresh for an unknown topic ID.
+    /// The earliest time at which the consumer may refresh its metadata again to resolve an unknown
+    /// topic ID in its assignment.
     resolve_not_before: Monotonic,
 }
 

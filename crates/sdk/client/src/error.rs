@@ -156,7 +156,7 @@ fn without_address<'a>(reason: &'a str, address: &Address) -> &'a str {
     reason.strip_prefix(&*format!("cannot connect to {address}: ")).unwrap_or(reason)
 }
 
-/// The reason of a [`ClientError::Topic`] for a topic that the user may not see.
+/// The message in a [`ClientError::Topic`] error when the user is not authorized to see the topic.
 const TOPIC_NOT_AUTHORIZED: &str =
     "is not accessible: the user has no `describe` permission on it (TOPIC_AUTHORIZATION_FAILED)";
 

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 /// Schedules heartbeats, with backoff after failures.
 #[derive(Debug, Default)]
 pub(crate) struct HeartbeatSchedule {
-    /// Consecutive retriable failures.
+    /// The number of consecutive heartbeats that failed with a retriable error.
     failures: u32,
 }
 

@@ -56,7 +56,8 @@ pub struct ProducerConfig {
     /// `delivery.timeout.ms`: the time limit for delivering a record, including retries. Default:
     /// 120 s.
     pub delivery_timeout: Duration,
-    /// `max.in.flight.requests.per.connection`. At most 5 with idempotence. Default: 5.
+    /// `max.in.flight.requests.per.connection`: the maximum number of unacknowledged requests per
+    /// broker. At most 5 with idempotence. Default: 5.
     pub in_flight_max: usize,
     /// Whether brokers with `auto.create.topics.enable` may create missing topics. Default: `true`.
     pub create_topics: bool,
@@ -80,7 +81,8 @@ impl Default for ProducerConfig {
     }
 }
 
-/// A broker keeps this many batches per producer for deduplication, which limits those in flight.
+/// The maximum number of in-flight requests per connection for an idempotent producer, because a
+/// broker remembers only this many batches per producer for deduplication.
 const IDEMPOTENT_IN_FLIGHT_MAX: usize = 5;
 
 impl ProducerConfig {
@@ -109,7 +111,7 @@ pub struct ProducerRecord {
     /// The destination partition. With `None`, the key's hash selects it, or the sticky partitioner
     /// if there is no key.
     pub partition: Option<PartitionIndex>,
-    /// Milliseconds since the Unix epoch. `None` uses the current time.
+    /// The record's timestamp in milliseconds since the Unix epoch. `None` uses the current time.
     pub timestamp: Option<i64>,
     /// The record key.
     pub key: Option<Bytes>,
@@ -161,7 +163,8 @@ pub struct RecordMetadata {
     /// The record's offset, or [`Offset::NONE`] if the broker did not return one (`acks=0`, or a
     /// duplicate batch).
     pub offset: Offset,
-    /// Milliseconds since the Unix epoch. Set by the broker if the topic uses `LogAppendTime`.
+    /// The record's timestamp in milliseconds since the Unix epoch. Set by the broker if the topic
+    /// uses `LogAppendTime`.
     pub timestamp: i64,
 }
 
@@ -189,7 +192,7 @@ impl Drop for Handle {
 struct Shared {
     client: Client,
     config: ProducerConfig,
-    /// Set for a transactional producer.
+    /// The producer's `transactional.id`, or `None` if the producer is not transactional.
     transactional_id: Option<TransactionalId>,
     accumulator: Mutex<Accumulator>,
     memory: Arc<Semaphore>,

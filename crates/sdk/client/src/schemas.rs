@@ -99,7 +99,7 @@ impl Schemas {
         Ok(schema)
     }
 
-    /// Returns the ID of a subject's latest cached schema version.
+    /// Returns the schema ID of the latest cached version of `subject`, or `None` if there is none.
     pub async fn latest(&mut self, subject: &str) -> Result<Option<i64>, SchemaFault> {
         if self.next == Offset::ZERO {
             self.catch_up().await?;

@@ -66,7 +66,8 @@ pub struct ShareConsumer {
     member: Member,
     topics: BTreeSet<TopicName>,
     sessions: BTreeMap<BrokerId, Session>,
-    /// The mutex is never locked. It only makes the consumer `Sync`, which boxed futures are not.
+    /// The requests to brokers that await a response. The mutex is never locked. It only makes the
+    /// consumer `Sync`, which boxed futures are not.
     in_flight: Mutex<InFlight>,
     /// Fetched records that `poll` has not returned yet.
     ready: Vec<ShareRecord>,
@@ -249,7 +250,8 @@ impl ShareConsumer {
         Ok(())
     }
 
-    /// Sends a request to each leader that has none in flight.
+    /// Sends the share consumer's next request to each partition leader that has no request in
+    /// flight.
     fn ask(&mut self, now: Monotonic) {
         let mut renewing = Vec::new();
         for (broker, session) in &mut self.sessions {

@@ -24,7 +24,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The member epoch that leaves the group. A static member that will return sends −2.
+/// The member epoch that a heartbeat carries to leave the streams group. A static member that will
+/// return sends −2 instead.
 const LEAVE_EPOCH: i32 = -1;
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
@@ -33,13 +34,13 @@ const STATIC_LEAVE_EPOCH: i32 = -2;
 pub struct SubtopologySpec {
     /// The subtopology ID, which is part of each task's ID.
     pub id: String,
-    /// The external source topics.
+    /// The topics that the subtopology reads, other than the application's internal topics.
     pub sources: Vec<TopicName>,
     /// The internal repartition topics that the subtopology reads.
     pub repartitions: Vec<NewTopic>,
-    /// The changelog topics of its state stores.
+    /// The changelog topics of the subtopology's state stores.
     pub changelogs: Vec<NewTopic>,
-    /// The internal repartition topics that it writes for another subtopology.
+    /// The internal repartition topics that this subtopology writes and another subtopology reads.
     pub written: Vec<TopicName>,
 }
 
@@ -87,9 +88,10 @@ struct State {
     target: Option<Result<StreamsTasks, ClientError>>,
     /// The tasks that the application last reported.
     owned: StreamsTasks,
-    /// Whether `owned` has changed since the last heartbeat.
+    /// Whether the tasks that the application owns have changed since the last heartbeat.
     is_owned_changed: bool,
-    /// The group's status details, while a problem blocks the group.
+    /// The coordinator's description of a problem that blocks the streams group, or `None` if there
+    /// is none.
     obstacle: Option<String>,
     is_lost: bool,
     is_closed: bool,

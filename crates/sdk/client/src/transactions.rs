@@ -84,7 +84,8 @@ enum Phase {
     Open,
     /// EndTxn may have been sent, and its outcome is unknown.
     Ending(Ending),
-    /// The transaction has ended, but the next one needs a new epoch.
+    /// The transaction has ended, but the producer needs a new producer epoch before it can begin
+    /// the next one.
     Renewing(Ending),
     Failed(TransactionError),
 }
@@ -100,7 +101,8 @@ enum Ending {
 struct OpenTransaction {
     /// Partitions added with AddPartitionsToTxn.
     announced: BTreeSet<TopicPartition>,
-    /// The first failed call. The inner producer tracks delivery failures.
+    /// The error of the first call that failed in this transaction. Failed record deliveries are
+    /// tracked by the underlying `Producer` instead.
     failure: Option<TransactionError>,
 }
 
@@ -261,7 +263,8 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    /// Waits until no record is in flight, then checks that the transaction may end with `how`.
+    /// Waits until no record is in flight, then checks that the transaction may be committed or
+    /// aborted, as `how` requests.
     async fn settle(&mut self, how: Ending) -> Result<(), TransactionError> {
         match how {
             Ending::Commit => self.producer.flush().await,

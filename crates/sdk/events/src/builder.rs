@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-/// The smallest buffer. A smaller one would drop ordinary events even while the pipe is healthy.
+/// The minimum size of the buffer for unsent events, in bytes. A smaller buffer would drop ordinary
+/// events even while the receiving HTTP endpoint is healthy.
 const BUFFER_BYTES_MIN: usize = 64 << 10;
 
 /// Configures [`Events`]. Created by [`Events::builder`].
@@ -42,8 +43,8 @@ impl fmt::Display for BuildError {
 impl std::error::Error for BuildError {}
 
 impl Events {
-    /// Starts configuring the delivery of events to the pipe at `url`, which has the form
-    /// `http://host[:port][/path]`. Every event is labelled with `service`.
+    /// Starts configuring the delivery of events to a Keld pipe (a built-in connector) at `url`,
+    /// which has the form `http://host[:port][/path]`. Every event is labelled with `service`.
     pub fn builder(url: &str, service: &str) -> EventsBuilder {
         EventsBuilder {
             url: url.to_owned(),

@@ -22,7 +22,7 @@ pub struct EventLayer {
     service: Arc<str>,
 }
 
-/// The recorded fields of a span or event.
+/// The recorded fields of a `tracing` span or event.
 #[derive(Default)]
 struct Fields(Map<String, Value>);
 

@@ -39,8 +39,8 @@ pub struct Events {
 }
 
 impl Events {
-    /// Starts a thread that sends events to the pipe at `url`, labelled with `service`.
-    /// [`builder`](Self::builder) has more settings.
+    /// Starts a thread that sends events to a Keld pipe (a built-in connector) at `url`, labelled
+    /// with `service`. [`builder`](Self::builder) has more settings.
     ///
     /// Fails if `url` is not of the form `http://host[:port][/path]` or the thread cannot start.
     pub fn to(url: &str, service: &str) -> Result<Self, String> {
@@ -52,12 +52,13 @@ impl Events {
         EventLayer::new(Arc::clone(&self.queue), Arc::clone(&self.service))
     }
 
-    /// Returns the number of events dropped because the buffer was full or the pipe rejected them.
+    /// Returns the number of events that were dropped because the buffer was full or the server
+    /// rejected them.
     pub fn lost(&self) -> u64 {
         self.queue.lost()
     }
 
-    /// Waits up to `timeout` until the pipe has responded to all buffered events. Returns `false`
+    /// Waits up to `timeout` until the server has responded to all buffered events. Returns `false`
     /// on timeout.
     pub fn close(&self, timeout: Duration) -> bool {
         self.queue.drained(timeout)

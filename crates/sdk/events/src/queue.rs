@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The size at which a batch is complete, in bytes.
+/// The size in bytes at which no more events are added to the batch for one HTTP request.
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ struct State {
     /// Whether a batch is in flight.
     is_sending: bool,
     lost: u64,
-    /// How many of the lost events have been reported to the pipe.
+    /// The number of dropped events whose loss has already been reported to the server.
     reported: u64,
 }
 
@@ -49,8 +49,8 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    /// Waits for events. Returns a batch as NDJSON, its event count and the number of unreported
-    /// losses.
+    /// Waits for events and takes a batch of them. Returns the batch as NDJSON, its event count,
+    /// and the number of dropped events not yet reported to the server.
     pub(crate) fn take(&self) -> (String, u64, u64) {
         let state = self.lock();
         let waited = self.changed.wait_while(state, |state| state.events.is_empty());
@@ -68,8 +68,8 @@ impl Queue {
         (lines, count, state.lost - state.reported)
     }
 
-    /// Completes the batch in flight, which reported `reported` losses and had `refused` events
-    /// rejected.
+    /// Completes the batch of events in flight. `reported` is the number of dropped events that the
+    /// request reported to the server, and `refused` the number of events that the server rejected.
     pub(crate) fn done(&self, reported: u64, refused: u64) {
         let mut state = self.lock();
         state.is_sending = false;

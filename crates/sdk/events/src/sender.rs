@@ -12,7 +12,8 @@ use crate::queue::Queue;
 /// The initial and the maximum retry backoff.
 const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
 
-/// The address and path of a pipe's HTTP endpoint.
+/// The address and path of the HTTP endpoint of the Keld pipe (a built-in connector) that receives
+/// the events.
 #[derive(Debug)]
 pub(crate) struct PipeEndpoint {
     authority: String,

@@ -28,7 +28,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const EVENTS: [&str; 4] = ["shop.orders", "shop.searches", "shop.clicks", "shop.customers"];
 const REPORTS: [&str; 4] = ["shop.sales", "shop.top-searches", "shop.left-behind", "shop.bought"];
 
-/// How many lines a report has.
+/// The number of lines that each printed report shows.
 const LINES: usize = 5;
 
 /// Builds the topology. Events are JSON keyed by cart number. Customers are keyed by customer

@@ -97,7 +97,8 @@ impl From<StateError> for ApplicationError {
 pub struct Application {
     router: QueryRouter,
     ended: Mutex<mpsc::Receiver<Result<(), ApplicationError>>>,
-    /// Becomes `true` when `ended` has its first entry, so that async callers need not block on it.
+    /// Becomes `true` when the first of the application's threads has ended, so that async callers
+    /// can wait for that without blocking.
     has_ended: watch::Sender<bool>,
     threads: usize,
     runtime: OsRuntime,

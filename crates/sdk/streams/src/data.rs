@@ -40,7 +40,7 @@ impl BadData {
         self.is_transient
     }
 
-    /// Prefixes the reason with context.
+    /// Prefixes the error message with `what`, which says where the error occurred.
     pub(crate) fn within(self, what: &str) -> Self {
         Self { reason: format!("{what}: {}", self.reason), ..self }
     }
@@ -66,7 +66,8 @@ pub trait Data: Clone + Send + Sync + 'static {
         Self::read(&bytes)
     }
 
-    /// Returns the value that null deserializes to. The default is an error.
+    /// Returns the value that a null record key or value deserializes to. The default
+    /// implementation returns an error.
     fn of_null() -> Result<Self, BadData> {
         Err(BadData::new("unexpected null: declare the type as an `Option`"))
     }
@@ -74,10 +75,10 @@ pub trait Data: Clone + Send + Sync + 'static {
 
 /// The type of a record's key or value: a [`Data`] type, or an `Option` of one to allow null.
 pub trait Field: Clone + Send + Sync + 'static {
-    /// Serializes the value. `None` is null.
+    /// Serializes a record's key or value. Returns `None` for null.
     fn to_field(&self) -> Result<Option<Bytes>, BadData>;
 
-    /// Deserializes the value. `None` is null.
+    /// Deserializes a record's key or value. `bytes` is `None` for null.
     fn of_field(bytes: Option<&[u8]>) -> Result<Self, BadData>;
 }
 

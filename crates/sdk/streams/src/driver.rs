@@ -36,7 +36,8 @@ pub struct TestDriver {
     wall_ms: i64,
     /// The next offset of each topic.
     offsets: BTreeMap<Topic, i64>,
-    /// Output records that the test has not read yet. The `None` key holds dead letters.
+    /// The output records that the test has not read yet, by topic. The key `None` holds the
+    /// dead-letter records.
     written: BTreeMap<Option<Topic>, VecDeque<OutputRecord>>,
 }
 

@@ -141,7 +141,7 @@ impl Topology {
         self.plan().problems.push(what);
     }
 
-    /// Validates the topology and returns its plan.
+    /// Validates the topology and returns the operator graph that tasks run.
     pub(crate) fn into_plan(self) -> Result<Plan, TopologyError> {
         let mut plan = self.plan.into_inner();
         plan.finish();

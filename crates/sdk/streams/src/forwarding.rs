@@ -15,7 +15,7 @@ pub struct Record<'r, K, V> {
     pub key: &'r K,
     /// The record value.
     pub value: &'r V,
-    /// Milliseconds since the Unix epoch.
+    /// The record's timestamp in milliseconds since the Unix epoch.
     pub timestamp: i64,
 }
 
@@ -55,17 +55,19 @@ pub(crate) fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, Failure> {
     })
 }
 
-/// A stream operator.
+/// The function of an operator that processes a stream's records.
 pub(crate) type OperatorFn<K, V> =
     dyn Fn(&mut State, Record<'_, K, V>) -> OperatorResult + Send + Sync;
 
-/// A table operator.
+/// The function of an operator that processes a table's changes.
 pub(crate) type Update<K, V> =
     dyn Fn(&mut State, &K, Change<'_, V>) -> OperatorResult + Send + Sync;
 
-/// The downstream operators of one operator, in the order added. Frozen at the first record.
+/// The operators that receive one operator's output, in the order in which they were added. The
+/// list cannot change after the first record.
 pub(crate) struct Downstream<S: ?Sized> {
-    /// The node index of the sending operator, for its record counter.
+    /// The topology node index of the operator that forwards the records, under which they are
+    /// counted.
     place: usize,
     adding: Mutex<Vec<Arc<S>>>,
     steps: OnceLock<Box<[Arc<S>]>>,
@@ -78,7 +80,7 @@ impl<S: ?Sized> fmt::Debug for Downstream<S> {
 }
 
 impl<S: ?Sized> Downstream<S> {
-    /// Creates the empty downstream list of the given node.
+    /// Creates an empty list of downstream operators for the topology node with index `place`.
     pub(crate) fn of(place: usize) -> Arc<Self> {
         Arc::new(Self { place, adding: Mutex::default(), steps: OnceLock::new() })
     }
@@ -94,7 +96,8 @@ impl<S: ?Sized> Downstream<S> {
         })
     }
 
-    /// Calls each downstream operator. A record failure in one does not affect the others.
+    /// Calls each downstream operator with a record. If one operator fails on the record, the
+    /// others still receive it.
     fn each(
         &self,
         state: &mut State,

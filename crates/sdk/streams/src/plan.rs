@@ -66,9 +66,10 @@ pub(crate) struct Reader {
 /// The topic from which a store is restored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Log {
-    /// A dedicated changelog topic.
+    /// The state store is restored from its own changelog topic.
     Changelog,
-    /// The table's own source topic.
+    /// The state store is restored from the source topic of its table, so it needs no changelog
+    /// topic.
     Source,
 }
 
@@ -96,7 +97,8 @@ impl Types {
         }
     }
 
-    /// For window stores, whose keys end with the window.
+    /// Returns the deserializers for a window store, whose keys are the record key followed by the
+    /// window start.
     pub(crate) fn of_windows<K: Data, V: Data>() -> Self {
         let key = |bytes: &[u8]| {
             let (key, start) = window_of(bytes).ok_or_else(no_window)?;
@@ -105,7 +107,8 @@ impl Types {
         Self { key, ..Self::of::<K, V>() }
     }
 
-    /// For session stores, whose keys end with the session's bounds.
+    /// Returns the deserializers for a session store, whose keys are the record key followed by the
+    /// session's bounds.
     pub(crate) fn of_sessions<K: Data, V: Data>() -> Self {
         let key = |bytes: &[u8]| {
             let (key, start, end) = session_of(bytes).ok_or_else(no_window)?;
@@ -130,7 +133,8 @@ pub(crate) struct StorePlan {
     pub(crate) log: Log,
     pub(crate) node: NodeId,
     pub(crate) types: Types,
-    /// Used with `Updates::Last`, which emits changes only at commits.
+    /// The callback that emits the store's changes to downstream operators at a commit. Used only
+    /// with `Updates::Last`.
     pub(crate) emit: Option<Arc<EmitChange>>,
 }
 
@@ -157,7 +161,7 @@ pub enum Every {
     WallClock(Duration),
 }
 
-/// A scheduled punctuation.
+/// A processor's periodic callback (punctuation) and its schedule.
 pub(crate) struct Punctuation {
     pub(crate) every: Every,
     pub(crate) run: Arc<Punctuate>,

@@ -9,15 +9,15 @@ use keld_record::Header;
 use keld_types::TopicName;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The index of a state store in the plan.
+/// The index of a state store in the topology's list of stores.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct StoreId(pub(crate) usize);
 
-/// The index of a sink in the plan.
+/// The index of a sink node in the topology's list of sinks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct SinkId(pub(crate) usize);
 
-/// The index of a global table in the plan.
+/// The index of a global table in the topology's list of global tables.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct GlobalId(pub(crate) usize);
 
@@ -26,7 +26,7 @@ pub(crate) struct GlobalId(pub(crate) usize);
 pub(crate) enum Failure {
     /// The record is invalid. It goes to the dead-letter topic and processing continues.
     Record(String),
-    /// The state cannot be read.
+    /// The operator cannot read its state store.
     State(StateError),
 }
 
@@ -86,7 +86,7 @@ pub(crate) struct Source {
 /// A serialized output record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct OutputRecord {
-    /// `None` for the dead-letter topic.
+    /// The sink node whose topic receives the record, or `None` for the dead-letter topic.
     pub(crate) sink: Option<SinkId>,
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
@@ -177,7 +177,7 @@ impl State {
         }
     }
 
-    /// Makes `source` the current record.
+    /// Makes the input record `source` the record that the task is processing.
     pub(crate) fn take(&mut self, source: Source) {
         self.source = Some(source);
         self.counts.read += 1;

@@ -30,9 +30,9 @@ const SLOT_BYTES: usize = 144;
 /// Store changes that are not on disk yet.
 #[derive(Debug)]
 pub(crate) enum Changes {
-    /// Sorted by key. `None` is a deletion.
+    /// The store's changes, sorted by key. An entry of `None` is a deletion.
     Sorted(Vec<(Raw, Option<Entry>)>),
-    /// In the order in which they were restored.
+    /// The store's changes as changelog records, in the order in which they were restored.
     RestoreBuffer(RestoreBuffer),
 }
 
@@ -45,12 +45,12 @@ impl Changes {
     }
 }
 
-/// A key's entry at the last commit and now.
+/// A changed key of a state store, with its entry at the last commit and its current entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Changed {
     pub(crate) key: Raw,
     pub(crate) before: Option<Entry>,
-    /// `None` if the key was deleted.
+    /// The key's current entry, or `None` if the key was deleted.
     pub(crate) now: Option<Entry>,
 }
 
@@ -58,7 +58,8 @@ pub(crate) struct Changed {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AfterSave {
     InMemoryToo,
-    /// Avoids a copy, but the store must not be read until the write completes.
+    /// The entries leave memory when they are written to disk. This avoids a copy, but the store
+    /// must not be read until the write completes.
     OnDiskOnly,
 }
 
@@ -67,7 +68,7 @@ pub(crate) enum AfterSave {
 struct Counters {
     /// The largest timestamp stored, which drives retention.
     latest: i64,
-    /// The largest timestamp that the operator has seen.
+    /// The largest record timestamp that the operator owning this state store has seen.
     seen: i64,
     /// The last sequence number, which distinguishes records with equal key and timestamp.
     number: u32,
@@ -80,16 +81,18 @@ pub(crate) struct Store {
     slots: Slots,
     /// Keys changed since the last commit, in order of first change.
     changed: Vec<Raw>,
-    /// Keys by timestamp. May list keys that were since deleted or have a new timestamp.
+    /// The store's keys, indexed by their entries' timestamps. May list keys that were since
+    /// deleted or have a new timestamp.
     by_time: BTreeMap<i64, Vec<Raw>>,
     counters: Counters,
     counters_before: Counters,
     /// The approximate memory use, in bytes.
     bytes: usize,
     keyspace: Option<Keyspace>,
-    /// Whether some entries are on disk only.
+    /// Whether some of the state store's entries are not in memory and exist only on disk.
     is_partly_out: bool,
-    /// Changelog records restored while all entries were on disk.
+    /// The changelog records that were restored while all of the store's entries were on disk,
+    /// buffered until they are written there too.
     run: RestoreBuffer,
 }
 
@@ -110,7 +113,7 @@ impl Store {
         }
     }
 
-    /// The on-disk keyspace, if some entries exist only there.
+    /// Returns the store's on-disk storage (keyspace), or `None` if all entries are in memory.
     fn out(&self) -> Option<&Keyspace> {
         self.keyspace.as_ref().filter(|_| self.is_partly_out)
     }
@@ -231,8 +234,9 @@ impl Store {
         self.set(key, None, true);
     }
 
-    /// Applies a changelog record. Once all entries are on disk, records are buffered for the disk
-    /// too, and the store must not be read before [`end_restore`](Self::end_restore).
+    /// Applies a changelog record to the state store. If all of the store's entries are on disk,
+    /// the record is only buffered for the next disk write, and the store must not be read before
+    /// [`end_restore`](Self::end_restore).
     pub(crate) fn restore(&mut self, key: &[u8], entry: Option<(i64, &[u8])>) {
         if let Some((time, _)) = entry {
             let number = key.last_chunk::<4>().map_or(0, |last| u32::from_be_bytes(*last));
@@ -263,7 +267,8 @@ impl Store {
         self.set(key, entry, false);
     }
 
-    /// Sets or deletes an entry. Without `is_change` the update counts as already committed.
+    /// Sets the entry of `key`, or deletes it if `entry` is `None`. If `is_change` is false, the
+    /// update counts as already committed.
     fn set(&mut self, key: &[u8], entry: Option<Entry>, is_change: bool) {
         let time = entry.as_ref().and_then(|new| self.shape.kind.time_of(key, new.time));
         let new_size = size(key, entry.as_ref());
@@ -317,7 +322,8 @@ impl Store {
         retention.map_or(i64::MIN, |retention| self.counters.latest - retention + 1)
     }
 
-    /// Records a timestamp that the operator has seen. Returns the previous and the new maximum.
+    /// Records that the store's operator has seen a record with timestamp `time`. Returns the
+    /// largest timestamp seen before and after this call.
     pub(crate) fn see(&mut self, time: i64) -> (i64, i64) {
         let before = self.counters.seen;
         self.counters.seen = before.max(time);
@@ -528,7 +534,8 @@ impl Store {
         Some((keyspace, Changes::Sorted(changes), counters))
     }
 
-    /// Evicts saved entries that have not been used since the last call.
+    /// Evicts from memory the entries that are saved on disk and have not been used since the last
+    /// call.
     pub(crate) fn shrink(&mut self) {
         if self.keyspace.is_none() {
             return;

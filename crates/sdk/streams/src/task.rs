@@ -12,7 +12,8 @@ use crate::window::millis;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The largest valid record timestamp, the end of the year 9999. Larger ones could overflow sums.
+/// The largest valid record timestamp, in Unix milliseconds: the end of the year 9999. Adding
+/// durations to a larger timestamp could overflow.
 const TIMESTAMP_MAX: i64 = 253_402_300_799_999;
 
 /// The task state outside its stores that a rollback restores.
@@ -111,8 +112,9 @@ impl Task {
         Ok(())
     }
 
-    /// With `Updates::Last`, emits the table changes since the last commit. Stores are in operator
-    /// order, so an emitted change affects only later stores.
+    /// With `Updates::Last`, emits the table changes since the last commit. The stores are visited
+    /// in the order of their operators, so an emitted change affects only stores that are visited
+    /// later.
     pub(crate) fn emit(&mut self) -> Result<(), StateError> {
         if !self.state.config.emits_on_commit {
             return Ok(());

@@ -10,10 +10,10 @@ use std::time::Duration;
 /// A time window, in Unix milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Window {
-    /// The start, inclusive.
+    /// The window's start in Unix milliseconds, inclusive.
     pub start: i64,
-    /// The end: exclusive for [`Windows::Tumbling`] and [`Windows::Hopping`], inclusive for
-    /// [`Windows::Sliding`] and [`Sessions`].
+    /// The window's end in Unix milliseconds: exclusive for [`Windows::Tumbling`] and
+    /// [`Windows::Hopping`], inclusive for [`Windows::Sliding`] and [`Sessions`].
     pub end: i64,
 }
 
@@ -87,7 +87,7 @@ pub enum Windows {
 pub struct Sessions {
     /// The inactivity gap that ends a session.
     pub gap: Duration,
-    /// How long after the gap late records are accepted.
+    /// How long late records are still accepted for a session after its inactivity gap has passed.
     pub grace: Duration,
 }
 

@@ -4,10 +4,10 @@ use keld_schemas::protobuf::wire::Writer;
 
 use super::{Resource, Value, attribute, request};
 
-/// `AGGREGATION_TEMPORALITY_CUMULATIVE`
+/// The OTLP enum value `AGGREGATION_TEMPORALITY_CUMULATIVE`.
 const CUMULATIVE: u64 = 2;
 
-/// Labels of a series.
+/// The labels of a metric series, as name and value pairs.
 type Labels = Vec<(String, String)>;
 
 /// A metric family that is being parsed.
@@ -117,7 +117,7 @@ impl Family {
     }
 }
 
-/// A `NumberDataPoint` or `HistogramDataPoint`.
+/// Encodes one metric series as an OTLP `NumberDataPoint` or `HistogramDataPoint`.
 fn encode(labels: &Labels, point: &Point, (began_ns, now_ns): TimeRange) -> Writer {
     let mut message = Writer::default();
     message.fixed(2, &began_ns.to_le_bytes());

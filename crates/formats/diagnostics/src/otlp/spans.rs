@@ -7,29 +7,30 @@ use keld_schemas::protobuf::wire::Writer;
 use super::{Resource, Value, attribute, request};
 use crate::slow::Request;
 
-/// `SPAN_KIND_SERVER`
+/// The OTLP enum value `SPAN_KIND_SERVER`.
 const SERVER: u64 = 2;
 
 /// A trace ID and a span ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SpanId {
-    /// The trace's id.
+    /// The ID of the OpenTelemetry trace that the span belongs to.
     pub trace: [u8; 16],
-    /// The span's id.
+    /// The ID of the OpenTelemetry span within its trace.
     pub span: [u8; 8],
 }
 
 /// A client's span, from a W3C `traceparent` header.
 pub type TraceParent = SpanId;
 
-/// The server span of one request.
+/// The OpenTelemetry server span that describes one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Span {
     /// The request that the span describes.
     pub request: Request,
     /// The span's own ID. Its trace ID is used only if there is no parent.
     pub id: SpanId,
-    /// The client spans. The first is the parent, and the others become span links.
+    /// The IDs of the client's tracing spans for this request. The first is the parent of the
+    /// server span, and the others become span links.
     pub parents: Vec<TraceParent>,
 }
 
@@ -61,7 +62,7 @@ fn of_hex<const N: usize>(text: &[u8]) -> Option<[u8; N]> {
     Some(bytes)
 }
 
-/// Writes an `ExportTraceServiceRequest`.
+/// Encodes `spans` as an OTLP `ExportTraceServiceRequest`.
 pub fn spans(spans: &[Span], resource: &Resource) -> Vec<u8> {
     let items: Vec<Writer> = spans.iter().map(encode).collect();
     request(resource, &items)

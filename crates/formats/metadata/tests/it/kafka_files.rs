@@ -42,7 +42,8 @@ fn kafkas_voters_are_read() {
     assert_eq!(read.records, []);
 }
 
-/// Masks the timestamps and their checksums, which differ between runs of Kafka too.
+/// Returns `file` with its timestamps and the checksums over them masked, because they differ even
+/// between two runs of Kafka.
 fn without_times(file: &[u8]) -> Vec<u8> {
     let mut rest = file.to_vec();
     let mut position = 0;

@@ -14,7 +14,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Request layout: API key (2 bytes), command (1 byte), number (1 byte), payload.
+/// A request handler for tests that does what each request commands. Request layout: API key (2
+/// bytes), command (1 byte), number (1 byte), payload.
 struct Scripted {
     env: Env,
     file: Arc<dyn File>,

@@ -9,21 +9,26 @@
 
 use std::time::Duration;
 
-/// Upper limit of the linger time.
+/// The longest that a group commit round waits for expected appends before it syncs.
 const LINGER_MAX: Duration = Duration::from_millis(1);
 
-/// Maximum backoff, in rounds, after lingering timed out.
+/// The maximum number of group commit rounds that start without waiting for expected appends, after
+/// such waits timed out.
 const BACKOFF_MAX: u32 = 64;
 
-/// A measured round is capped at twice the average plus this.
+/// Limits outliers in the average duration of a group commit round: a measured duration is capped
+/// at twice the average plus this time.
 const SLACK: Duration = Duration::from_micros(30);
 
-/// The average round duration and the linger backoff state.
+/// Decides how long a group commit round waits for expected appends, from the average round
+/// duration and a backoff after waits that timed out.
 #[derive(Debug)]
 pub(super) struct Linger {
-    /// Moving average of a round's duration, from its first sync to its completion.
+    /// The moving average of a group commit round's duration, from its first sync to its
+    /// completion.
     of_round: Duration,
-    /// Rounds left before lingering again. `next_backoff` is the backoff after the next timeout.
+    /// The number of group commit rounds left before a round waits for expected appends again. It
+    /// is set to `next_backoff` when such a wait times out.
     backoff: u32,
     next_backoff: u32,
 }
@@ -35,7 +40,8 @@ impl Default for Linger {
 }
 
 impl Linger {
-    /// Returns how long the next round may linger. Call it only if expected appends are missing.
+    /// Returns how long the next group commit round may wait for expected appends. Call it only if
+    /// some of those appends have not arrived.
     pub(super) fn linger_time(&mut self) -> Duration {
         if self.backoff > 0 {
             self.backoff -= 1;
@@ -44,12 +50,12 @@ impl Linger {
         self.of_round.min(LINGER_MAX)
     }
 
-    /// The average duration of a round.
+    /// The average duration of a group commit round.
     pub(super) fn round(&self) -> Duration {
         self.of_round
     }
 
-    /// Records whether all expected appends arrived while lingering.
+    /// Records whether all expected appends arrived while a group commit round waited for them.
     pub(super) fn note_wait(&mut self, all_came: bool) {
         if all_came {
             self.next_backoff = (self.next_backoff / 2).max(1);
@@ -59,7 +65,8 @@ impl Linger {
         }
     }
 
-    /// Records a round's duration, capping outliers at about twice the average.
+    /// Adds a group commit round's duration to the moving average, capping outliers at about twice
+    /// the average.
     pub(super) fn note_round(&mut self, took: Duration) {
         let took = took.min(self.of_round * 2 + SLACK);
         self.of_round = (self.of_round * 7 + took) / 8;

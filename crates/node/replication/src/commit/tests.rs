@@ -134,7 +134,8 @@ async fn yield_once() {
 /// Pairs of a disk operation count and each partition's committed offset at that point.
 type Committed = Vec<(usize, Vec<i64>)>;
 
-/// Appends to `burst` partitions at a time while rounds run, occasionally awaiting all commits.
+/// Appends to `burst` partitions at a time while group commit rounds run, and occasionally waits
+/// until all appends are committed.
 fn run(world: &World, appends: usize, burst: usize, seed: u64) -> Committed {
     let disk = world.process.disk().clone();
     disk.record();
@@ -185,7 +186,8 @@ fn run(world: &World, appends: usize, burst: usize, seed: u64) -> Committed {
     Arc::into_inner(known).unwrap().into_inner().unwrap()
 }
 
-/// The log of each partition has at least what was committed, and nothing but what was appended.
+/// Asserts that each partition's log on `disk` has all committed records, and no record that was
+/// not appended.
 fn check(disk: &SimDisk, committed: &[i64], context: &dyn Fn() -> String) {
     let directory = LogDirectory::open(Arc::new(disk.clone()), PathBuf::from(DIR)).unwrap();
     for (index, committed) in committed.iter().enumerate() {

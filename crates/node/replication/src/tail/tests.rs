@@ -108,13 +108,14 @@ fn perform(world: &World, tails: &TailCaches, step: &Step) {
     }
 }
 
-/// Bytes of the whole batches at the start.
+/// Returns the total length of the complete record batches at the start of `bytes`.
 fn whole(bytes: &Bytes) -> usize {
     let batches = keld_record::batches(bytes.clone()).map_while(Result::ok);
     batches.map(|batch| batch.header().size()).sum()
 }
 
-/// Compares a read through the cache with one from the files. Returns whether the cache had it.
+/// Asserts that a read through the tail cache equals a read from the log files. Returns whether the
+/// cache served the read.
 fn compare(world: &World, offset: Offset, bytes_max: usize, min_one_batch: bool) -> bool {
     let request = request(offset, bytes_max, min_one_batch);
     let by_tail = world.partition.read(&request, Waiting::Allowed).map(|read| read.data.unwrap());

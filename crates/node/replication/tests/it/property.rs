@@ -21,7 +21,7 @@ enum Step {
     Shrink,
     /// Elects an ISR member. The given broker misses the metadata update.
     Elect(u8, i32),
-    /// All brokers receive the current metadata.
+    /// All brokers receive the controller's current metadata for the partition.
     Tell,
     Restart(i32),
 }

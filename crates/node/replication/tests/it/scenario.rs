@@ -261,7 +261,8 @@ impl Runner {
         self.cluster().settle();
     }
 
-    /// Resets to the leader's log start or end offset, as a fetcher does.
+    /// Resets follower `id` to the leader's log start or end offset, as a replica fetcher does
+    /// after OFFSET_OUT_OF_RANGE.
     fn reset(&mut self, id: i32) {
         let partition = Arc::clone(self.cluster().partition(id));
         let asked = partition.follower_position().unwrap().unwrap();
@@ -426,7 +427,7 @@ impl Runner {
         say!(self, "isr {isr:?} partition epoch {epoch}{pending}");
     }
 
-    /// The controller answers the oldest proposal.
+    /// Makes the simulated controller answer the oldest proposed ISR change.
     fn alter(&mut self, command: &Given<'_>) {
         if self.taken.is_empty() {
             let waiting = std::mem::take(&mut *self.cluster().world.proposals.lock().unwrap());
@@ -500,7 +501,7 @@ impl Runner {
         }
     }
 
-    /// A consumer's fetch, which any replica serves.
+    /// Runs a consumer's fetch, which any replica may serve.
     fn consume(&mut self, command: &Given<'_>) {
         use keld_replication::{ReadFrom, ReadRequest, Waiting};
         let request = ReadRequest {
@@ -521,7 +522,7 @@ impl Runner {
         }
     }
 
-    /// ListOffsets(latest) of a client.
+    /// Runs a client's ListOffsets query for the latest offset on broker `id`.
     fn latest(&mut self, id: i32) {
         use keld_replication::{OffsetQuery, ReadFrom, Waiting};
         let from = ReadFrom::Consumer(keld_types::IsolationLevel::ReadUncommitted);

@@ -31,7 +31,8 @@ pub struct FeatureUpdate {
     pub feature: String,
     /// The new finalized level. 0 disables the feature.
     pub level: i16,
-    /// 1 upgrade, 2 safe downgrade, 3 unsafe downgrade.
+    /// The kind of feature level change: 1 for an upgrade, 2 for a safe downgrade, 3 for an unsafe
+    /// downgrade.
     pub upgrade_type: i8,
 }
 

@@ -20,15 +20,16 @@ const DESCRIBE_RESOURCES_MAX: usize = 1_000;
 /// The type of a [`ConfigResource`]. Each variant lists its protocol code.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum ConfigResourceType {
-    /// 2: a topic by name.
+    /// A topic, identified by its name (protocol code 2).
     Topic,
-    /// 4: a broker by ID. An empty name selects the cluster-wide broker defaults.
+    /// A broker, identified by its ID (protocol code 4). An empty name selects the cluster-wide
+    /// broker defaults.
     Broker,
-    /// 8: log levels of a broker by id.
+    /// The log levels of a broker, identified by its ID (protocol code 8).
     BrokerLogger,
-    /// 16: a client metrics subscription.
+    /// A client metrics subscription (protocol code 16).
     ClientMetrics,
-    /// 32: a group by name.
+    /// A group, identified by its group ID (protocol code 32).
     Group,
     /// A resource type that this client does not know.
     Unknown(i8),
@@ -113,7 +114,8 @@ pub struct ConfigEntry {
 }
 
 impl ConfigEntry {
-    /// The source as Kafka's tools print it.
+    /// Returns the name of the config value's source, such as a topic config or the default, as
+    /// Kafka's tools print it.
     pub const fn source_name(&self) -> &'static str {
         source_name(self.source)
     }
@@ -127,16 +129,17 @@ impl ConfigEntry {
 /// A config's value from one source. It applies if no source of higher precedence sets one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigSynonym {
-    /// The config's name in that source.
+    /// The name under which this source, such as the broker's config, sets the config.
     pub name: String,
-    /// The value in that source.
+    /// The value that this source, such as the broker's config, gives the config.
     pub value: Option<String>,
-    /// The source, coded as in [`ConfigEntry::source`].
+    /// Where this config value is set, as a numeric code. [`ConfigEntry::source`] lists the codes.
     pub source: i8,
 }
 
 impl ConfigSynonym {
-    /// The source as Kafka's tools print it.
+    /// Returns the name of the config value's source, such as a topic config or the default, as
+    /// Kafka's tools print it.
     pub const fn source_name(&self) -> &'static str {
         source_name(self.source)
     }
@@ -162,9 +165,10 @@ pub type DescribedConfigs = BTreeMap<ConfigResource, ApiResult<Vec<ConfigEntry>>
 /// An incremental change to one config.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConfigOperation {
-    /// Sets the value.
+    /// Sets the config to the given value.
     Set(String),
-    /// Removes the value, so that the next synonym applies.
+    /// Removes the config's value, so that the value of the next lower precedence, such as the
+    /// default, applies.
     Delete,
     /// Appends items to a list config.
     Append(String),
@@ -247,9 +251,11 @@ impl Admin {
         Ok(described)
     }
 
-    /// Reads a hidden broker config, which Keld returns only when it is requested by name.
+    /// Reads the hidden broker config `name`, which a Keld broker returns only when it is requested
+    /// by name.
     ///
-    /// Returns one line per entry, or an empty list if the broker does not know `name`.
+    /// Returns the value of each config entry in the response as one line, or an empty list if the
+    /// broker does not know `name`.
     pub async fn describe_lines(
         &self,
         broker: BrokerId,

@@ -30,11 +30,12 @@ use std::collections::BTreeMap;
 pub struct GroupListing {
     /// The group ID.
     pub group: GroupId,
-    /// `consumer`, `connect`, or empty for groups that only commit offsets.
+    /// The group's protocol type, such as `consumer` or `connect`. Empty for groups that only
+    /// commit offsets.
     pub protocol_type: String,
     /// The group state, such as `Stable`. Empty from older brokers.
     pub state: String,
-    /// `classic`, `consumer`, `share` or `streams`; empty from old brokers.
+    /// The group type: `classic`, `consumer`, `share` or `streams`. Empty from older brokers.
     pub group_type: String,
 }
 
@@ -72,7 +73,8 @@ pub struct GroupMember {
     pub assignment: Vec<TopicPartition>,
     /// The member epoch and the target assignment. `None` for classic groups.
     pub target: Option<(i32, Vec<TopicPartition>)>,
-    /// The encoded assignment. Empty except in classic groups.
+    /// The member's assignment as encoded in the classic group protocol. Empty for other group
+    /// types.
     pub assignment_bytes: Bytes,
     /// Whether a rebalance is waiting for this member, if the broker reports that.
     pub is_awaited: bool,

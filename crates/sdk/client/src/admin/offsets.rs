@@ -17,19 +17,22 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Selects the offset to look up in a partition. Each variant lists its ListOffsets timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetSpec {
-    /// −2: the log start offset.
+    /// The log start offset (ListOffsets timestamp −2).
     Earliest,
-    /// −1: the high watermark, or the last stable offset with `read_committed`.
+    /// The high watermark, or the last stable offset with `read_committed` (ListOffsets timestamp
+    /// −1).
     Latest,
-    /// −3: the offset of the record with the largest timestamp.
+    /// The offset of the record with the largest timestamp (ListOffsets timestamp −3).
     MaxTimestamp,
-    /// −4: the first offset that is on the leader's own disk (tiered storage).
+    /// With tiered storage, the first offset that is on the leader's own disk (ListOffsets
+    /// timestamp −4).
     EarliestLocal,
-    /// −5: the highest offset in remote storage.
+    /// The highest offset in remote storage (ListOffsets timestamp −5).
     LatestTiered,
-    /// −6: the first offset that is not yet in remote storage.
+    /// The first offset that is not yet in remote storage (ListOffsets timestamp −6).
     EarliestPendingUpload,
-    /// The first record whose timestamp (Unix milliseconds) is at or after this one.
+    /// The offset of the first record whose timestamp is at or after the given time, in Unix
+    /// milliseconds.
     Timestamp(i64),
 }
 
@@ -119,7 +122,8 @@ impl Admin {
         Ok(listed)
     }
 
-    /// Deletes the records before each offset (−1 for all). Returns the new log start offsets.
+    /// Deletes each partition's records below the given offset, or all its records if the offset is
+    /// −1. Returns the new log start offsets.
     pub async fn delete_records(
         &self,
         before: &BTreeMap<TopicPartition, Offset>,

@@ -88,7 +88,8 @@ impl Admin {
     }
 }
 
-/// Parses the headers of complete batches. A truncated last batch comes with the next fetch.
+/// Returns the last offset and CRC of each complete record batch in `bytes`. A truncated last batch
+/// is skipped, because the next fetch returns it.
 fn batches(mut bytes: &[u8]) -> Vec<StoredBatch> {
     let mut batches = Vec::new();
     while let Ok(header) = BatchHeader::parse_stored(bytes) {

@@ -22,11 +22,12 @@ use std::collections::BTreeMap;
 /// A share group's progress in one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ShareGroupOffset {
-    /// The share-partition start offset: all earlier records are finished.
+    /// The share-partition start offset: all earlier records are acknowledged or archived.
     pub start_offset: Offset,
     /// The partition's leader epoch in the stored share state.
     pub leader_epoch: i32,
-    /// The number of unfinished records, if the broker reports it.
+    /// The number of records in the partition that the share group has yet to finish processing, if
+    /// the broker reports it.
     pub lag: Option<i64>,
 }
 

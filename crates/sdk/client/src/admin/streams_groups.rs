@@ -35,11 +35,11 @@ pub struct StreamsGroupDescription {
 pub struct Subtopology {
     /// The subtopology ID.
     pub id: String,
-    /// The external source topics.
+    /// The topics that the subtopology reads, other than the application's internal topics.
     pub source_topics: Vec<TopicName>,
-    /// The repartition topics that it reads and another subtopology writes.
+    /// The repartition topics that this subtopology reads and another subtopology writes.
     pub repartition_topics: Vec<TopicName>,
-    /// The changelog topics of its state stores.
+    /// The changelog topics of the subtopology's state stores.
     pub changelog_topics: Vec<TopicName>,
 }
 
@@ -81,9 +81,10 @@ pub struct StreamsGroupMember {
     pub epoch: i32,
     /// Whether the member uses the classic group protocol.
     pub is_classic: bool,
-    /// The current assignment.
+    /// The tasks that are currently assigned to the streams group member.
     pub assignment: StreamsTasks,
-    /// The target assignment.
+    /// The tasks that the coordinator wants the streams group member to have once the group has
+    /// reconciled.
     pub target: StreamsTasks,
 }
 
@@ -182,8 +183,8 @@ impl StreamsGroupDescription {
         partitions
     }
 
-    /// Converts to a consumer group description, in which members own the inputs of their active
-    /// tasks.
+    /// Converts the streams group's description to a consumer group description, in which each
+    /// member owns the input partitions of its active tasks.
     pub fn as_consumers(&self) -> GroupDescription {
         let members = self.members.iter().map(|member| GroupMember {
             member_id: member.member_id.clone(),

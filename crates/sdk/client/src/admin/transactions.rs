@@ -24,9 +24,10 @@ const DESCRIBE_PRODUCERS_PARTITIONS_MAX: usize = 500;
 /// A filter for [`Admin::list_transactions`]. The default matches all transactional IDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TransactionFilter {
-    /// Matches any of these states, such as `Ongoing` or `PrepareCommit`. Empty matches all.
+    /// Selects the transactions that are in any of these states, such as `Ongoing` or
+    /// `PrepareCommit`. Empty selects all.
     pub states: Vec<String>,
-    /// Matches any of these producer IDs. Empty matches all.
+    /// Selects the transactions that have any of these producer IDs. Empty selects all.
     pub producers: Vec<ProducerId>,
     /// Matches transactions open for longer than this many milliseconds. Requires Kafka 3.8.
     pub open_longer_than_ms: Option<i64>,

@@ -26,9 +26,9 @@ pub type QuotaEntity = BTreeMap<String, Option<String>>;
 pub enum QuotaMatch {
     /// Matches the entity with this name.
     Name(String),
-    /// Matches the default entity.
+    /// Matches the default quota entity of the entity type, such as the default user.
     Default,
-    /// Matches every entity of the type.
+    /// Matches every quota entity of the entity type, such as every user.
     Any,
 }
 
@@ -112,7 +112,8 @@ impl Admin {
         Ok(results.try_for_each(|it| ApiError::check(it.error_code, it.error_message.as_deref())))
     }
 
-    /// Returns the `(mechanism code, iterations)` pairs of `users`, or of all users if empty.
+    /// Returns the SCRAM credentials of `users`, or of all users if the list is empty. Each
+    /// credential is a pair of the mechanism's protocol code and the iteration count.
     pub async fn describe_scram_credentials(
         &self,
         users: &[String],

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 type Members = BTreeMap<String, Subscription>;
 type Assignment = BTreeMap<String, Vec<TopicPartition>>;
 
-/// Assigns consecutive ranges per topic. The first members each get one partition of the remainder.
+/// Assigns each member a consecutive range of each topic's partitions. If the partitions do not
+/// divide evenly, the first members get one extra partition each.
 pub(super) fn range(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let order = in_order(members);
     let mut assignment = empty(members);
@@ -82,8 +83,9 @@ pub(super) fn sticky(members: &Members, counts: &BTreeMap<TopicName, i32>) -> As
     assignment
 }
 
-/// Assigns partitions with the same index as one unit, across topics with the same subscribers.
-/// Members keep their units up to an even share, and the rest go to the least loaded members.
+/// Assigns the partitions that have the same index to one member, across all topics with the same
+/// subscribers. Members keep the indexes that they own up to an even share, and the remaining
+/// indexes go to the least loaded members.
 pub(super) fn colocated(members: &Members, counts: &BTreeMap<TopicName, i32>) -> Assignment {
     let owners = valid_owners(members);
     let mut shared: BTreeMap<Vec<&str>, Vec<&TopicName>> = BTreeMap::new();
@@ -126,8 +128,8 @@ pub(super) fn colocated(members: &Members, counts: &BTreeMap<TopicName, i32>) ->
     assignment
 }
 
-/// Finds a partition to move to a member that has at least two fewer. Each such move lowers the sum
-/// of squared loads, so balancing terminates.
+/// Finds a partition to move from its owner to a member that has at least two partitions fewer.
+/// Each such move lowers the sum of the squared partition counts, so balancing terminates.
 fn helpful_move(
     order: &[&str],
     assignment: &Assignment,

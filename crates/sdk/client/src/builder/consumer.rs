@@ -73,7 +73,8 @@ impl ConsumerBuilder {
         /// `session.timeout.ms`: the coordinator removes a member after this long without a
         /// heartbeat. Only for [`GroupProtocol::Classic`]. Default: 45 s.
         session_timeout(timeout: Duration) => session_timeout;
-        /// `heartbeat.interval.ms`. Only for [`GroupProtocol::Classic`]. Default: 3 s.
+        /// `heartbeat.interval.ms`: the time between heartbeats to the group coordinator. Only for
+        /// [`GroupProtocol::Classic`]. Default: 3 s.
         heartbeat_interval(interval: Duration) => heartbeat_interval;
         /// `enable.auto.commit`: commit positions periodically during `poll`, before a revocation
         /// and on `close`. Default: `true`.

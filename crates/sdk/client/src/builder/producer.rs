@@ -46,7 +46,8 @@ impl TransactionalProducer {
     }
 }
 
-/// The setters that both builders have.
+/// Defines the batching and buffering setters that the plain and the transactional producer
+/// builders share.
 macro_rules! batching_setters {
     () => {
         setters! {
@@ -70,7 +71,8 @@ macro_rules! batching_setters {
             /// `delivery.timeout.ms`: the time limit for delivering a record, including retries.
             /// Default: 120 s.
             delivery_timeout(timeout: Duration) => config.delivery_timeout;
-            /// `max.in.flight.requests.per.connection`. At most 5 with idempotence. Default: 5.
+            /// `max.in.flight.requests.per.connection`: the maximum number of unacknowledged
+            /// requests per broker. At most 5 with idempotence. Default: 5.
             in_flight_max(requests: usize) => config.in_flight_max;
             /// Whether brokers with `auto.create.topics.enable` may create missing topics.
             /// Default: `true`.

@@ -17,7 +17,8 @@ type Options = BTreeMap<&'static str, Secret>;
 pub struct Tls(Options);
 
 impl Tls {
-    /// Creates the default settings.
+    /// Creates the default TLS settings: trust the system's CAs, verify the broker's host name and
+    /// present no client certificate.
     pub fn new() -> Self {
         Self::default()
     }
@@ -85,12 +86,12 @@ impl Sasl {
         Self::with_password("PLAIN", "plain.PlainLoginModule", (user, password))
     }
 
-    /// SASL/SCRAM-SHA-256.
+    /// Creates credentials for authentication with SASL/SCRAM-SHA-256.
     pub fn scram_sha_256(user: &str, password: &str) -> Self {
         Self::with_password("SCRAM-SHA-256", "scram.ScramLoginModule", (user, password))
     }
 
-    /// SASL/SCRAM-SHA-512.
+    /// Creates credentials for authentication with SASL/SCRAM-SHA-512.
     pub fn scram_sha_512(user: &str, password: &str) -> Self {
         Self::with_password("SCRAM-SHA-512", "scram.ScramLoginModule", (user, password))
     }
@@ -116,7 +117,8 @@ impl Sasl {
     }
 }
 
-/// Combines the settings, and derives `security.protocol` from which of them are present.
+/// Combines the TLS and SASL settings, and derives `security.protocol` from which of the two are
+/// present.
 pub(super) fn protection(
     tls: Option<&Tls>,
     sasl: Option<&Sasl>,

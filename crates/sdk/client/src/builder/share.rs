@@ -25,9 +25,9 @@ impl ShareConsumer {
 
 impl ShareConsumerBuilder {
     setters! {
-        /// `share.acknowledgement.mode=implicit`: the next poll or commit accepts all
-        /// unacknowledged records. If `false`, they stay locked until the lock expires. Default:
-        /// `true`.
+        /// If `true` (`share.acknowledgement.mode=implicit`), the next poll or commit accepts all
+        /// unacknowledged records. If `false`, those records stay locked until their locks expire.
+        /// Default: `true`.
         implicit_acknowledgement(enable: bool) => config.accepts_by_itself;
         /// `share.acquire.mode=record_limit`: never acquire more than `poll_records_max` records.
         /// If `false`, whole batches are acquired, which is cheaper. Default: `false`.

@@ -8,7 +8,8 @@ use keld_wire::{ApiKey, Rpc, Str, VersionRange};
 use std::fmt;
 use std::time::Duration;
 
-/// The last version of FindCoordinator that asks for one key.
+/// The last version of FindCoordinator that looks up a single group or transactional ID per
+/// request.
 const ONE_KEY_VERSION: i16 = 3;
 
 /// A coordinator lookup key: a group ID or a transactional ID.
@@ -57,7 +58,8 @@ impl From<&TransactionalId> for CoordinatorKey {
 }
 
 impl Client {
-    /// Finds the coordinator, from the cache if it is there.
+    /// Returns the coordinator of a group or transactional ID, from the cache or else with a
+    /// FindCoordinator request.
     pub(crate) async fn coordinator(
         &self,
         of: impl Into<CoordinatorKey>,

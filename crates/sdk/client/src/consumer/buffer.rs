@@ -15,7 +15,8 @@ use std::collections::{BTreeSet, VecDeque};
 /// An aborted transaction listed in a Fetch response.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct AbortedRange {
-    /// The first field, so that the derived `Ord` sorts by it.
+    /// The offset of the aborted transaction's first record. This must be the struct's first field,
+    /// so that the derived `Ord` sorts by it.
     pub(crate) first_offset: Offset,
     pub(crate) producer_id: ProducerId,
 }
@@ -29,7 +30,8 @@ pub(crate) struct Buffer {
     current: Option<(RecordBatch, RecordIterator)>,
     aborted: VecDeque<AbortedRange>,
     aborting: BTreeSet<ProducerId>,
-    /// The next offset to return. The first batch can start before the fetch offset.
+    /// The offset of the next record to return. Earlier records are skipped, because the first
+    /// fetched batch can start before the fetch offset.
     position: Offset,
     /// The offset after the last complete batch, where the next fetch starts.
     end: Offset,
@@ -38,7 +40,7 @@ pub(crate) struct Buffer {
 }
 
 impl Buffer {
-    /// Wraps the bytes returned by a fetch from `position`.
+    /// Creates a buffer over the record batches that a fetch from offset `position` returned.
     pub(crate) fn new(
         partition: TopicPartition,
         position: Offset,
@@ -119,7 +121,8 @@ impl Buffer {
         }
     }
 
-    /// Advances to the next visible batch. Returns `false` at the end.
+    /// Advances to the next fetched batch whose records the application may see. Returns `false` if
+    /// there is none.
     fn next_batch(&mut self) -> Result<bool, ClientError> {
         let Some(batch) = self.next_visible()? else { return Ok(false) };
         let records = batch.records().map_err(|error| self.unreadable(error.to_string()))?;
@@ -127,7 +130,8 @@ impl Buffer {
         Ok(true)
     }
 
-    /// Returns the next visible batch without decoding its records.
+    /// Returns the next fetched batch whose records the application may see, without decoding the
+    /// records.
     pub(super) fn next_stored(&mut self) -> Result<Option<RecordBatch>, ClientError> {
         let batch = self.next_visible()?;
         if let Some(batch) = &batch {

@@ -35,7 +35,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 const PROTOCOL_TYPE: &str = "consumer";
-/// Separates the assignor name from the compatibility tag (`ConsumerConfig::kin`).
+/// In a JoinGroup protocol name, separates the assignor name from the optional tag
+/// (`ConsumerConfig::kin`) that all members of the group must share.
 const TAG_SEPARATOR: char = ':';
 /// Added to the rebalance timeout to get the JoinGroup request timeout.
 const JOIN_GRACE: Duration = Duration::from_secs(5);
@@ -64,9 +65,10 @@ struct Shared {
     session_timeout: Duration,
     heartbeat_interval: Duration,
     poll_interval_max: Duration,
-    /// For commits and heartbeats.
+    /// The client that sends offset commits and heartbeats to the group coordinator.
     client: Client,
-    /// A separate connection for joins, which block it for the length of a rebalance.
+    /// The client that sends the requests to join the group. It has its own connection, because a
+    /// join blocks the connection for the length of a rebalance.
     join_client: Client,
     membership: Mutex<Membership>,
     /// Notified when the next poll must act on a membership change.

@@ -41,8 +41,8 @@ pub struct ConsumerConfig {
     pub instance_id: Option<String>,
     /// `partition.assignment.strategy`, in order of preference. Default: range, cooperative-sticky.
     pub assignors: Vec<Assignor>,
-    /// A compatibility tag appended to the assignor names. The group rejects members with a
-    /// different tag. Default: none.
+    /// A tag that is appended to the assignor names when the consumer joins its group, so that the
+    /// group rejects members with a different tag. Default: none.
     pub kin: Option<String>,
     /// `enable.auto.commit`: commit positions periodically during `poll`. Default: `true`.
     pub auto_commit: bool,
@@ -56,7 +56,8 @@ pub struct ConsumerConfig {
     /// `session.timeout.ms`: the coordinator removes a member after this long without a heartbeat.
     /// Default: 45 s.
     pub session_timeout: Duration,
-    /// `heartbeat.interval.ms`. Must be less than `session_timeout`. Default: 3 s.
+    /// `heartbeat.interval.ms`: the time between heartbeats to the group coordinator. Must be less
+    /// than `session_timeout`. Default: 3 s.
     pub heartbeat_interval: Duration,
     /// `max.poll.interval.ms`: the consumer leaves the group after this long without a poll.
     /// Default: 5 minutes.
@@ -108,7 +109,7 @@ pub struct ConsumerRecord {
     pub offset: Offset,
     /// The leader epoch in which the record was written.
     pub leader_epoch: LeaderEpoch,
-    /// Milliseconds since the Unix epoch, or −1.
+    /// The record's timestamp in milliseconds since the Unix epoch, or −1 if it has none.
     pub timestamp: i64,
     /// Whether the producer (`CreateTime`) or the broker (`LogAppendTime`) set the timestamp.
     pub timestamp_type: TimestampType,
@@ -133,7 +134,7 @@ pub struct OffsetAndMetadata {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct GroupMetadata {
-    /// `group.id`.
+    /// The ID of the consumer's group (`group.id`).
     pub group: GroupId,
     /// The group generation or member epoch. −1 if the consumer is not a group member.
     pub generation: i32,

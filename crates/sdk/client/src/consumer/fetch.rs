@@ -39,7 +39,8 @@ struct FetchSlot {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Lane {
     Primary,
-    /// For fetches that cannot wait for the response on the primary connection.
+    /// The second fetch connection to a broker, for fetches that cannot wait until the first
+    /// connection's fetch returns.
     Secondary,
 }
 
@@ -58,11 +59,13 @@ pub(super) struct CompletedFetch {
 pub(super) struct Fetches {
     primary: Client,
     secondary: Client,
-    /// The mutex is never locked. It only makes the consumer `Sync`, which boxed futures are not.
+    /// The fetch requests that await a response. The mutex is never locked. It only makes the
+    /// consumer `Sync`, which boxed futures are not.
     in_flight: Mutex<FuturesUnordered<BoxFuture<CompletedFetch>>>,
     /// The offsets requested by each in-flight fetch.
     asked: BTreeMap<FetchSlot, FetchOffsets>,
-    /// Fetches that completed while another was being started.
+    /// The fetches that completed while another fetch was being started, and whose responses have
+    /// not been handled yet.
     returned: VecDeque<CompletedFetch>,
 }
 

@@ -11,14 +11,15 @@ use keld_env::Monotonic;
 use keld_types::{GroupId, TopicPartition};
 use std::collections::BTreeMap;
 
-/// The membership, by `group.protocol`.
+/// A consumer's group membership, with one variant per `group.protocol`.
 #[derive(Debug)]
 pub(super) enum Group {
     Classic(ClassicMember),
     Consumer(Member),
 }
 
-/// Waits until a classic join completes (`Some`) or the membership changes (`None`).
+/// Waits for the next event of the consumer's group. Returns the result of a completed join in the
+/// classic protocol, or `None` if the membership changed in another way.
 pub(super) async fn event(group: &mut Option<Group>) -> Option<Result<Joined, ClientError>> {
     match group {
         Some(Group::Classic(member)) => member.event().await,
@@ -52,7 +53,8 @@ impl Group {
         }
     }
 
-    /// Returns the identity for a commit. Fails for a member that has lost its membership.
+    /// Returns the group ID, member ID and generation to send with an offset commit. Fails for a
+    /// member that has lost its membership.
     pub(super) fn metadata(&self, committer: Committer) -> Result<GroupMetadata, ClientError> {
         match (committer, self) {
             (Committer::Standalone, _) => Ok(GroupMetadata::standalone(self.id().clone())),

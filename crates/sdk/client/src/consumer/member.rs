@@ -30,9 +30,10 @@ use tokio::sync::{Notify, oneshot};
 /// The heartbeat version of Kafka 4.0, with client-generated member IDs and regex subscriptions.
 /// Version 0 was a preview.
 const HEARTBEAT_VERSION: i16 = 1;
-/// The member epoch that leaves the group.
+/// The member epoch that a heartbeat carries to leave the group.
 const LEAVE_EPOCH: i32 = -1;
-/// The member epoch with which a static member leaves but keeps its partitions for its return.
+/// The member epoch that a static member's heartbeat carries to leave the group temporarily,
+/// keeping its partitions for its return.
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// A consumer's membership in a KIP-848 group.
@@ -43,7 +44,8 @@ pub(super) struct Member(Arc<Shared>);
 struct Shared {
     client: Client,
     group: GroupId,
-    /// Kept for the consumer's lifetime, also when it rejoins.
+    /// The consumer's member ID. It stays the same for the consumer's lifetime, even when the
+    /// consumer rejoins the group.
     member_id: String,
     instance_id: Option<String>,
     remote_assignor: Option<String>,
@@ -51,7 +53,8 @@ struct Shared {
     state: Mutex<State>,
     /// Wakes the heartbeat task.
     send_now: Notify,
-    /// Notifies the consumer of a new target, a loss or a failure.
+    /// Notifies the consumer of a new target assignment, the loss of its membership or a heartbeat
+    /// failure.
     changed: Notify,
 }
 
@@ -61,12 +64,13 @@ struct State {
     last_poll: Monotonic,
     /// The error that ended the membership, until a poll returns it.
     failure: Option<ClientError>,
-    /// Whether the coordinator may still count a lost membership. A static member could not rejoin
-    /// before it has left.
+    /// Whether the consumer must still leave the group, because the coordinator may not know that
+    /// the membership was lost. A static member cannot rejoin before it has left.
     must_leave: bool,
     is_running: bool,
     is_closed: bool,
-    /// Receives the result of leaving, if the consumer was closed rather than dropped.
+    /// The channel on which the heartbeat task reports the result of leaving the group. Set only if
+    /// the consumer was closed rather than dropped.
     left: Option<oneshot::Sender<Result<(), ClientError>>>,
 }
 
@@ -128,7 +132,8 @@ impl Member {
         self.0.state().last_poll = now;
     }
 
-    /// Replaces the subscription. The first one that is not empty joins the group.
+    /// Replaces the consumer's subscription. The first non-empty subscription makes the consumer
+    /// join the group.
     pub(super) fn subscribe(&self, names: &BTreeSet<TopicName>, regex: Option<&str>) {
         let mut state = self.0.state();
         if !state.member.subscribe(names, regex) {
@@ -144,7 +149,8 @@ impl Member {
         }
     }
 
-    /// Waits until the target may have changed or the membership has ended.
+    /// Waits until the coordinator's target assignment for this member may have changed, or the
+    /// membership has ended.
     pub(super) async fn changed(&self) {
         self.0.changed.notified().await;
     }
@@ -154,8 +160,8 @@ impl Member {
         self.0.state().failure.take()
     }
 
-    /// Whether the membership has ended since the last call. The member then rejoins, unless a
-    /// poll has yet to return the failure.
+    /// Whether the consumer's group membership has ended since the last call. The consumer then
+    /// rejoins, unless `poll` has yet to return the error that ended the membership.
     pub(super) fn take_lost(&self) -> bool {
         let mut state = self.0.state();
         if state.failure.is_some() {
@@ -174,7 +180,8 @@ impl Member {
         self.0.state().member.to_revoke()
     }
 
-    /// The partitions that the consumer may take with [`hold`](Self::hold).
+    /// The partitions that the coordinator has newly assigned, which the consumer may take with
+    /// [`hold`](Self::hold).
     pub(super) fn to_assign(&self) -> Vec<TopicIdPartition> {
         self.0.state().member.to_assign()
     }
@@ -187,7 +194,8 @@ impl Member {
         self.0.send_now.notify_one();
     }
 
-    /// Takes a partition from the target. The consumer may read it only if this returns `true`.
+    /// Takes ownership of a partition in the coordinator's target assignment. The consumer may read
+    /// the partition only if this returns `true`.
     pub(super) fn hold(&self, id: TopicIdPartition, partition: &TopicPartition) -> bool {
         self.0.state().member.hold(id, partition)
     }
@@ -204,7 +212,7 @@ impl Member {
         }
     }
 
-    /// Leaves the group, after the heartbeat in flight.
+    /// Leaves the group, after waiting for any heartbeat in flight to complete.
     pub(super) async fn leave(&self) -> Result<(), ClientError> {
         let (left, result) = oneshot::channel();
         {

@@ -26,8 +26,8 @@ impl Consumer {
         }
     }
 
-    /// Resolves each missing position from a pending seek, the committed offset or the reset
-    /// policy.
+    /// Finds the position of each assigned partition that has none, from a pending seek, the
+    /// committed offset or `auto.offset.reset`.
     pub(super) async fn find_positions(&mut self) -> Result<(), ClientError> {
         let fresh: Vec<TopicPartition> = self
             .assigned
@@ -90,7 +90,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Applies `auto.offset.reset`.
+    /// Resets the consumer's position in `partition` according to `auto.offset.reset`.
     pub(super) fn reset(&mut self, partition: &TopicPartition) -> Result<(), ClientError> {
         let spec = match self.config.offset_reset {
             OffsetReset::Earliest => OffsetSpec::Earliest,

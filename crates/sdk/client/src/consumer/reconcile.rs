@@ -19,7 +19,8 @@ impl Consumer {
         }
     }
 
-    /// Sends the subscription, then revokes and assigns partitions to match the target.
+    /// Sends the consumer's subscription, then revokes and assigns partitions to match the
+    /// coordinator's target assignment (KIP-848).
     pub(super) async fn reconcile(&mut self) -> Result<(), ClientError> {
         let Some(member) = self.member() else { return Ok(()) };
         match &self.subscription {
@@ -44,7 +45,8 @@ impl Consumer {
         self.client.metadata().topics.values().map(|topic| (topic.id, topic.name.clone())).collect()
     }
 
-    /// Refreshes the metadata if it lacks a topic of the target, which identifies topics by ID.
+    /// Refreshes the metadata if it lacks a topic of the coordinator's target assignment, which
+    /// identifies topics only by ID.
     async fn resolve_topic_ids(&mut self) -> Result<(), ClientError> {
         let wanted = self.member().map(Member::to_assign).unwrap_or_default();
         if wanted.is_empty() {
@@ -68,7 +70,8 @@ impl Consumer {
         .map(drop)
     }
 
-    /// Commits and drops the partitions that left the target, and only then acknowledges that.
+    /// Commits and drops the partitions that are no longer in the coordinator's target assignment,
+    /// and only then acknowledges their revocation.
     async fn revoke(&mut self) {
         let revoked = self.member().map(Member::to_revoke).unwrap_or_default();
         if revoked.is_empty() {
@@ -96,7 +99,8 @@ impl Consumer {
         }
     }
 
-    /// Starts reading the target's new partitions whose topic names are known.
+    /// Starts reading the new partitions in the coordinator's target assignment whose topic names
+    /// are known.
     fn assign_target(&mut self) {
         let Some(member) = self.member() else { return };
         let wanted = member.to_assign();

@@ -19,14 +19,15 @@ use keld_wire::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 use keld_wire::{FetchFilter, Records, SkippedRecords, Str};
 use std::time::Duration;
 
-/// The last API versions that use topic names instead of IDs.
+/// The last Fetch version that uses topic names instead of IDs. `PRODUCE_BY_NAME_VERSION` is the
+/// same for Produce.
 const FETCH_BY_NAME_VERSION: i16 = 12;
 const PRODUCE_BY_NAME_VERSION: i16 = 12;
 
 /// The size limit of one read, in bytes. A single larger batch is still returned.
 const READ_BYTES_MAX: i32 = 8 << 20;
 
-/// The ListOffsets timestamps for the high watermark and the log start offset.
+/// The ListOffsets timestamp that selects the high watermark.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
@@ -36,7 +37,8 @@ const EARLIEST: i64 = -2;
 /// extension of the Produce API.
 #[derive(Clone, Debug)]
 pub struct SharedLog {
-    /// A separate connection, because reads long-poll.
+    /// The client that sends Fetch requests. It has its own connection, because a fetch may wait
+    /// for data and would block other requests.
     reader: Client,
     writer: Client,
     partition: TopicPartition,
@@ -78,7 +80,8 @@ struct Fetched {
 pub enum Append {
     /// The records are committed, starting at the expected offset.
     Written,
-    /// The log does not end at the expected offset. Nothing was written: read on and try again.
+    /// The log does not end at the expected offset, so nothing was written. The caller should read
+    /// the new records and try again.
     Moved,
 }
 
@@ -136,11 +139,11 @@ impl SharedLog {
         Ok(self.sifted_batches(from, isolation, None).await?.0)
     }
 
-    /// Like [`stored_batches_for`](Self::stored_batches_for), with an optional broker-side filter
-    /// and the offset at which filtering stops.
+    /// Like [`stored_batches_for`](Self::stored_batches_for), but `sought` may give a filter for
+    /// the broker to apply and the offset at which filtering stops.
     ///
-    /// A Keld broker may skip batches that cannot match and report what it skipped. The returned
-    /// batches may still contain no match.
+    /// A Keld broker may skip batches that cannot match the filter, and report the records that it
+    /// skipped. The returned batches may still contain no match.
     pub async fn sifted_batches(
         &self,
         from: Offset,
@@ -333,7 +336,8 @@ impl SharedLog {
         })
     }
 
-    /// Marks the metadata stale after a failure, since the leader may have changed.
+    /// Returns `answer` unchanged. If it is an error, marks the metadata of `client` as stale,
+    /// since the partition's leader may have changed.
     fn noted<T>(&self, client: &Client, answer: Result<T, ClientError>) -> Result<T, ClientError> {
         answer.inspect_err(|_| client.make_stale())
     }

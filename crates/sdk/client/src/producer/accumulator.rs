@@ -36,14 +36,17 @@ use transaction::Transaction;
 struct Queue {
     closed: VecDeque<Batch>,
     open: Option<OpenBatch>,
-    /// The `Batch::order` keys of the in-flight batches.
+    /// The partition's in-flight batches, each identified by its position in the send order
+    /// (`Batch::order`).
     in_flight: BTreeSet<(u64, usize)>,
     is_holding: bool,
     retry_at: Option<Monotonic>,
-    /// The producer ID and epoch that the sequence numbers belong to. Set at the first send.
+    /// The producer ID and epoch that the partition's sequence numbers belong to. Set when the
+    /// partition's first batch is sent.
     identity: Option<ProducerIdentity>,
-    /// The producer ID is no longer usable here: drain, get a new one and restart at sequence 0.
-    /// Other partitions keep theirs, because brokers track sequences per partition.
+    /// Whether the producer ID can no longer be used for this partition. The partition then waits
+    /// for its in-flight batches, gets a new ID and restarts at sequence 0. Other partitions keep
+    /// the old ID, because brokers track sequences per partition.
     is_identity_lost: bool,
     next_sequence: i32,
     /// The base sequence and record count of permanently failed batches, which leave sequence gaps.
@@ -72,7 +75,8 @@ pub(super) struct Accumulator {
     flush_until: u64,
     /// The newest producer ID and epoch. Partitions already in use may have an older one.
     identity: Option<ProducerIdentity>,
-    /// Set for a transactional producer from its first transaction on.
+    /// The state of the current transaction. `None` until a transactional producer begins its first
+    /// transaction.
     transaction: Option<Transaction>,
     last_served: Option<TopicPartition>,
     is_closed: bool,
@@ -81,7 +85,8 @@ pub(super) struct Accumulator {
 /// The outcome of sending a batch.
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
-    /// Acknowledged, with the first record's offset and the broker's timestamp if it set one.
+    /// The broker acknowledged the batch. Holds the first record's offset, and the broker's
+    /// timestamp if it set one.
     Written { base_offset: Offset, log_append_time: Option<i64> },
     /// The broker returned an error.
     Refused { error: ApiError, record_errors: BTreeMap<usize, String> },
@@ -205,7 +210,8 @@ impl Accumulator {
         Some(partition)
     }
 
-    /// Appends a record to its partition's open batch. The flag says whether to wake the sender.
+    /// Appends a record to its partition's open batch. The returned flag says whether the caller
+    /// must wake the sender task.
     pub(super) fn append(
         &mut self,
         partition: TopicPartition,
@@ -296,8 +302,8 @@ impl Accumulator {
         Ok(delivery)
     }
 
-    /// Makes all current batches ready. Returns the marker for
-    /// [`is_done_until`](Self::is_done_until).
+    /// Makes all current batches ready to send without lingering. Returns the batch ID to pass to
+    /// [`is_done_until`](Self::is_done_until) to check whether those batches are complete.
     pub(super) fn flush(&mut self) -> u64 {
         self.flush_until = self.next_id;
         self.next_id
@@ -483,7 +489,8 @@ impl Accumulator {
         Some(batch)
     }
 
-    /// Completes, splits or requeues an in-flight batch according to its outcome.
+    /// Handles the outcome of sending a batch: completes its records, splits the batch or requeues
+    /// it for a retry.
     pub(super) fn finish(
         &mut self,
         partition: &TopicPartition,
@@ -574,7 +581,8 @@ impl Accumulator {
 }
 
 impl Queue {
-    /// Whether the queue has lost its producer ID and has drained.
+    /// Whether the partition needs a new producer ID: its old one is unusable and none of its
+    /// batches is in flight.
     fn needs_identity(&self) -> bool {
         self.is_identity_lost && self.in_flight.is_empty()
     }
@@ -606,7 +614,8 @@ impl Queue {
         self.closed.insert(place, batch);
     }
 
-    /// Closes sequence gaps and resumes sending. Call only when nothing is in flight.
+    /// Renumbers the partition's queued batches to close the sequence gaps that failed batches
+    /// left, and resumes sending. Call only when none of the partition's batches is in flight.
     fn resume(&mut self) {
         self.is_holding = false;
         let mut gaps = std::mem::take(&mut self.gaps);

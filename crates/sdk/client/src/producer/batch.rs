@@ -13,14 +13,15 @@ use keld_wire::{Records, RecordsPart};
 use std::collections::BTreeMap;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// A batch that still takes records.
+/// A producer batch to which records can still be appended.
 #[derive(Debug)]
 pub(super) struct OpenBatch {
     pub(super) builder: BatchBuilder,
     pub(super) core: BatchCore,
 }
 
-/// The IDs of incomplete batches, with a count because the halves of a split batch share an ID.
+/// The IDs of the producer's batches that are neither acknowledged nor failed. Each ID has a count,
+/// because the halves of a split batch share an ID.
 #[derive(Debug, Default)]
 pub(super) struct Incomplete(BTreeMap<u64, usize>);
 
@@ -57,23 +58,24 @@ pub(super) struct BatchCore {
     pub(super) created: Monotonic,
 }
 
-/// A closed batch.
+/// A producer batch that takes no more records and is queued for sending or in flight.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) core: BatchCore,
     pub(super) bytes: BatchBytes,
     pub(super) attempts: u32,
-    /// Set when it is first sent, if the producer is idempotent.
+    /// The batch's base sequence number. Set when the batch is first sent, if the producer is
+    /// idempotent.
     pub(super) sequence: Option<i32>,
-    /// An attempt had an unknown outcome. The broker can deduplicate a retry only under the same
-    /// producer ID and sequence number.
+    /// Whether an earlier attempt to send the batch had an unknown outcome. The broker can
+    /// deduplicate a retry only under the same producer ID and sequence number.
     pub(super) may_be_written: bool,
     pub(super) last_error: Option<String>,
 }
 
 #[derive(Debug)]
 pub(super) enum BatchBytes {
-    /// Not compressed yet.
+    /// The batch's records, not yet compressed.
     Records(Box<BatchBuilder>),
     Encoded(RecordBatch),
     /// The header (checksum not yet computed) and payload of a batch read from a log. The payload
@@ -185,8 +187,8 @@ impl Batch {
         self.core.promise.keep(DeliveryResult::Written { partition, base_offset, log_append_time });
     }
 
-    /// The error for the batch's records. It reports an unknown outcome if the batch may be
-    /// written.
+    /// Returns the error with which the batch's records fail. The error reports an unknown outcome
+    /// if an earlier attempt may have written the batch.
     fn final_error(&self, partition: &TopicPartition, error: &ClientError) -> ClientError {
         if self.may_be_written {
             ClientError::may_be_written(partition, error.to_string())

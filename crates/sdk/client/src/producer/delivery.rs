@@ -21,7 +21,8 @@ pub struct Delivery {
     /// The record's index in its batch.
     place: usize,
     timestamp: i64,
-    /// The wake-up round and the index of this future's waker in it.
+    /// Where this future's waker is registered: the number of results that the batch had at that
+    /// time, and the waker's index in the batch's waker list.
     waits: Option<(usize, usize)>,
 }
 
@@ -50,9 +51,11 @@ impl Future for Delivery {
 /// The result for a range of records.
 #[derive(Debug)]
 pub(super) enum DeliveryResult {
-    /// Written from `base_offset`, with the broker's timestamp if it set one.
+    /// The records were written starting at `base_offset`. `log_append_time` is the broker's
+    /// timestamp, if it set one.
     Written { partition: TopicPartition, base_offset: Offset, log_append_time: Option<i64> },
-    /// Failed, with any per-record messages from the broker, by record index.
+    /// The records failed with `error`. `record_errors` holds any per-record messages from the
+    /// broker, by record index.
     Failed { error: ClientError, record_errors: BTreeMap<usize, String> },
 }
 
@@ -115,12 +118,12 @@ impl Promise {
         Delivery { results: Arc::clone(&self.results), place, timestamp, waits: None }
     }
 
-    /// The number of records covered.
+    /// The number of records whose `Delivery` futures this promise completes.
     pub(super) fn count(&self) -> usize {
         self.records.len()
     }
 
-    /// The index of the first covered record in the original, unsplit batch.
+    /// The index of this promise's first record in the original batch, before any split.
     pub(super) fn first(&self) -> usize {
         self.records.start
     }
@@ -133,7 +136,7 @@ impl Promise {
         Self { results: Arc::clone(&self.results), records: rest }
     }
 
-    /// Resolves the records' futures.
+    /// Resolves the `Delivery` futures of this promise's records with `result`.
     pub(super) fn keep(mut self, result: DeliveryResult) {
         self.settle(result);
     }

@@ -12,8 +12,8 @@ use keld_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition}
 use std::sync::Arc;
 
 impl Producer {
-    /// Creates a producer for [`send_batch`](Self::send_batch). It is idempotent regardless of
-    /// `acks`.
+    /// Creates a producer that sends already encoded record batches with
+    /// [`send_batch`](Self::send_batch). The producer is idempotent regardless of `acks`.
     ///
     /// With less than `acks=all`, a leader failure can lose the last batches. The caller can detect
     /// this from acknowledged offsets that are lower than expected.

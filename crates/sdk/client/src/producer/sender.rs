@@ -24,7 +24,8 @@ use std::sync::Arc;
 /// The last version of Produce that names topics; later ones use ids.
 const PRODUCE_BY_NAME_VERSION: i16 = 12;
 
-/// The last version of Produce that does not add partitions to a transaction.
+/// The last version of Produce in which a write does not implicitly add its partition to the
+/// transaction (KIP-890).
 const PRODUCE_EXPLICIT_VERSION: i16 = 11;
 
 type Batches = Vec<(TopicPartition, Batch)>;
@@ -108,8 +109,8 @@ impl Sender {
         self.shared.client.env().clock.monotonic()
     }
 
-    /// The next wake-up time. `is_held_up` means that batches wait for a leader or a producer ID,
-    /// which no in-flight response will provide.
+    /// Returns when the producer's sender task must next wake up. `is_held_up` means that batches
+    /// wait for a leader or a producer ID, which no in-flight response will provide.
     fn next_deadline(&self, is_held_up: bool) -> Option<Monotonic> {
         let next = self.shared.accumulator().next_deadline();
         // A past deadline means that a batch is waiting for a response or for metadata.
@@ -118,8 +119,8 @@ impl Sender {
         next.into_iter().chain(is_held_up.then_some(soon)).min()
     }
 
-    /// Requests a producer ID if one is needed. Failures return to the loop, so batches still
-    /// expire.
+    /// Requests a producer ID if one is needed. After a failure this returns to the sender's loop
+    /// instead of retrying, so that waiting batches can still time out.
     async fn get_identity(&mut self) {
         if !self.shared.accumulator().needs_identity() {
             return;

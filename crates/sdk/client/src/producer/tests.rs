@@ -11,7 +11,8 @@ use std::pin::Pin;
 use std::sync::LazyLock;
 use std::task::Context;
 
-/// Shared by all records, as in a producer, because their permits are merged.
+/// The buffer memory of all test records. They must share one semaphore, as in a producer, because
+/// a batch merges its records' permits.
 static MEMORY: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(100_000)));
 
 fn topic(leaders: &[Option<i32>]) -> TopicMetadata {
@@ -105,7 +106,8 @@ fn nothing_passes_a_batch_that_waits_to_be_sent_again() {
     assert_eq!(accumulator.take(&tp(0)).map(|batch| batch.attempts()), Some(2));
 }
 
-/// Requests on two connections can arrive out of order.
+/// Checks that a batch keeps its sequence number if it reached the broker before an earlier batch,
+/// as requests on two connections can.
 #[test]
 fn a_batch_that_overtook_another_keeps_its_sequence() {
     let config = ProducerConfig { idempotence: true, ..config() };

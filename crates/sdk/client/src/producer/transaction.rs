@@ -23,7 +23,7 @@ impl Producer {
         Ok(Self::start(client, config, Some(id.clone())))
     }
 
-    /// Begins a transaction; the one before must have ended.
+    /// Begins a transaction in this producer. The previous transaction must have ended.
     pub(crate) fn begin(&self, identity: ProducerIdentity, registration: PartitionRegistration) {
         self.handle.shared.accumulator().begin(identity, registration);
     }

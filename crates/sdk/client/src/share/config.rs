@@ -31,12 +31,13 @@ impl AcknowledgeType {
 /// Settings of a share consumer, with Kafka's defaults.
 #[derive(Clone, Debug)]
 pub struct ShareConsumerConfig {
-    /// `group.id`.
+    /// The ID of the share group (`group.id`).
     pub group: GroupId,
-    /// `client.rack`. Default: none.
+    /// `client.rack`: the consumer's rack, which the broker's assignor may use. Default: none.
     pub rack: Option<String>,
-    /// `share.acknowledgement.mode=implicit`: the next poll or commit accepts all unacknowledged
-    /// records. If `false`, they stay locked until the lock expires. Default: `true`.
+    /// If `true` (`share.acknowledgement.mode=implicit`), the next poll or commit accepts all
+    /// unacknowledged records. If `false`, those records stay locked until their locks expire.
+    /// Default: `true`.
     pub accepts_by_itself: bool,
     /// `share.acquire.mode=record_limit`: never acquire more than `poll_records_max` records. If
     /// `false`, whole batches are acquired, which is cheaper. Default: `false`.

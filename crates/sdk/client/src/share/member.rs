@@ -13,9 +13,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The member epoch that joins the group.
+/// The member epoch that a heartbeat carries to join the share group.
 const JOIN: i32 = 0;
-/// The member epoch that leaves the group.
+/// The member epoch that a heartbeat carries to leave the share group.
 const LEAVE: i32 = -1;
 
 /// A share consumer's group membership. Dropping it stops the heartbeats.

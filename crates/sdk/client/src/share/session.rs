@@ -10,14 +10,15 @@ use keld_wire::messages::share_fetch_request as fetching;
 use keld_wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The session epoch that opens a session.
+/// The share session epoch that a request carries to open a new session.
 const INITIAL_EPOCH: i32 = 0;
-/// The session epoch that closes a session.
+/// The share session epoch that a request carries to close the session.
 const FINAL_EPOCH: i32 = -1;
 /// The acknowledge type for an offset that has no record.
 const GAP: i8 = 0;
 
-/// Acknowledge type codes by partition and offset.
+/// The acknowledgements that have not been sent yet, as the protocol code of the acknowledge type
+/// by partition and offset.
 type PendingAcks = BTreeMap<TopicIdPartition, BTreeMap<Offset, i8>>;
 
 /// Consecutive offsets with the same acknowledge type: first offset, last offset, type.
@@ -32,7 +33,7 @@ pub(super) struct Session {
     pub(super) retry_at: Option<Monotonic>,
     /// The partitions that the session should contain.
     pub(super) wanted: BTreeSet<TopicIdPartition>,
-    /// The partitions that the broker has in the session.
+    /// The partitions that the broker currently has registered in this share session.
     registered: BTreeSet<TopicIdPartition>,
     pending_acks: PendingAcks,
     /// The partitions with acknowledgements in the in-flight request.

@@ -29,7 +29,8 @@ const IMPLICIT_REGISTRATION_LEVEL: i16 = 2;
 /// The last version of AddPartitionsToTxn for producers; later ones are for brokers.
 const ADD_PARTITIONS_VERSION: i16 = 3;
 
-/// The last API versions in which partitions are added explicitly.
+/// The last EndTxn version for transactions whose partitions are added explicitly with
+/// AddPartitionsToTxn (before KIP-890). `OFFSETS_EXPLICIT_VERSION` is the same for TxnOffsetCommit.
 const END_EXPLICIT_VERSION: i16 = 4;
 const OFFSETS_EXPLICIT_VERSION: i16 = 4;
 
@@ -62,8 +63,9 @@ impl Coordinator {
         }
     }
 
-    /// Sends InitProducerId. Without `known`, this fences other producers with the transactional
-    /// ID. With it, the current producer gets the next epoch (KIP-360).
+    /// Sends InitProducerId. If `known`, the current producer ID and epoch, is `None`, this fences
+    /// other producers with the transactional ID. Otherwise the current producer gets its next
+    /// epoch (KIP-360).
     pub(super) async fn init_producer_id(
         &self,
         known: Option<ProducerIdentity>,
@@ -216,7 +218,8 @@ impl Coordinator {
     }
 }
 
-/// Returns the most severe code: non-retriable, then retriable, then `NONE`.
+/// Returns the most severe of the error codes: a non-retriable error first, then a retriable one,
+/// then `NONE`.
 fn worst(codes: impl Iterator<Item = ErrorCode>) -> ErrorCode {
     let rank = |code: &ErrorCode| (!code.is_none(), !code.is_none() && !code.is_retriable());
     codes.max_by_key(rank).unwrap_or(ErrorCode::NONE)

@@ -63,7 +63,8 @@ pub(crate) struct State {
     /// No partition has a leader.
     pub(crate) is_leaderless: bool,
     pub(crate) faults: VecDeque<Fault>,
-    /// Batches larger than this are refused.
+    /// The size in bytes above which the fake broker refuses a produced batch. `None` means no
+    /// limit.
     pub(crate) batch_bytes_max: Option<usize>,
     pub(crate) committed: BTreeMap<(String, i32), i64>,
     /// Error codes for the next heartbeats.
@@ -72,7 +73,7 @@ pub(crate) struct State {
     pub(crate) join_refusals: VecDeque<ErrorCode>,
     /// How long a fetch that finds nothing is held.
     pub(crate) fetch_hold: Duration,
-    /// The newest ApiVersions version it knows.
+    /// The newest ApiVersions version that the fake broker supports.
     pub(crate) api_versions_max: i16,
     pub(crate) requests: Vec<ApiKey>,
     pub(crate) transactions: Transactions,
@@ -85,7 +86,7 @@ pub(crate) struct State {
 pub(crate) struct Log {
     pub(crate) batches: Vec<RecordBatch>,
     pub(crate) start: i64,
-    /// By producer and epoch.
+    /// The next sequence number that the fake broker expects, by producer ID and epoch.
     next_sequence: BTreeMap<(i64, i16), i32>,
     written: BTreeMap<((i64, i16), i32), i64>,
 }
@@ -95,7 +96,7 @@ impl Log {
         self.batches.last().map_or(self.start, |batch| batch.header().next_offset().get())
     }
 
-    /// Appends at the end, as a leader does.
+    /// Appends `batch` at the end of the fake partition's log, as a leader does.
     pub(crate) fn append(&mut self, batch: &RecordBatch) -> i64 {
         let base = self.end();
         let header = BatchHeader { base_offset: Offset::new(base), ..*batch.header() };
@@ -104,7 +105,7 @@ impl Log {
         base
     }
 
-    /// Every value, in order.
+    /// The values of all records in the fake partition's log, in offset order.
     pub(crate) fn values(&self) -> Vec<String> {
         let records = self.batches.iter().flat_map(|batch| batch.records().expect("readable"));
         records
@@ -487,7 +488,7 @@ impl FakeBroker {
         ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
     }
 
-    /// The group has one member, which is always the leader.
+    /// Handles JoinGroup for a group with a single member, which is always the group leader.
     fn join(&self, request: &JoinGroupRequest) -> JoinGroupResponse {
         if request.member_id.is_empty() {
             return JoinGroupResponse {

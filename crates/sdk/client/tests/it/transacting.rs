@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-/// One `transaction.version` level for each protocol.
+/// The `transaction.version` levels to test: one before and one with implicit partition
+/// registration (KIP-890).
 const LEVELS: [i16; 2] = [0, 2];
 
 fn record(partition: i32, value: String) -> ProducerRecord {

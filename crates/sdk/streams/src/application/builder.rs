@@ -90,7 +90,8 @@ impl SettingsBuilder {
         self
     }
 
-    /// When tables emit their changes. Default: [`Updates::Each`].
+    /// Sets whether tables emit every change immediately, or only the last change per key at each
+    /// commit. Default: [`Updates::Each`].
     pub fn updates(mut self, updates: Updates) -> Self {
         self.settings.updates = updates;
         self

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(500);
 
-/// Consumes the global topics until the process stops. Tasks wait for the initial catch-up.
+/// Consumes the topics of the global tables until the process stops. Stream tasks wait until the
+/// global tables have first caught up.
 pub(super) async fn follow(process: Arc<Process>, client: Client) -> Result<(), ApplicationError> {
     let plans = process.layout.plan.globals.iter().enumerate();
     let tables: BTreeMap<TopicName, GlobalId> =

@@ -29,12 +29,12 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The maximum number of entries in a range response.
+/// The maximum number of state store entries in the HTTP response to a range query.
 const COUNT_MAX: usize = 1_000;
 
 type QueryParameters = Query<BTreeMap<String, String>>;
 
-/// Starts the server and returns its address.
+/// Starts the HTTP server for state queries and metrics, and returns its address.
 pub(super) async fn open(router: QueryRouter, at: &Address) -> Result<String, ApplicationError> {
     let env = router.process.env.clone();
     let routes = Router::new()
@@ -141,7 +141,8 @@ async fn range(
     Ok(Json(rows(types, found)?))
 }
 
-/// Serves another instance's query on a local task.
+/// Serves an HTTP query from another application instance on the state store of a task that runs in
+/// this process.
 async fn task(
     State(router): State<QueryRouter>,
     Path((store, partition)): Path<(usize, i32)>,

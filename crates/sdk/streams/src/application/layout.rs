@@ -42,14 +42,15 @@ impl SubtopologyLayout {
     }
 }
 
-/// The plan with its topic names and task counts in one cluster.
+/// The application's topology, resolved to the topic names and task counts of one cluster.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub(super) plan: Arc<Plan>,
     pub(super) subtopologies: Vec<SubtopologyLayout>,
-    /// The topic of each sink.
+    /// The topic that each sink node of the topology writes to.
     pub(super) sinks: Vec<TopicName>,
-    /// The changelog or source topic of each store.
+    /// For each state store, the topic from which it is restored: its changelog topic or its
+    /// table's source topic.
     pub(super) logs: Vec<TopicName>,
     pub(super) dead_letters: TopicName,
     /// The repartition and changelog topics of each subtopology.
@@ -180,7 +181,8 @@ impl Layout {
         stateful.map(|place| usize::try_from(place.partitions).unwrap_or(0)).sum()
     }
 
-    /// A hash of the input and changelog topics. Instances must have the same one to share a group.
+    /// A hash of the application's input and changelog topics. Application instances must have the
+    /// same hash to be in one group.
     pub(super) fn fingerprint(&self) -> String {
         let mut text = String::new();
         for place in &self.subtopologies {
@@ -274,8 +276,9 @@ fn partitions(known: &ClusterMetadata, name: &TopicName) -> Option<i32> {
     i32::try_from(known.topics.get(name)?.partitions.len()).ok()
 }
 
-/// Computes each subtopology's task count: the partition count of its user topics or, if it reads
-/// only repartition topics, the largest task count of their writers.
+/// Computes each subtopology's task count: the partition count of its user topics. A subtopology
+/// that reads only repartition topics gets the largest task count among the subtopologies that
+/// write those topics.
 fn divide(
     plan: &Plan,
     parts: &[Subtopology],

@@ -20,7 +20,8 @@ pub(super) struct StateQuery {
     pub(super) task: TaskId,
     pub(super) store: StoreId,
     pub(super) wanted: KeySelection,
-    /// Receives `None` if the task is not assigned here or is still restoring.
+    /// The channel for the query's result rows. Carries `None` if the task is not assigned to this
+    /// thread or is still restoring.
     pub(super) answer: oneshot::Sender<Option<Vec<QueryRow>>>,
 }
 
@@ -28,7 +29,7 @@ pub(super) struct StateQuery {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum KeySelection {
     Key(Vec<u8>),
-    /// Both bounds are inclusive.
+    /// The keys in a range whose bounds are both inclusive.
     Range {
         from: Vec<u8>,
         to: Vec<u8>,
@@ -64,8 +65,8 @@ struct QueryInbox {
     questions: Mutex<Vec<StateQuery>>,
 }
 
-/// An exclusive permit to restore a task. With two concurrent restores, the slower could overwrite
-/// new values with old ones.
+/// An exclusive permit to restore a task's state stores. With two concurrent restores, the slower
+/// one could overwrite new values with old ones.
 pub(super) type RestorePermit = Arc<OwnedSemaphorePermit>;
 
 /// A background write of store changes. It completes even if this handle is dropped.
@@ -76,7 +77,8 @@ pub(super) struct PendingSave {
 }
 
 impl PendingSave {
-    /// Waits until the changes no longer occupy memory. Call at most once.
+    /// Waits until the store changes that are being written to disk no longer occupy memory. Call
+    /// at most once.
     pub(super) async fn freed(&mut self) {
         // A dropped sender also means that the memory is released.
         (&mut self.freed).await.ok();
@@ -107,12 +109,13 @@ pub(super) struct Process {
     pub(super) description: String,
     is_stopping: AtomicBool,
     counts: Mutex<Counts>,
-    /// Records forwarded per operator.
+    /// The number of records that each operator of the topology has forwarded.
     steps: Mutex<Vec<u64>>,
     inboxes: Vec<QueryInbox>,
     /// The thread that owns each task.
     owners: Mutex<BTreeMap<TaskId, usize>>,
-    /// One [`RestorePermit`] for each task.
+    /// For each task, the semaphore that issues its single [`RestorePermit`], so that only one
+    /// restore of the task runs at a time.
     claims: Mutex<BTreeMap<TaskId, Arc<Semaphore>>>,
     /// The latest metrics of each thread.
     reports: Mutex<BTreeMap<usize, ThreadMetrics>>,
@@ -169,7 +172,8 @@ impl Process {
         self.inboxes.iter().for_each(|inbox| inbox.wakeup.notify_one());
     }
 
-    /// Adds the difference between two of a task's counts to the process totals.
+    /// Adds a task's read, late and dead-lettered records since `before` to the process totals.
+    /// `now` holds the task's current counts.
     pub(super) fn count(&self, before: Counts, now: Counts) {
         let mut all = lock(&self.counts);
         all.read += now.read - before.read;
@@ -177,7 +181,8 @@ impl Process {
         all.dead += now.dead - before.dead;
     }
 
-    /// Adds per-operator counts to the totals and resets them.
+    /// Adds `steps`, the number of records that each operator forwarded, to the process totals, and
+    /// resets `steps` to zero.
     pub(super) fn count_steps(&self, steps: &mut [u64]) {
         for (all, step) in lock(&self.steps).iter_mut().zip(steps) {
             *all += std::mem::take(step);
@@ -268,15 +273,16 @@ impl Process {
         owners.extend(tasks.map(|task| (task, thread)));
     }
 
-    /// Waits until no other restore of `task`, or disk write from one, is running in this process.
+    /// Returns the exclusive permit to restore `task`, after waiting until no other restore of the
+    /// task, or disk write started by one, is running in this process.
     pub(super) async fn claim(&self, task: TaskId) -> RestorePermit {
         let one = || Arc::new(Semaphore::new(1));
         let claims = Arc::clone(lock(&self.claims).entry(task).or_insert_with(one));
         Arc::new(claims.acquire_owned().await.expect("the semaphore is never closed"))
     }
 
-    /// Starts writing a store's unsaved changes to disk, as a snapshot at changelog offset
-    /// `offset`. `claim` is held until the write completes.
+    /// Starts writing a state store's unsaved changes to disk, as a snapshot at changelog offset
+    /// `offset`. The task's restore permit `claim` is held until the write completes.
     pub(super) fn save(
         &self,
         store: &mut Store,

@@ -110,7 +110,8 @@ impl QueryRouter {
         Ok(found)
     }
 
-    /// Queries the task that owns `key`, or all tasks if `key` is `None`.
+    /// Runs a state query on the task that owns `key`, or on all of the store's tasks if `key` is
+    /// `None`.
     async fn ask(
         &self,
         kept: QueryTarget,
@@ -179,7 +180,8 @@ impl QueryRouter {
         found.map_err(|error| QueryError::NotNow(error.to_string()))
     }
 
-    /// Looks up the HTTP address of each task's owner in the committed offset metadata.
+    /// Returns the HTTP address of the application instance that runs each task, which the
+    /// instances store in the metadata of their committed offsets.
     async fn owners(&self, tasks: &[TaskId]) -> Result<BTreeMap<TaskId, String>, QueryError> {
         let input = |task: &TaskId| {
             let place = &self.process.layout.subtopologies[task.place];

@@ -22,7 +22,9 @@ use tokio::sync::oneshot;
 /// The poll timeout of the restore consumer.
 const POLL: Duration = Duration::from_millis(100);
 
-/// The maximum age of a usable snapshot. Compaction removes tombstones after one day.
+/// The maximum age, in milliseconds, of a local state snapshot from which a restore may continue.
+/// An older one could miss deletions, because compaction removes changelog tombstones after one
+/// day.
 const SNAPSHOT_AGE_MAX_MS: i64 = 12 * 60 * 60 * 1000;
 
 /// The restore progress of one store's changelog partition.
@@ -89,8 +91,8 @@ impl Restorer {
         TopicPartition::new(name, PartitionIndex::new(self.at.partition))
     }
 
-    /// Returns the changelogs' high watermarks. Reading up to them waits for a dead instance's open
-    /// transaction to be aborted.
+    /// Returns the high watermarks of the task's changelog partitions. A restore that reads up to
+    /// these offsets thereby waits until any open transaction of a dead instance is aborted.
     async fn ends(
         &self,
         stores: &[StoreId],
@@ -134,8 +136,8 @@ impl Restorer {
         Ok(())
     }
 
-    /// Attaches a store to its on-disk keyspace. Returns the snapshot if it is usable, and
-    /// otherwise clears the keyspace.
+    /// Attaches a state store to its on-disk storage (keyspace). Returns the snapshot stored there
+    /// if it is usable, and otherwise clears the keyspace.
     async fn open(
         &mut self,
         id: StoreId,
@@ -194,8 +196,8 @@ impl Restorer {
         Ok(())
     }
 
-    /// Spills restored entries to disk. Waits until their memory is released, not until they are
-    /// durable.
+    /// Writes the restored state store entries to disk. Waits until their memory is released, not
+    /// until they are durable.
     async fn save(&mut self) -> Result<(), ApplicationError> {
         let positions = self.consumer.next_offsets();
         for (partition, followed) in &mut self.followed {
@@ -250,7 +252,8 @@ impl Restorer {
         Ok(())
     }
 
-    /// Follows the changelogs until the standby is promoted (`Some`) or cancelled (`None`).
+    /// Keeps a standby task's stores up to date from their changelogs. Returns `Some` when the
+    /// standby is promoted to an active task, and `None` when it is cancelled.
     pub(super) async fn wait(
         mut self,
         mut wanted: oneshot::Receiver<()>,
@@ -269,8 +272,9 @@ impl Restorer {
         }
     }
 
-    /// Reads the changelogs to their ends. Source tables are restored up to `starts`, the offsets
-    /// at which the task resumes processing.
+    /// Finishes restoring a task by reading its changelogs to their ends. A table that is restored
+    /// from its source topic is read only up to its offset in `starts`, at which the task resumes
+    /// processing.
     pub(super) async fn finish(
         mut self,
         starts: &BTreeMap<Topic, Offset>,

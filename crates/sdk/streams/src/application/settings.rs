@@ -17,7 +17,7 @@ pub enum GroupProtocol {
     Streams,
 }
 
-/// When tables emit their changes downstream.
+/// Selects when the tables of a topology emit their changes to downstream operators.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Updates {
     /// Emit every change immediately.
@@ -53,7 +53,8 @@ pub struct Settings {
     /// `application.server`: the HTTP address for state queries and metrics, which other instances
     /// also use. Port 0 picks a free port. Default: none.
     pub serve_at: Option<Address>,
-    /// When tables emit their changes. Default: [`Updates::Each`].
+    /// Whether tables emit every change immediately, or only the last change per key at each
+    /// commit. Default: [`Updates::Each`].
     pub updates: Updates,
     /// `commit.interval.ms`: how often results are committed and become visible. Default: 100 ms.
     pub commit_interval: Duration,

@@ -45,9 +45,11 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of each shutdown step.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The records processed before yielding to the sender and heartbeat tasks.
+/// The number of records that a worker processes before it yields to the producer's sender task and
+/// the heartbeat task.
 const TURN_RECORDS: usize = 256;
-/// The longest time between yields, checked every `FEW_RECORDS` records.
+/// The longest that a worker processes records without yielding to other async tasks. Checked every
+/// `FEW_RECORDS` records.
 const TURN_MAX: Duration = Duration::from_secs(1);
 const FEW_RECORDS: usize = 8;
 /// The consecutive aborted transactions after which the application fails.
@@ -60,8 +62,8 @@ enum WorkerError {
     Retry(String),
     /// Local state is uncertain: restart the worker as a new member.
     Restart(String),
-    /// The group has members with another topology. Restart until their sessions could have
-    /// expired.
+    /// The group rejected the worker because other members run a different topology. The worker
+    /// keeps restarting until those members' sessions could have expired.
     Refused(String),
     /// The on-disk state is corrupt: discard it and restart the worker.
     CorruptState(String),
@@ -70,7 +72,8 @@ enum WorkerError {
 }
 
 impl WorkerError {
-    /// Escalates a retry to a worker restart.
+    /// Turns an error that asks to retry the transaction into one that asks to restart the worker.
+    /// Other errors are unchanged.
     fn into_restart(self) -> Self {
         match self {
             Self::Retry(reason) => Self::Restart(reason),
@@ -129,7 +132,8 @@ struct ActiveTask {
 #[derive(Debug)]
 enum Phase {
     Restoring(oneshot::Receiver<Result<Restored, ApplicationError>>),
-    /// Holds the task's counts as last added to the process totals.
+    /// The task is processing records. Also holds the task's record counts as they were last added
+    /// to the process totals.
     Running(Box<Task>, Counts),
 }
 
@@ -165,7 +169,8 @@ pub(super) struct Worker {
     purge_at: Monotonic,
     save_at: Monotonic,
     topic_check_at: Monotonic,
-    /// A topic that was missing at the last check.
+    /// One of the application's topics that was missing from the cluster at the last periodic
+    /// check.
     missing: Option<TopicName>,
     tasks: BTreeMap<TaskId, ActiveTask>,
     standbys: BTreeMap<TaskId, Standby>,
@@ -525,7 +530,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Serves pending queries from the last committed state.
+    /// Serves the pending interactive queries from the last committed contents of the state stores.
     fn answer(&mut self) {
         for StateQuery { task, store, wanted, answer } in self.process.take_queries(self.thread) {
             let task = self.tasks.get_mut(&task).and_then(ActiveTask::task);

@@ -29,7 +29,8 @@ const RESPONSE_BYTES_MAX: usize = 4 * keld_schemas::TEXT_BYTES_MAX;
 /// The maximum number of direct and transitive references of a schema.
 const REFERENCES_MAX: usize = 1_000;
 
-/// A separate runtime for registry requests. Workers block on them, so they cannot run them too.
+/// A separate runtime for Schema Registry requests. Worker threads block while they wait for these
+/// requests, so the requests cannot run on the workers' own runtime.
 static RUNTIME: LazyLock<io::Result<OsRuntime>> = LazyLock::new(|| OsRuntime::start(1, 1));
 
 /// The schema with which a [`Json`](crate::Json) type is serialized, and its registry and subject.
@@ -203,7 +204,8 @@ impl Registered {
         Ok(())
     }
 
-    /// Sends a registry request. The inner error is a 4xx message, and the outer one is transient.
+    /// Sends a Schema Registry request. The inner error is the registry's message in a 4xx
+    /// response. The outer error is a transient failure.
     fn ask(
         &self,
         method: &'static str,

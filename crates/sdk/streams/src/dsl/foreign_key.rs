@@ -20,16 +20,21 @@ use crate::store::{Kind, StoreOptions};
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 
-/// The action that the right side must take for a subscription.
+/// The action that the right table of a foreign-key join must take when it receives a left row's
+/// subscription.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Instruction {
-    /// Subscribe, and respond only if the right row exists.
+    /// Subscribe the left row of a foreign-key join to the right row, and respond only if the right
+    /// row exists.
     RespondIfPresent,
-    /// Subscribe, and respond even if the right row does not exist.
+    /// Subscribe the left row of a foreign-key join to the right row, and respond even if the right
+    /// row does not exist.
     RespondAlways,
-    /// Unsubscribe without a response.
+    /// Remove the left row's subscription to the right row of a foreign-key join, without a
+    /// response.
     Unsubscribe,
-    /// Unsubscribe and send an empty response, which deletes the join result.
+    /// Remove the left row's subscription to the right row of a foreign-key join, and send an empty
+    /// response, which deletes the join result.
     UnsubscribeAndRespond,
 }
 
@@ -42,16 +47,18 @@ impl Instruction {
     ];
 }
 
-/// A left row's subscription to a right row.
+/// In a foreign-key join, a left row's subscription to changes of the right row that it references.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Subscription<K> {
     instruction: Instruction,
-    /// The hash of the left row, or `None` if it was deleted.
+    /// The hash of the subscribing row in the left table of a foreign-key join, or `None` if that
+    /// row was deleted.
     hash: Option<u64>,
     key: K,
 }
 
-/// Layout: instruction (1 byte), hash, key.
+/// Serializes a foreign-key join subscription as its instruction (1 byte), the left row's hash and
+/// the left row's key.
 impl<K: Data> Data for Subscription<K> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         bytes.push(self.instruction as u8);
@@ -68,14 +75,15 @@ impl<K: Data> Data for Subscription<K> {
     }
 }
 
-/// The right side's response to a subscription.
+/// In a foreign-key join, the right table's response to a left row's subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct SubscriptionResponse<V> {
     hash: Option<u64>,
     row: Option<V>,
 }
 
-/// Layout: hash, then a marker byte and the row if there is one.
+/// Serializes a foreign-key join response as the left row's hash, then a marker byte and the right
+/// row if there is one.
 impl<V: Data> Data for SubscriptionResponse<V> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         write_hash(self.hash, bytes);
@@ -225,7 +233,8 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     }
 }
 
-/// Builds the right side of the join, which stores subscriptions and responds to them.
+/// Builds the right side of a foreign-key join, which stores the left rows' subscriptions and
+/// responds to them.
 fn right_side<'t, K: Data, K2: Data, V2: Data>(
     name: &str,
     subscriptions: &Stream<'t, K2, Subscription<K>>,

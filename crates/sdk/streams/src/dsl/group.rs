@@ -156,10 +156,13 @@ enum CogroupTarget<K, A> {
 /// Creates the initial aggregate.
 type Start<A> = Arc<dyn Fn() -> A + Send + Sync>;
 
-/// Connects one stream to the shared store.
+/// A callback that connects one of the cogrouped streams to the state store that they all aggregate
+/// into.
 type Connector<'t, K, A> = Box<dyn FnOnce(&CogroupTarget<K, A>, Start<A>) + 't>;
 
-/// Repartitions one stream under the given name if needed. Returns its last node and its connector.
+/// A callback that repartitions one of the cogrouped streams under the given name, if needed. It
+/// returns the stream's last topology node and the callback that connects the stream to the shared
+/// state store.
 type Member<'t, K, A> = Box<dyn FnOnce(&str) -> (NodeId, Connector<'t, K, A>) + 't>;
 
 /// Several grouped streams that update one aggregate per key.
@@ -175,7 +178,8 @@ impl<K, A> fmt::Debug for Cogrouped<'_, K, A> {
 }
 
 impl<'t, K: Data, A: Data> Cogrouped<'t, K, A> {
-    /// Adds another stream, with its own aggregator.
+    /// Adds another grouped stream to the cogroup, with its own function for updating the shared
+    /// aggregate.
     #[must_use]
     pub fn cogroup<V: Data>(
         mut self,

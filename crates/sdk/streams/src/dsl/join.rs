@@ -11,7 +11,7 @@ use bytes::Bytes;
 use std::fmt;
 use std::sync::Arc;
 
-/// The sides whose unmatched records are emitted.
+/// The sides of a stream-stream join whose records are emitted even without a match.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Unmatched {
     left: bool,
@@ -169,12 +169,13 @@ type ValueJoiner<K, A, B, O> = dyn Fn(&K, Option<&A>, Option<&B>) -> Option<O> +
 
 /// A windowed stream-stream join. Per-side arrays are indexed by `LEFT` and `RIGHT`.
 struct Join<K, A, B, O> {
-    /// The window store of each side.
+    /// The window stores that buffer the records of the join's left and right streams.
     stores: [StoreId; 2],
     /// The store of unmatched records, for left and outer joins. Its key is the timestamp (8
     /// bytes), the side (0 for right, as in Kafka Streams) and the record key.
     waiting: Option<StoreId>,
-    /// For each side, how much later a matching record may be, in milliseconds.
+    /// For each side of the join, how much later than a record of that side a matching record of
+    /// the other side may be, in milliseconds.
     reach: [i64; 2],
     grace: i64,
     make: Box<ValueJoiner<K, A, B, O>>,
@@ -182,7 +183,8 @@ struct Join<K, A, B, O> {
 }
 
 impl<K: Data, A: Data, B: Data, O: 'static> Join<K, A, B, O> {
-    /// Processes a record of one side. `made` builds the result, with or without a match.
+    /// Processes a record from one side of a stream-stream join. `made` builds the join result,
+    /// with or without a matching record.
     fn take<V: Data>(
         &self,
         state: &mut State,
@@ -363,7 +365,8 @@ impl<'t, K: Data, V: Data> Table<'t, K, V> {
     }
 }
 
-/// Returns the result timestamp and the other table's row, or `None` if the change has no result.
+/// For a change to one table of a table-table join, returns the join result's timestamp and the
+/// other table's row. Returns `None` if the change produces no join result.
 fn partner<A, B>(
     row: Option<(i64, B)>,
     change: &Change<'_, A>,

@@ -72,8 +72,8 @@ pub trait Processor: Send + Sync + Sized + 'static {
         None
     }
 
-    /// Called on the schedule of [`every`](Self::every). `now` is that clock's time in Unix
-    /// milliseconds.
+    /// A periodic callback that runs on the schedule that [`every`](Self::every) returns. `now` is
+    /// the stream time or the wall-clock time, whichever the schedule uses, in Unix milliseconds.
     fn punctuate(&self, now: i64, context: &mut Context<'_, Self>) -> Result<(), ProcessError> {
         let _ = (now, context);
         Ok(())

@@ -19,7 +19,8 @@ pub struct Stream<'t, K, V> {
     is_rekeyed: bool,
 }
 
-/// A downstream stream and the handle that feeds it.
+/// A new operator's output stream, with the list of downstream operators to which the operator
+/// forwards its records.
 type StreamWithDownstream<'t, K, V> = (Stream<'t, K, V>, Arc<Downstream<OperatorFn<K, V>>>);
 
 impl<K, V> Clone for Stream<'_, K, V> {
@@ -45,7 +46,8 @@ impl<'t, K: 'static, V: 'static> Stream<'t, K, V> {
         self.outlet.add(Arc::new(step));
     }
 
-    /// Adds a node and returns its stream with the handle that feeds it.
+    /// Adds an operator node after this stream. Returns the node's output stream, and the list of
+    /// downstream operators to which the node forwards its records.
     pub(super) fn next<K2: 'static, V2: 'static>(
         &self,
         name: &str,

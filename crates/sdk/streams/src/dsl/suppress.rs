@@ -35,8 +35,9 @@ impl<'t, K: Data, V: Data> Table<'t, Windowed<K>, V> {
     }
 }
 
-/// A buffered update: the timestamp of the last change, and the last emitted and pending values.
-/// The store entry's own timestamp is the start of the wait.
+/// A table update that `suppress` holds back: the timestamp of the key's last change, with the last
+/// emitted value and the pending value. The timestamp of the store entry that contains it is when
+/// the key began to wait.
 type BufferedChange<V> = (i64, Delta<V>);
 
 impl<'t, K: Data, V: Data> Table<'t, K, V> {

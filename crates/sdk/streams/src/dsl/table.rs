@@ -42,7 +42,8 @@ impl<K, V> fmt::Debug for Table<'_, K, V> {
 }
 
 impl<'t, K: 'static, V: 'static> Table<'t, K, V> {
-    /// Creates the table of `node` and the handle that feeds it.
+    /// Creates the output table of the operator `node`. Also returns the list of downstream
+    /// operators to which the node forwards its changes.
     pub(super) fn new(
         topology: &'t Topology,
         node: NodeId,
@@ -218,7 +219,8 @@ fn same(one: &impl Data, other: &impl Data) -> Result<bool, BadData> {
     Ok(encode(one)? == encode(other)?)
 }
 
-/// Registers the commit-time emitter (`Updates::Last`) of a store whose keys are the table's keys.
+/// Registers the callback that emits a state store's changes at each commit (`Updates::Last`), for
+/// a store whose keys are the table's keys.
 pub(super) fn emit_rows<K: Data, V: Data>(
     topology: &Topology,
     store: StoreId,
@@ -227,7 +229,8 @@ pub(super) fn emit_rows<K: Data, V: Data>(
     emit_changes(topology, store, out, move |state, key| state.read(store, key).map(Some));
 }
 
-/// Registers the commit-time emitter of any store. `key_of` converts store keys to table keys.
+/// Registers the callback that emits a state store's changes at each commit (`Updates::Last`).
+/// `key_of` converts the store's keys to the table's keys.
 pub(super) fn emit_changes<K: 'static, V: Data>(
     topology: &Topology,
     store: StoreId,
@@ -249,15 +252,16 @@ pub(super) fn emit_changes<K: 'static, V: Data>(
     );
 }
 
-/// The value to subtract from a group and the value to add to it.
+/// A table row's change: the old value, to subtract from an aggregate, and the new value, to add to
+/// it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Delta<V> {
     pub(super) old: Option<V>,
     pub(super) new: Option<V>,
 }
 
-/// Layout: a presence byte, the old value's length if both are present, the old value, the new
-/// value.
+/// Serializes a row's change as a byte that says which values are present, the old value's length
+/// if both are, the old value and the new value.
 impl<V: Data> Data for Delta<V> {
     fn write(&self, bytes: &mut Vec<u8>) -> Result<(), BadData> {
         bytes.push(u8::from(self.old.is_some()) | u8::from(self.new.is_some()) << 1);

@@ -225,7 +225,8 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.emit(state, record.key, window, (old.as_ref(), &new), timestamp)
     }
 
-    /// Whether updates are emitted immediately.
+    /// Whether the windowed aggregation emits each update immediately, rather than at a commit or
+    /// when the window closes.
     fn emits_immediately(&self, state: &State) -> bool {
         !self.is_final && !state.config.emits_on_commit
     }

@@ -4,14 +4,15 @@
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The number of level-0 files at which compaction resumes anyway, since a range scan reads them
-/// all.
+/// The number of level-0 LSM files in a state store at which paused compaction resumes anyway,
+/// because a range scan has to read all of these files.
 const FILES_MAX: usize = 64;
 
-/// The longest that a compaction waits for a stalled restore.
+/// The longest that an LSM compaction stays paused for a state restore, in case the restore has
+/// stalled.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Controls whether a process's compactions may run.
+/// Pauses the LSM compactions of a process's state database while state stores are being restored.
 #[derive(Debug, Default)]
 pub(super) struct CompactionGate {
     state: Mutex<State>,
@@ -21,11 +22,12 @@ pub(super) struct CompactionGate {
 #[derive(Debug, Default)]
 struct State {
     holds: usize,
-    /// Whether a store has reached `FILES_MAX` during the current pause.
+    /// Whether a state store has accumulated so many level-0 files (`FILES_MAX`) during the current
+    /// pause that compaction must resume.
     is_crowded: bool,
 }
 
-/// Pauses compaction until it is dropped.
+/// A guard that pauses the LSM compaction of the state database until the guard is dropped.
 #[derive(Debug)]
 pub(crate) struct CompactionPause(Arc<CompactionGate>);
 

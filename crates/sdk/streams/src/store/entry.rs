@@ -12,13 +12,17 @@ pub(crate) struct Entry {
 /// The kind of a store, which selects the timestamp used for time scans and retention.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
-    /// Key-value: uses the entry's timestamp. `kept` is an optional TTL in milliseconds.
+    /// A key-value store, which expires entries by their own timestamps. `kept` is an optional TTL
+    /// in milliseconds.
     Keys { kept: Option<i64> },
-    /// Window: uses the window start in the key.
+    /// A window store, which expires entries by the window start in their keys. `retention` is in
+    /// milliseconds.
     Windows { retention: i64 },
-    /// Session: uses the session end in the key.
+    /// A session store, which expires entries by the session end in their keys. `retention` is in
+    /// milliseconds.
     Sessions { retention: i64 },
-    /// Suppression buffer: uses the entry's timestamp. Entries never expire.
+    /// The buffer of a `suppress` operator, which indexes entries by their own timestamps. Entries
+    /// never expire.
     Buffer,
 }
 

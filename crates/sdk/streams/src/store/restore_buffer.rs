@@ -6,14 +6,17 @@
 use super::keys::Raw;
 use super::size;
 
-/// The chunk size, small enough that the allocator can reuse the memory freed by the slots.
+/// The size in bytes of each chunk that holds restored values. It is small enough that the
+/// allocator can reuse the memory that the store's in-memory entries freed.
 const CHUNK_BYTES: usize = 32 << 10;
 
-/// Values are prefetched this many at a time, with one read per cache line of `LINE_BYTES`.
+/// The number of restored values that are prefetched into the CPU cache at a time, with one read
+/// per cache line of `LINE_BYTES`.
 const PREFETCH_COUNT: usize = 16;
 const LINE_BYTES: usize = 64;
 
-/// The location of an entry's timestamp and value in the chunks.
+/// The location of a restored entry's timestamp and value: a chunk of the restore buffer and a byte
+/// range in it.
 #[derive(Clone, Copy, Debug)]
 struct ValueLocation {
     chunk: usize,
@@ -24,7 +27,8 @@ struct ValueLocation {
 /// An append-only buffer of restored changelog records, sorted only when written to disk.
 #[derive(Debug, Default)]
 pub(crate) struct RestoreBuffer {
-    /// In arrival order. `None` is a tombstone.
+    /// The restored changelog records in arrival order, each as its key and the location of its
+    /// value. `None` is a tombstone.
     changes: Vec<(Raw, Option<ValueLocation>)>,
     chunks: Vec<Vec<u8>>,
     bytes: usize,
@@ -35,7 +39,8 @@ impl RestoreBuffer {
         self.changes.is_empty()
     }
 
-    /// The approximate memory use in bytes, counting the slot that each record would need.
+    /// The approximate memory use of the buffered changelog records in bytes, including the
+    /// overhead that each would have as an in-memory store entry.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -9,7 +9,7 @@ use std::ops::Bound;
 /// The in-memory state of one key.
 #[derive(Debug)]
 pub(super) struct Slot {
-    /// `None` if the key has no value.
+    /// The key's current value and timestamp, or `None` if the key has no value.
     pub(super) entry: Option<Entry>,
     /// The committed entry, if the key has changed since the last commit.
     pub(super) before: Option<Box<Before>>,
@@ -23,7 +23,7 @@ pub(super) struct Slot {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Before {
     Known(Option<Entry>),
-    /// The committed entry is on disk and was not loaded.
+    /// The key's entry as of the last commit is on disk and was not loaded into memory.
     Stored,
 }
 
@@ -68,7 +68,7 @@ impl Slots {
         }
     }
 
-    /// Returns the slots with keys in `from..=to`, in key order.
+    /// Returns the in-memory state of each key in `from..=to`, in key order.
     pub(super) fn range(&self, from: &[u8], to: &[u8]) -> Vec<(&Raw, &Slot)> {
         if to < from {
             return Vec::new();
@@ -86,7 +86,7 @@ impl Slots {
         }
     }
 
-    /// Visits all slots in a deterministic order.
+    /// Calls `call` with the in-memory state of every key, in a deterministic order.
     pub(super) fn for_each(&mut self, mut call: impl FnMut(&Raw, &mut Slot)) {
         match self {
             Self::Hashed(slots) => slots.iter_mut().for_each(|(key, slot)| call(key, slot)),

@@ -27,11 +27,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 const SNAPSHOT: &[u8] = &[0];
 const ENTRY: u8 = 1;
-/// The keyspace format version. Snapshots with another version are discarded.
+/// The version of the on-disk format of state stores. Snapshots with another version are discarded.
 const FORMAT: u8 = 1;
 
-/// The data block size. With the default of 4 KiB, the index of 5 GB would fill the whole cache.
-/// Larger blocks slow point reads without speeding up writes.
+/// The data block size of the state database, in bytes. With the default of 4 KiB, the block index
+/// of 5 GB of state would fill the whole cache. Larger blocks slow point reads without speeding up
+/// writes.
 const BLOCK_BYTES: u32 = 16 << 10;
 
 /// How often an unchanged snapshot gets a new timestamp, so that it is not discarded as too old.
@@ -60,7 +61,8 @@ fn unwritable(reason: impl fmt::Debug) -> DiskError {
     DiskError { what: "cannot be written", reason: format!("{reason:?}") }
 }
 
-/// The changelog position and store counters that a keyspace's contents correspond to.
+/// Describes a state store's on-disk contents: the changelog position and the store's counters at
+/// the time they were written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Snapshot {
     /// The changelog's topic ID, which detects a recreated topic.
@@ -94,7 +96,8 @@ impl Snapshot {
     }
 }
 
-/// The retention horizon of each store. Compaction drops older entries.
+/// For each state store, the earliest timestamp that has not expired. LSM compaction drops older
+/// entries.
 #[derive(Debug, Default)]
 struct Horizons(Mutex<BTreeMap<String, (Kind, Arc<AtomicI64>)>>);
 
@@ -206,7 +209,8 @@ impl StateDb {
     }
 }
 
-/// One store's keyspace in the [`StateDb`]. Handles opened with the same name share it.
+/// One state store's on-disk storage in the [`StateDb`]. Handles that are opened with the same name
+/// share the same data.
 #[derive(Clone)]
 pub(crate) struct Keyspace {
     keyspace: fjall::Keyspace,
@@ -228,7 +232,8 @@ impl Keyspace {
         Ok(found.and_then(|bytes| Snapshot::decode(&bytes)))
     }
 
-    /// Sets the retention horizon. Older entries are hidden from reads and dropped by compaction.
+    /// Sets the earliest timestamp that has not expired. Older entries are hidden from reads and
+    /// dropped by LSM compaction.
     pub(crate) fn set_horizon(&self, horizon: i64) {
         self.horizon.store(horizon, Ordering::Relaxed);
     }
@@ -343,11 +348,13 @@ impl Factory for RetentionFilterFactory {
     }
 }
 
-/// The retention filter of one compaction.
+/// The filter that drops a state store's expired entries during one LSM compaction.
 struct RetentionFilter {
-    /// The store's kind and retention horizon, if known.
+    /// The state store's kind and the earliest timestamp that has not expired. If `None`, the
+    /// compaction keeps all entries.
     known: Option<(Kind, i64)>,
-    /// Waited on at the first item. Before that, `fjall` holds locks that writers need.
+    /// Pauses this compaction while state is being restored. The filter waits on it at the first
+    /// item and not earlier, because until then `fjall` holds locks that writers need.
     to_ask: Option<Arc<CompactionGate>>,
 }
 

@@ -35,7 +35,7 @@ fn uneven() -> Topology {
     topology
 }
 
-/// Counts by the minute.
+/// A topology that counts records in one-minute windows.
 fn minutes() -> Topology {
     let topology = Topology::new();
     let minutes = Windows::Tumbling { size: HOUR / 60, grace: Duration::ZERO };

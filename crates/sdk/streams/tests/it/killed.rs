@@ -41,12 +41,14 @@ fn words(name: &str) -> Topology {
     topology
 }
 
-/// One application emits every update, and the other only the last before each commit.
+/// Returns the update mode of the test application `name`: one application emits every update, and
+/// the other only the last before each commit.
 fn updates(name: &str) -> Updates {
     if name == "streams" { Updates::Each } else { Updates::Last }
 }
 
-/// Run directly, this tests a missing cluster. The other tests run it as an application instance.
+/// When run directly, checks that an application reports an unreachable cluster. The other tests
+/// run this function in a child process as an application instance.
 #[test]
 fn a_process_that_finds_no_cluster_says_so() {
     let Ok(orders) = std::env::var(ORDERS) else {
@@ -172,7 +174,8 @@ async fn count(
     assert_eq!(told < total, updates == Updates::Last, "{name} told {told} of {total} changes");
 }
 
-/// Runs both protocols concurrently. `rounds_done` counts the rounds of both.
+/// Runs the word count with the classic and the streams group protocol concurrently. `rounds_done`
+/// counts the test rounds of both runs.
 fn count_all(bootstrap: String, rounds: u64, seed: u64, rounds_done: Arc<AtomicU64>) {
     let minutes = std::env::var("KELD_TEST_MINUTES")
         .map_or(0, |minutes| minutes.parse::<u64>().expect("a number"));

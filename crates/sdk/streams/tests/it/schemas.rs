@@ -24,7 +24,7 @@ static SCHEMAS: LazyLock<[Registered; 3]> = LazyLock::new(|| {
     ]
 });
 
-/// An order by one of the schemas.
+/// An order that is serialized with the test schema that `SCHEMA` selects.
 #[derive(Clone)]
 struct Order<const SCHEMA: usize>(Value);
 

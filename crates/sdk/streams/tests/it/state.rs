@@ -26,7 +26,7 @@ fn words() -> Topology {
     topology
 }
 
-/// Starts a process with little memory.
+/// Starts an application instance with a small memory budget for state.
 async fn start(env: &Env, bootstrap: &str, directory: &Path) -> Application {
     let mut settings = Settings::new("state", bootstrap).expect("an address");
     settings.directory = Some(directory.to_owned());

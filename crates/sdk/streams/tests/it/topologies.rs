@@ -47,7 +47,7 @@ fn raw<'t>(it: &'t Topology, topic: &str) -> Stream<'t, Text, Text> {
     it.stream(topic)
 }
 
-/// Without null values.
+/// Reads `topic` as a stream that has no null values.
 fn valued<'t>(it: &'t Topology, topic: &str) -> Stream<'t, (), String> {
     it.stream(topic)
 }

@@ -48,9 +48,10 @@ fn waits_in_vain_are_left_out_for_ever_longer_and_others_make_up_for_them() {
 #[derive(Clone, Copy)]
 struct Loop {
     depth: u64,
-    /// The time that the client needs to produce one request.
+    /// The time that the simulated client needs to produce one request, in microseconds.
     making: u64,
-    /// The fixed cost of a round. `each` is the added cost per append.
+    /// The fixed cost of a group commit round, in microseconds. `each` is the added cost per
+    /// append.
     sync: u64,
     each: u64,
 }
@@ -62,7 +63,8 @@ struct Outcome {
 }
 
 impl Loop {
-    /// Runs ten thousand rounds. With `None`, no round lingers.
+    /// Simulates ten thousand group commit rounds. If `linger` is `None`, no round waits for
+    /// further appends.
     fn run(self, mut linger: Option<Linger>) -> Outcome {
         const ROUNDS: u64 = 10_000;
         // Arrival times of the in-flight requests. The client produces a new one after each

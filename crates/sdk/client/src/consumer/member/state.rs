@@ -13,7 +13,7 @@
 use keld_types::{TopicIdPartition, TopicName, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The member epoch that joins the group.
+/// The member epoch that a heartbeat carries to join the group.
 pub(super) const JOIN_EPOCH: i32 = 0;
 
 /// The topics that a member subscribes to.
@@ -24,13 +24,15 @@ pub(super) struct TopicSelection {
     pub(super) regex: Option<String>,
 }
 
-/// The contents of a heartbeat. `None` means unchanged since the last successful heartbeat.
+/// The contents of a consumer group heartbeat. A field that is `None` is unchanged since the last
+/// successful heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Heartbeat {
     pub(super) epoch: i32,
     pub(super) subscription: Option<TopicSelection>,
     pub(super) owned: Option<BTreeSet<TopicIdPartition>>,
-    /// The value of [`MemberState::losses`] when the heartbeat was created.
+    /// The number of times that the consumer had lost its membership ([`MemberState::losses`]) when
+    /// this heartbeat was created.
     losses: u64,
 }
 
@@ -42,13 +44,16 @@ pub(super) struct MemberState {
     target: BTreeSet<TopicIdPartition>,
     /// The partitions that the consumer reads, with their topic names.
     held: BTreeMap<TopicIdPartition, TopicPartition>,
-    /// The subscription that the coordinator is known to have.
+    /// The subscription that the coordinator received in the last successful heartbeat. `None` if
+    /// it must be sent again.
     sent_subscription: Option<TopicSelection>,
-    /// The owned partitions that the coordinator is known to have.
+    /// The owned partitions that the coordinator received in the last successful heartbeat. `None`
+    /// if they must be sent again.
     sent_owned: Option<BTreeSet<TopicIdPartition>>,
     /// Whether the membership has ended and the consumer has not yet dropped its partitions.
     is_lost: bool,
-    /// How often the membership has ended. It identifies responses from an earlier membership.
+    /// The number of times that the consumer has lost its group membership. Used to recognize
+    /// heartbeat responses from an earlier membership.
     losses: u64,
 }
 
@@ -79,7 +84,8 @@ impl MemberState {
         self.held.keys().chain(&self.target).copied().collect()
     }
 
-    /// Whether the coordinator is waiting for a change that the next heartbeat would report.
+    /// Whether the member has a change that the coordinator is waiting for and that the next
+    /// heartbeat would report.
     pub(super) fn has_update(&self) -> bool {
         self.sent_owned.as_ref() != Some(&self.owned())
     }
@@ -95,7 +101,7 @@ impl MemberState {
         })
     }
 
-    /// Whether the membership in which `sent` was created has not ended since.
+    /// Whether the consumer has kept its group membership since the heartbeat `sent` was created.
     pub(super) fn is_current(&self, sent: &Heartbeat) -> bool {
         sent.losses == self.losses
     }
@@ -134,13 +140,14 @@ impl MemberState {
         std::mem::take(&mut self.is_lost)
     }
 
-    /// The held partitions that are no longer in the target.
+    /// The partitions that the consumer owns but that are no longer in the coordinator's target
+    /// assignment.
     pub(super) fn to_revoke(&self) -> BTreeMap<TopicIdPartition, TopicPartition> {
         let revoked = self.held.iter().filter(|(id, _)| !self.target.contains(id));
         revoked.map(|(id, partition)| (*id, partition.clone())).collect()
     }
 
-    /// The partitions of the target that are not held yet.
+    /// The partitions in the coordinator's target assignment that the consumer does not own yet.
     pub(super) fn to_assign(&self) -> Vec<TopicIdPartition> {
         self.target.iter().filter(|id| !self.held.contains_key(id)).copied().collect()
     }
@@ -149,8 +156,9 @@ impl MemberState {
         self.held.remove(id);
     }
 
-    /// Starts holding a partition. Returns `false` if it has left the target in the meantime, or if
-    /// the same partition of a deleted topic with that name is still held.
+    /// Takes ownership of an assigned partition. Returns `false` if the partition has left the
+    /// coordinator's target assignment in the meantime, or if the consumer still owns the same
+    /// partition of a deleted topic with that name.
     pub(super) fn hold(&mut self, id: TopicIdPartition, partition: &TopicPartition) -> bool {
         let is_free = self.target.contains(&id) && !self.held.values().any(|it| it == partition);
         if is_free {

@@ -12,9 +12,10 @@ use std::collections::VecDeque;
 /// How partitions are added to a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PartitionRegistration {
-    /// With AddPartitionsToTxn, when `transaction.version` is below 2.
+    /// The producer adds each partition to the transaction with AddPartitionsToTxn. Used when
+    /// `transaction.version` is below 2.
     Explicit,
-    /// Implicitly, by the first write (KIP-890).
+    /// The first write to a partition adds that partition to the transaction (KIP-890).
     Implicit,
 }
 
@@ -29,7 +30,8 @@ pub(super) struct Transaction {
 }
 
 impl Transaction {
-    /// Keeps the first failure.
+    /// Records `error` as the reason why the transaction cannot commit, unless an earlier failure
+    /// is already recorded.
     pub(super) fn fail(&mut self, error: &ClientError) {
         self.failure.get_or_insert_with(|| error.clone());
     }

@@ -22,7 +22,7 @@ const PRODUCER: i64 = 7;
 
 #[derive(Debug)]
 pub(crate) struct Transactions {
-    /// `transaction.version`.
+    /// The `transaction.version` level of the fake broker.
     pub(crate) level: i16,
     /// Faults to inject into the next coordinator requests.
     pub(crate) faults: VecDeque<Fault>,

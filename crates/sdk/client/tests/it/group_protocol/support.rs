@@ -8,7 +8,7 @@ use keld_client::{
 use std::time::Duration;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
-/// The partitions of each topic. Each has one record.
+/// The number of partitions in each test topic. Each partition has one record.
 pub(super) const PARTITIONS: usize = 4;
 /// Broker settings for quick rebalances. The session timeout is long, so that only an explicit
 /// leave removes a member.

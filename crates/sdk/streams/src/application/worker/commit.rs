@@ -121,7 +121,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Writes store changes to the changelogs. Returns the delivery of each store's last record.
+    /// Produces the state stores' changes to their changelog topics. Returns the `Delivery` future
+    /// of each store's last changelog record.
     async fn log_changes(
         &mut self,
     ) -> Result<Vec<((TaskId, crate::state::StoreId), Delivery)>, WorkerError> {

@@ -6,7 +6,8 @@ use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicPartition};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The queue length at which a partition is paused while the task waits for its other inputs.
+/// The number of queued records at which an input partition is paused while its task waits for
+/// records from its other input partitions.
 const WAITING_MAX: usize = 5_000;
 
 /// One input partition of a task.
@@ -20,10 +21,11 @@ pub(super) struct Input {
     /// The offset after the last processed record.
     next: Offset,
     committed: Offset,
-    /// Whether this owner has not committed yet, so the offset metadata lacks its address.
+    /// Whether this instance has not committed an offset for the partition since it took over the
+    /// task, so that the offset metadata lacks this instance's query address.
     is_new: bool,
-    /// The end offset when the task started. The task waits for the records up to there, so that a
-    /// table is loaded before the stream that joins it.
+    /// The input partition's end offset when the task started. The task waits for the records up to
+    /// this offset, so that a table is loaded before the stream that joins it.
     until: Offset,
     is_paused: bool,
 }
@@ -79,7 +81,8 @@ impl Inputs {
         self.all.iter().all(|input| input.queue.is_empty())
     }
 
-    /// Stops waiting for partitions whose consumer position has reached the initial end offset.
+    /// Stops the task from waiting for the input partitions in which the consumer has reached the
+    /// end offset that the partition had when the task started.
     pub(super) fn see(&mut self, position: impl Fn(&TopicPartition) -> Option<Offset>) {
         for input in self.all.iter_mut().filter(|input| input.until > Offset::ZERO) {
             if position(&input.partition).is_some_and(|position| position >= input.until) {
@@ -88,8 +91,9 @@ impl Inputs {
         }
     }
 
-    /// Returns the queued record with the earliest timestamp, with its source nodes. Returns `None`
-    /// while an awaited partition could still deliver an earlier one.
+    /// Returns the task's queued input record with the earliest timestamp, with the indexes of the
+    /// source nodes that read it. Returns `None` while the task waits for another partition that
+    /// could still deliver an earlier record.
     pub(super) fn next(&mut self) -> Option<(&[usize], Source)> {
         let is_awaited = |input: &Input| input.until > Offset::ZERO && input.queue.is_empty();
         if self.all.len() > 1 && self.all.iter().any(is_awaited) {
@@ -127,8 +131,8 @@ impl Inputs {
         (paused, resumed)
     }
 
-    /// The offsets to commit. With an empty queue this is the consumer's position, which also skips
-    /// transaction markers.
+    /// Returns the offset to commit for each of the task's input partitions. For a partition with
+    /// no queued records this is the consumer's position, which also skips transaction markers.
     pub(super) fn progress(
         &self,
         position: impl Fn(&TopicPartition) -> Option<Offset>,

@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Fetch size limits, in total and per partition. One fetch is processed while the next is in
-/// flight, so memory use is twice this. Larger fetches do not improve throughput.
+/// The size limit of a worker's fetch response, in bytes. One response is processed while the next
+/// fetch is in flight, so memory use is twice this limit. Larger fetches do not improve throughput.
 const FETCH_BYTES_MAX: i32 = 2 << 20;
 const PARTITION_FETCH_BYTES_MAX: i32 = 256 << 10;
 
@@ -25,7 +25,7 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 pub(super) enum Membership {
-    /// The consumer itself is the group member.
+    /// The classic group protocol, in which the worker's consumer is itself the group member.
     Classic,
     Streams(StreamsMember),
 }

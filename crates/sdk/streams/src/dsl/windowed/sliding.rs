@@ -12,19 +12,21 @@ use crate::state::{State, StateError};
 use crate::store::{Entry, window_key};
 use crate::window::Window;
 
-/// The timestamp of a window's latest record, and its aggregate.
+/// The value of a sliding window: the timestamp of its latest record, and its aggregate.
 type Sum<A> = (i64, A);
 
-/// Information about a record's neighbours, gathered from the existing windows.
+/// The sliding windows and records of the same key that lie around a new record, gathered from the
+/// window store.
 struct Neighbours<A> {
-    /// The start times of the existing windows.
+    /// The start times of the key's existing sliding windows around the new record.
     starts: Vec<i64>,
-    /// The timestamp of the previous record.
+    /// The timestamp of the record of the same key that precedes the new record in time.
     previous: Option<i64>,
-    /// The last window that ended before the record. It seeds the window that ends at the record.
+    /// The value of the last sliding window that ended before the new record. It is the initial
+    /// aggregate of the window that ends at the new record.
     left: Option<Sum<A>>,
-    /// The latest window that contains the record. It seeds the window that starts after the
-    /// record.
+    /// The value of the latest sliding window that contains the new record. It is the initial
+    /// aggregate of the window that starts just after the new record.
     right: Option<Sum<A>>,
 }
 
@@ -155,7 +157,8 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.update(state, taken.record, taken.key, window, sum)
     }
 
-    /// Creates the window that starts just after the previous record, if it contains this one.
+    /// Creates the sliding window that starts just after the key's previous record, if that window
+    /// contains the current record.
     fn begin_after_previous(
         &self,
         state: &mut State,
@@ -169,7 +172,8 @@ impl<K: Data, V: Data, A: Data> WindowOperator<K, V, A> {
         self.take_into(state, taken, start, None)
     }
 
-    /// Creates the window that starts just after this record, if it contains later ones.
+    /// Creates the sliding window that starts just after the current record, if that window
+    /// contains later records.
     fn begin_after(
         &self,
         state: &mut State,
