@@ -127,7 +127,7 @@ fn an_invalid_transform_is_rejected_with_an_example() {
         ("project a", "for example, write `project"),
         ("mask", "for example, write `mask"),
         ("mask .a keep x", "for example, write `mask"),
-        ("mask .a (", "is no pattern"),
+        ("mask .a (", "invalid regular expression `(`"),
         ("route", "for example, write `route NAME if"),
         ("convert", "for example, write `convert"),
         ("key .a .b", "for example, write `key"),
