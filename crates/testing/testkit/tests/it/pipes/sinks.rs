@@ -38,7 +38,9 @@ fn serve(stream: TcpStream, answer: impl Fn(&[Value]) -> String) -> Option<Asked
     reader.read_exact(&mut body).ok()?;
     let values: Vec<Value> = serde_json::from_slice(&body).ok()?;
     let answer = answer(&values);
-    write!(reader.get_mut(), "HTTP/1.1 {answer}\r\nContent-Length: 0\r\n\r\n").ok()?;
+    // Otherwise the sink may keep a spare connection open, and this thread would wait on it forever.
+    let response = format!("HTTP/1.1 {answer}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+    reader.get_mut().write_all(response.as_bytes()).ok()?;
     Some((head, values))
 }
 
