@@ -31,6 +31,9 @@ pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
 pub(crate) const NEW_KEY: &str = "__debezium.newkey";
 pub(crate) const OLD_KEY: &str = "__debezium.oldkey";
 
+/// The header on both events of a key change if the new row has an unchanged TOAST value.
+pub(crate) const HAS_UNCHANGED: &str = "__keld.unchanged";
+
 /// The maximum length of a topic name.
 const TOPIC_CHARS_MAX: usize = 249;
 
@@ -242,6 +245,11 @@ impl PgOutputDecoder {
                         let mut insert = change.item("c", None, Some(&new));
                         delete.headers.push((NEW_KEY.into(), insert.key.clone()));
                         insert.headers.push((OLD_KEY.into(), delete.key.clone()));
+                        if new.iter().any(Result::is_err) {
+                            for item in [&mut delete, &mut insert] {
+                                item.headers.push((HAS_UNCHANGED.into(), Some("true".into())));
+                            }
+                        }
                         vec![delete, tombstone, insert]
                     }
                     (b'U', old, Some(new)) => {

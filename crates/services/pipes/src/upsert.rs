@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use self::envelope::{Fields, Operation, is_unchanged};
 use crate::item::Item;
-use crate::postgres::{NEW_KEY, OLD_KEY, Type, identifier, literal, quoted};
+use crate::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY, Type, identifier, literal, quoted};
 
 /// The target table of a `postgres` sink.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,6 +25,8 @@ pub struct TargetTable {
     pub keys: Vec<String>,
     /// Whether a `TRUNCATE` event deletes all rows. Otherwise it is an invalid item.
     pub applies_truncate: bool,
+    /// Whether the topic has one partition, so that changes of different keys arrive in order.
+    pub is_ordered: bool,
 }
 
 /// A column of a [`TargetTable`].
@@ -165,8 +167,12 @@ impl TargetTable {
     /// The statement that gives a row its new key, if the item is part of a key change.
     ///
     /// Deleting and inserting the row would lose its unchanged TOAST values. The two events can be in
-    /// different partitions, so whichever arrives first moves the row.
+    /// different partitions, so whichever arrives first moves the row. The later one may then find
+    /// another row under a reused key, so across partitions only rows with such values are moved.
     fn key_change(&self, item: &Item, key: &Fields) -> Option<String> {
+        if !self.is_ordered && item.header(HAS_UNCHANGED.as_bytes()).is_none() {
+            return None;
+        }
         let other =
             |name: &str| self.key(Some(item.header(name.as_bytes())?), &Fields::new(), true).ok();
         let (old, new) = match other(NEW_KEY) {

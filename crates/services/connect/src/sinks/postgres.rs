@@ -189,6 +189,7 @@ impl PostgresSink {
             keys: connection.primary_key(&name).await?,
             name,
             applies_truncate,
+            is_ordered,
         };
         self.targets.insert(topic.clone(), target.clone());
         Ok(target)
@@ -232,8 +233,7 @@ impl PostgresSink {
             literal(&self.pipe),
             literal(topic.as_str())
         );
-        // A deferred constraint would fail the commit, and not show which row violates it.
-        connection.rows("BEGIN; SET CONSTRAINTS ALL IMMEDIATE").await?;
+        connection.rows("BEGIN").await?;
         let first = format!(
             "INSERT INTO keld_offsets VALUES ({}, {}, {partition}, {}, 0, '[]') ON CONFLICT DO NOTHING",
             literal(&self.pipe),
@@ -307,7 +307,12 @@ async fn insert(
         let reason = match target.sql(items) {
             Ok(statements) => {
                 connection.rows("SAVEPOINT batch").await?;
-                let sql = statements.join("; ");
+                // Deferrable constraints are checked once, after the last statement. A check at the
+                // commit would not show which row violates them.
+                let sql = format!(
+                    "SET CONSTRAINTS ALL DEFERRED; {}; SET CONSTRAINTS ALL IMMEDIATE",
+                    statements.join("; ")
+                );
                 match connection.attempt(&sql).await? {
                     Ok(()) => {
                         connection.rows("RELEASE batch").await?;

@@ -23,6 +23,7 @@ fn target() -> TargetTable {
         columns: [("id", 23), ("note", 25), ("day", 1082)].map(column).into(),
         keys: vec!["id".to_owned()],
         applies_truncate: false,
+        is_ordered: false,
     }
 }
 
@@ -56,6 +57,19 @@ fn changes_of_one_key_are_folded() {
              AS r WHERE NOT EXISTS (SELECT FROM shop.orders AS t WHERE t.id = r.id)",
         ]
     );
+}
+
+#[test]
+fn across_partitions_a_key_change_moves_only_a_row_with_unchanged_values() {
+    let moves = |is_ordered: bool, item: &Item| {
+        let sql = TargetTable { is_ordered, ..target() }.sql(std::slice::from_ref(item));
+        sql.expect("valid").concat().starts_with("UPDATE")
+    };
+    let mut delete = item(json!({ "id": 1 }), json!({ "op": "d", "after": null }));
+    delete.headers.push((NEW_KEY.into(), Some(r#"{"id":2}"#.into())));
+    assert!(moves(true, &delete) && !moves(false, &delete));
+    delete.headers.push((HAS_UNCHANGED.into(), Some("true".into())));
+    assert!(moves(false, &delete));
 }
 
 #[test]
