@@ -40,7 +40,7 @@ pub struct Request<'a> {
 
 /// An HTTP response.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Answer {
+pub struct HttpResponse {
     /// The status code, such as 200.
     pub status: u16,
     /// The response headers.
@@ -49,7 +49,7 @@ pub struct Answer {
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the value of the header `name`, ignoring case.
     pub fn field(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
@@ -65,7 +65,7 @@ impl Endpoint {
     }
 
     /// Sends `request` and awaits the response within the request's timeout.
-    pub async fn ask(&self, request: Request<'_>) -> io::Result<Answer> {
+    pub async fn ask(&self, request: Request<'_>) -> io::Result<HttpResponse> {
         let mut builder = http::Request::builder().method(request.method).uri(self.url.clone());
         for line in request.head.lines() {
             let (name, value) = line.split_once(':').unwrap_or((line, ""));
@@ -76,7 +76,7 @@ impl Endpoint {
         let limits =
             RequestLimits { timeout: request.timeout, body_bytes_max: request.answer_bytes_max };
         let (head, body) = self.client.send(built, limits).await?.into_parts();
-        Ok(Answer { status: head.status.as_u16(), headers: head.headers, body: body.into() })
+        Ok(HttpResponse { status: head.status.as_u16(), headers: head.headers, body: body.into() })
     }
 }
 

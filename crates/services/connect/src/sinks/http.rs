@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use jiff::fmt::rfc2822::DateTimeParser;
 use keld_env::Clock;
 use keld_pipes::{Item, Kind, Options, Payload, Setting, SettingType, time};
-use keld_transport::https::{Answer, Endpoint, Request};
+use keld_transport::https::{Endpoint, HttpResponse, Request};
 use keld_types::TopicPartition;
 use serde_json::{Value, json};
 
@@ -155,14 +155,14 @@ enum DeliveryOutcome {
 }
 
 /// Summarizes a response for an error message.
-pub(super) fn summary(answer: &Answer) -> String {
+pub(super) fn summary(answer: &HttpResponse) -> String {
     let text = String::from_utf8_lossy(&answer.body);
     let text: String = text.chars().filter(|letter| !letter.is_control()).take(200).collect();
     format!("HTTP {}: {text}", answer.status)
 }
 
 /// The error for a response after which the request is retried.
-pub(super) fn retriable(answer: &Answer, now_ms: i64) -> SinkError {
+pub(super) fn retriable(answer: &HttpResponse, now_ms: i64) -> SinkError {
     let of_date = |text: &str| {
         let at_ms = DateTimeParser::new().parse_timestamp(text).ok()?.as_millisecond();
         u64::try_from(at_ms - now_ms).ok().map(Duration::from_millis)
@@ -179,7 +179,7 @@ pub(super) fn retriable(answer: &Answer, now_ms: i64) -> SinkError {
     SinkError { reason, retry_after: retry_after.unwrap_or_default().min(RETRY_AFTER_MAX) }
 }
 
-fn classify(answer: &Answer, now_ms: i64) -> DeliveryOutcome {
+fn classify(answer: &HttpResponse, now_ms: i64) -> DeliveryOutcome {
     match answer.status {
         200..300 => DeliveryOutcome::Delivered,
         400 | 413 | 422 => DeliveryOutcome::Rejected(summary(answer)),
@@ -299,7 +299,10 @@ mod tests {
     #[test]
     fn only_a_fault_of_the_values_rejects_them() {
         let judged = |status: u16| {
-            classify(&Answer { status, body: b"no\r\nway".to_vec(), ..Answer::default() }, 0)
+            classify(
+                &HttpResponse { status, body: b"no\r\nway".to_vec(), ..HttpResponse::default() },
+                0,
+            )
         };
         assert_eq!(judged(204), DeliveryOutcome::Delivered);
         assert_eq!(judged(422), DeliveryOutcome::Rejected("HTTP 422: noway".to_owned()));
@@ -313,7 +316,7 @@ mod tests {
         for (header, seconds) in
             [("7", 7), ("Thu, 01 Jan 1970 00:01:00 GMT", 59), ("999999", 3600), ("soon", 0)]
         {
-            let mut answer = Answer { status: 429, ..Answer::default() };
+            let mut answer = HttpResponse { status: 429, ..HttpResponse::default() };
             answer.headers.insert("retry-after", header.parse().expect("a header"));
             assert_eq!(retriable(&answer, 1000).retry_after.as_secs(), seconds, "{header}");
         }

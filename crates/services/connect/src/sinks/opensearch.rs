@@ -19,7 +19,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use keld_env::Clock;
 use keld_pipes::{Item, Kind, Payload, Setting, SettingType, lossless_text, time};
-use keld_transport::https::{Answer, Endpoint, Request};
+use keld_transport::https::{Endpoint, HttpResponse, Request};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -198,7 +198,7 @@ impl OpenSearchSink {
         Ok(format!("{}\n{document}\n", json!({ "create": target })))
     }
 
-    async fn send(&self, body: &str) -> Result<Answer, SinkError> {
+    async fn send(&self, body: &str) -> Result<HttpResponse, SinkError> {
         let request = Request {
             method: "POST",
             head: &self.head,
