@@ -15,10 +15,11 @@ const SCHEMA: &str = r#"
     CREATE TABLE measures (id int PRIMARY KEY, real float8, exact numeric, document jsonb, span interval,
         until timestamp, day date, at time);
     CREATE TABLE scratch (id int PRIMARY KEY);
+    CREATE TABLE ranks (id int PRIMARY KEY, player int);
     CREATE TABLE "Order Lines" (id int PRIMARY KEY, code text NOT NULL UNIQUE, body text);
     ALTER TABLE "Order Lines" REPLICA IDENTITY USING INDEX "Order Lines_code_key""#;
 
-const COPIED: [&str; 5] = ["customers", "orders", "articles", "measures", "scratch"];
+const COPIED: [&str; 6] = ["customers", "orders", "articles", "measures", "scratch", "ranks"];
 
 /// A text of `count` MD5 digests, which does not compress.
 fn noise(count: usize) -> String {
@@ -38,13 +39,15 @@ fn a_copy_equals_its_source() {
         r#"INSERT INTO customers (name) VALUES ('anna'); INSERT INTO articles VALUES (1, 0, {});
         INSERT INTO measures VALUES (1, 51.248178375505404, 1234567890.1234567890123,
             '{{"wei":123456789012345678901}}', '1 mon 2 days 00:00:03.5', 'infinity', '0044-03-15 BC', '24:00');
+        INSERT INTO ranks SELECT n, n FROM generate_series(1, 20) n;
         INSERT INTO scratch VALUES (1); INSERT INTO "Order Lines" VALUES (1, 'a', '')"#,
         noise(400)
     ));
     let node = node(root.path());
     let topics = COPIED.map(|table| format!("shop.public.{table}"));
     for topic in &topics {
-        keld(&node, &["topic", "create", topic, "--partitions", "1"], "").expect("created");
+        let partitions = if topic.ends_with("ranks") { "4" } else { "1" };
+        keld(&node, &["topic", "create", topic, "--partitions", partitions], "").expect("created");
     }
     database.follow(&node, "shop", &[]);
     let (port, password) =
@@ -66,6 +69,12 @@ fn a_copy_equals_its_source() {
             });
         }
     };
+    await_copy();
+
+    // Each row takes the key that another has just given up, and the events cross partitions.
+    database.sql(
+        "DO $$ BEGIN FOR n IN REVERSE 20..1 LOOP UPDATE ranks SET id = n + 1 WHERE id = n; END LOOP; END $$",
+    );
     await_copy();
 
     // The parent row is missing in the copy, so its child waits while other tables are written.
