@@ -1,6 +1,7 @@
 //! A record that its topic would reject goes to the dead-letter topic, and the source continues.
 
 use super::{create, node, try_read};
+use crate::console::ask;
 use crate::registry::call;
 use crate::transactions::commands::keld;
 use keld_testkit::{TestNode, eventually};
@@ -26,6 +27,14 @@ fn await_outcome(node: &TestNode, pipe: &str) {
     });
 }
 
+/// Sends an OTLP export as JSON. Without the content type, the source would read it as Protobuf.
+fn export(at: &str, request: &Value) -> (u16, Value) {
+    let head = "POST /v1/logs HTTP/1.1\r\nHost: keld\r\nContent-Type: application/json";
+    let (status_line, body) = ask(at, head, &request.to_string());
+    let status = status_line.split(' ').nth(1).and_then(|code| code.parse::<u16>().ok());
+    (status.expect("a status"), serde_json::from_str(&body).expect("JSON"))
+}
+
 #[test]
 fn an_oversized_record_stops_no_source() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -45,9 +54,9 @@ fn an_oversized_record_stops_no_source() {
     let at = start("otlp", "source.listen=127.0.0.1:0");
     let records = messages.each_ref().map(|text| json!({ "body": { "stringValue": text } }));
     let request = json!({ "resourceLogs": [{ "scopeLogs": [{ "logRecords": records }] }] });
-    let (status, response) = call(&at, "POST", "/v1/logs", &request).expect("a response");
+    let (status, response) = export(&at, &request);
     assert_eq!((status, &response["partialSuccess"]["rejectedLogRecords"]), (200, &json!("1")));
-    let (status, response) = call(&at, "POST", "/v1/logs", &json!({})).expect("a response");
+    let (status, response) = export(&at, &json!({}));
     assert_eq!((status, &response["code"]), (400, &json!(3)));
 
     let at = start("syslog", "source.listen=tcp://127.0.0.1:0");
