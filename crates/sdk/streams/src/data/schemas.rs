@@ -13,7 +13,7 @@ use keld_env::Env;
 use keld_env::os::OsRuntime;
 use keld_schemas::json::Json;
 use keld_schemas::{Format, Reference, Schema};
-use keld_transport::https::{Answer, Endpoint, Request};
+use keld_transport::https::{Endpoint, HttpResponse, Request};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -235,7 +235,7 @@ impl Registered {
     }
 }
 
-async fn ask(env: &Env, url: &str, method: &str, body: &[u8]) -> io::Result<Answer> {
+async fn ask(env: &Env, url: &str, method: &str, body: &[u8]) -> io::Result<HttpResponse> {
     let endpoint = Endpoint::new(env, url, &SslOptions::default()).map_err(io::Error::other)?;
     let head = "Accept: application/json\r\nContent-Type: application/json\r\n";
     let answer_bytes_max = RESPONSE_BYTES_MAX;
