@@ -212,6 +212,12 @@ impl From<i64> for Json {
     }
 }
 
+/// Rounds a number to a 32-bit float. Returns `None` if a finite number would become infinite.
+pub(crate) fn to_float(number: f64) -> Option<f32> {
+    let float: f32 = number.to_string().parse().ok()?;
+    (float.is_finite() == number.is_finite()).then_some(float)
+}
+
 /// Shortens the text of a value for an error message.
 pub(crate) fn abbreviate(mut text: String) -> String {
     const LENGTH_MAX: usize = 60;

@@ -6,6 +6,7 @@ mod compatibility;
 mod documents;
 mod identity;
 mod tags;
+mod unevaluated;
 mod validate;
 
 pub use compatibility::incompatibilities;

@@ -8,7 +8,7 @@
 
 use super::{AvroSchema, Field, Kind, TypeId};
 use crate::SchemaError;
-use crate::json::{DEPTH_MAX, Json, Object};
+use crate::json::{DEPTH_MAX, Json, Object, to_float};
 
 /// The allowance for zero-byte array and map items, on top of one item per input byte.
 const EMPTY_ITEMS_MAX: usize = 10_000;
@@ -256,7 +256,7 @@ fn write(
             if matches!(kind, Kind::Double) {
                 out.extend_from_slice(&number.to_le_bytes());
             } else {
-                let number: f32 = number.to_string().parse().map_err(|_| refused())?;
+                let number = to_float(number).ok_or_else(refused)?;
                 out.extend_from_slice(&number.to_le_bytes());
             }
         }

@@ -13,6 +13,7 @@
 use super::Draft;
 use super::check::{Shape, is_metaschema, shape_of};
 use super::documents::{Node, REFERENCE_KEYWORDS};
+use super::unevaluated::check_depth;
 use super::validate::{BUDGET_KEYWORD, portable_pattern, to_value};
 use crate::SchemaError;
 use crate::json::Json;
@@ -52,6 +53,7 @@ pub(super) fn bundle(root: Node<'_>) -> Result<Value, SchemaError> {
     while let Some((node, scope)) = bundler.nodes.get(nodes.len()).cloned() {
         nodes.push(bundler.translate(node, &scope, 0)?);
     }
+    check_depth(&nodes)?;
     Ok(object([("allOf", vec![entry].into()), ("nodes", nodes.into())]))
 }
 

@@ -23,6 +23,9 @@ const INDEX: &str = "keld/index.proto";
 /// The options that affect the wire format or the JSON mapping.
 const ESSENTIAL_OPTIONS: [&str; 4] = ["json_name", "packed", "allow_alias", "map_entry"];
 
+/// The maximum number of dots in an option's name. Each can add a level to the compiler's recursion.
+const OPTION_NAME_DOTS_MAX: usize = 32;
+
 /// Compiles `file`. If its options do not compile, only tags and the essential options are kept.
 pub(super) fn compile(
     file: &File,
@@ -203,6 +206,9 @@ impl Rewriter<'_> {
             given.extend(tags);
         }
         for ProtoOption { name, value } in given {
+            if name.matches('.').count() > OPTION_NAME_DOTS_MAX {
+                continue;
+            }
             if let Some((extension, _)) =
                 name.strip_prefix('(').and_then(|rest| rest.split_once(')'))
             {

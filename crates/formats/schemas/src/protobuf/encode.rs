@@ -10,7 +10,7 @@ use super::names::{ResolvedType, within};
 use super::wire::Writer;
 use super::{Field, FieldType, Label, Message, ProtobufSchema, Value, camel_case, json_mapping};
 use crate::SchemaError;
-use crate::json::Json;
+use crate::json::{Json, to_float};
 use keld_types::base64;
 
 /// The types of `google.protobuf` that the standard mapping writes as a string, number or boolean.
@@ -224,7 +224,7 @@ fn encode_scalar(type_name: &str, number: u32, value: &Json, out: &mut Writer) -
         "sfixed32" => out.fixed(number, &integer::<i32>(value)?.to_le_bytes()),
         "fixed64" => out.fixed(number, &integer::<u64>(value)?.to_le_bytes()),
         "sfixed64" => out.fixed(number, &integer::<i64>(value)?.to_le_bytes()),
-        "float" => out.fixed(number, &real(value)?.to_string().parse::<f32>().ok()?.to_le_bytes()),
+        "float" => out.fixed(number, &to_float(real(value)?)?.to_le_bytes()),
         "double" => out.fixed(number, &real(value)?.to_le_bytes()),
         "string" => out.bytes(number, value.as_str()?.as_bytes()),
         _ => {

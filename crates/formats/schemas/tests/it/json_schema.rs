@@ -124,7 +124,7 @@ fn validation_has_bounded_time_and_stack() {
         assert!(result.is_none() || result == too_many, "{result:?}");
     }
     let unevaluated = chain(
-        60,
+        30,
         |next| format!(r#"{{"unevaluatedProperties":false,"anyOf":[{next},{next}]}}"#),
         "{}",
     );
@@ -138,6 +138,22 @@ fn validation_has_bounded_time_and_stack() {
         violation(&backtracking, &Json::from(&*format!("{}b", "a".repeat(200))).to_text())
             .is_some()
     );
+}
+
+#[test]
+fn a_long_chain_below_an_unevaluated_keyword_is_rejected() {
+    for link in [
+        r#"{"unevaluatedProperties":false,"anyOf":[NEXT,NEXT]}"#,
+        r#"{"unevaluatedItems":false,"allOf":[NEXT]}"#,
+        r#"{"contains":{"unevaluatedItems":false,"allOf":[NEXT]}}"#,
+        r#"{"additionalProperties":{"unevaluatedProperties":false,"allOf":[NEXT]}}"#,
+    ] {
+        for length in [60, 400] {
+            let text = chain(length, |next| link.replace("NEXT", next), "{}");
+            let error = Schema::parse(Format::Json, &text, &[]).unwrap_err();
+            assert!(error.reason.starts_with("subschemas are nested too deeply"), "{error}");
+        }
+    }
 }
 
 #[test]

@@ -46,6 +46,28 @@ fn files_that_protoc_rejects_keep_their_tags_in_a_descriptor() {
 }
 
 #[test]
+fn a_descriptor_omits_an_option_with_a_very_long_name() {
+    let file = r#"import "google/protobuf/descriptor.proto"; message O { optional O o = 1; }
+        extend google.protobuf.FileOptions { optional O o = 5000; }"#;
+    let with_option = parse(&format!("{file} option (o){} = {{}};", ".o".repeat(20_000)));
+    assert_eq!(with_option.descriptor().unwrap(), parse(file).descriptor().unwrap());
+}
+
+#[test]
+fn a_number_that_is_too_large_for_a_float_is_rejected() {
+    for (format, text, value) in [
+        (Format::Protobuf, "message M { optional float f = 1; }", r#"{"f":NUMBER}"#),
+        (Format::Avro, r#""float""#, "NUMBER"),
+    ] {
+        let schema = Schema::parse(format, text, &[]).unwrap();
+        for (number, fits) in [("3.4028235e38", true), (r#""-Infinity""#, true), ("1e39", false)] {
+            let value = Json::parse(&value.replace("NUMBER", number)).unwrap();
+            assert_eq!(schema.write_data(&value).is_ok(), fits, "{format} {number}");
+        }
+    }
+}
+
+#[test]
 fn both_json_forms_give_the_same_message() {
     let imports = ["any", "duration", "field_mask", "struct", "timestamp", "wrappers"];
     let imports = imports.map(|name| format!(r#"import "google/protobuf/{name}.proto";"#)).concat();
