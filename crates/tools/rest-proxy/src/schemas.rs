@@ -203,7 +203,10 @@ impl SchemaCache {
             Schema::Protobuf(schema) => {
                 let (indexes, message) = message_indexes(payload)
                     .ok_or_else(|| mismatch(id, &"invalid Protobuf message indexes"))?;
-                schema.read_standard(&indexes, message)
+                // The standard mapping fails for files that `protoc` rejects, and for values such as
+                // an `Any` of an unknown type. One such record must not block its partition.
+                let standard = schema.read_standard(&indexes, message);
+                standard.or_else(|error| schema.read(&indexes, message).map_err(|_| error))
             }
         };
         decoded.map(|json| json.to_text().into_bytes()).map_err(|error| mismatch(id, &error))

@@ -312,3 +312,15 @@ fn any_protobuf_message_survives_unchanged() {
         assert_eq!(decode_record(copy), decode_record(original), "{json}");
     }
 }
+
+#[test]
+fn a_message_without_a_standard_json_form_is_returned_with_its_field_names() {
+    let proxy = Proxy::start();
+    proxy.keld("topic create clash", "");
+    // `protoc` rejects this file, because both fields have the same JSON name.
+    let schema = r#"syntax = "proto3"; message M { int32 a_b = 1; int32 aB = 2; }"#;
+    produce(&proxy, "clash", ("protobuf", schema), &[r#"{"a_b":1,"aB":2}"#.to_owned()]);
+    let request = "GET /topics/clash/partitions/0/records?offset=0&timeout=25000";
+    let records = proxy.send(request, "protobuf", &Value::Null, 200);
+    assert_eq!(records[0]["value"], json!({ "a_b": 1, "aB": 2 }));
+}
