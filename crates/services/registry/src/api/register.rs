@@ -14,7 +14,7 @@ use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::{Key, Record};
 use crate::state::{State, Version};
 use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject};
-use keld_schemas::Schema;
+use keld_schemas::{Format, Schema};
 use serde_json::{Value, json};
 
 impl RequestContext<'_> {
@@ -114,7 +114,7 @@ impl RequestContext<'_> {
         if let Some((number, version)) =
             [&as_sent, &contract].into_iter().find_map(|contract| request.select(&same, contract))
         {
-            return Ok(RequestOutcome::read(self.registered(subject, number, version)?));
+            return Ok(RequestOutcome::read(self.registered(request, subject, number, version)?));
         }
         self.check_may_register(subject, request.id.is_some())?;
         request.sent_rules.iter().try_for_each(check_rules)?;
@@ -152,7 +152,7 @@ impl RequestContext<'_> {
             _ => next,
         };
         let version = Version::new(self.id_for(subject, &content, request.id)?, content);
-        let response = self.registered(subject, number, &version)?;
+        let response = self.registered(request, subject, number, &version)?;
         Ok(RequestOutcome::write(self.records(subject, number, &version), response))
     }
 
@@ -176,12 +176,20 @@ impl RequestContext<'_> {
 
     fn registered(
         &self,
+        request: &SchemaRequest,
         subject: &Subject,
         number: i32,
         version: &Version,
     ) -> Result<SchemaResponse, RegistryError> {
         let mut response = SchemaResponse::of_registration(number, version);
-        response.schema = self.formatted(&version.content, subject.context())?;
+        // Python's client caches this text by ID, and its deserializer then expects a descriptor.
+        let is_unchanged = request.tags.is_empty() && !request.propagates_tags;
+        response.schema = if is_unchanged && self.text("format").is_none() && is_descriptor(request)
+        {
+            request.text.clone()
+        } else {
+            self.formatted(&version.content, subject.context())?
+        };
         Ok(response)
     }
 
@@ -232,4 +240,10 @@ impl RequestContext<'_> {
             _ => Ok(wanted),
         }
     }
+}
+
+/// Whether the request's schema is a base64 Protobuf descriptor rather than `.proto` text.
+fn is_descriptor(request: &SchemaRequest) -> bool {
+    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte);
+    request.format == Format::Protobuf && request.text.bytes().all(is_base64)
 }
