@@ -61,7 +61,7 @@ struct State {
 struct Failover {
     /// When the topic became writable.
     at: Monotonic,
-    /// The time from the source's last response until `at`.
+    /// The time from the source cluster's last response until the topic became writable here.
     downtime: Duration,
 }
 
@@ -179,8 +179,9 @@ impl Links {
         }
     }
 
-    /// Aborts the source's transactions that were open at a failover, in the partitions that this
-    /// broker leads. They would block `read_committed` consumers forever.
+    /// Aborts the transactions of the source cluster that were open when the mirror topic `name`
+    /// failed over, in the partitions that this broker leads. They would block `read_committed`
+    /// consumers forever.
     fn end_left_open(&self, name: &TopicName) {
         let Some(topic) = self.shared.partitions.topic(name.as_str()) else { return };
         let cluster = self.shared.node_context.cluster_id.to_string();
@@ -198,7 +199,8 @@ impl Links {
         }
     }
 
-    /// This broker's report on `link`; `None` if there is no such link.
+    /// This broker's status report on the cluster link named `link`. `None` if there is no such
+    /// link.
     pub(crate) fn report(&self, link: &str) -> Option<Vec<Report>> {
         let found = self.state().links.get(link).cloned()?;
         let mut report = reporting::report(&self.shared, &found);
@@ -213,7 +215,8 @@ impl Links {
         Some(report)
     }
 
-    /// Runs a query. Returns `None` if this broker lacks the link or the replica.
+    /// Answers a query about a cluster link: its status, a topic's history or a partition's digest.
+    /// Returns `None` if this broker lacks the link or the replica.
     pub(crate) async fn query(&self, query: LinkQuery) -> Option<LinkResponse> {
         match query {
             LinkQuery::Status { link } => self.report(&link).map(LinkResponse::Status),
@@ -261,7 +264,8 @@ fn moves_coordinators(loaded: &LoadedDelta) -> bool {
     })
 }
 
-/// Whether a mirror was created, removed or moved, or another broker may now manage topics.
+/// Whether a metadata update affects cluster links: a mirror topic's config or partitions changed,
+/// or a broker changed, so that another broker may now be the one that syncs topics.
 fn concerns_mirrors(loaded: &LoadedDelta) -> bool {
     let LoadedDelta { before, after, delta } = loaded;
     let is_mirror = |image: &ClusterImage, topic: &ConfigResource| {

@@ -307,7 +307,7 @@ impl Node {
         reason.unwrap_or_else(|| "a component of the node stopped unexpectedly".to_owned())
     }
 
-    /// The listeners with the ports the system chose.
+    /// The bound listeners, with the actual port where the configuration specified port 0.
     pub fn bound(&self) -> Vec<BoundListener> {
         self.listeners.bound()
     }

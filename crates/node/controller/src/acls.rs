@@ -23,7 +23,8 @@ fn too_many() -> Decision {
 }
 
 impl Controller {
-    /// An ACL that already exists succeeds without a new record.
+    /// Handles CreateAcls. Creating an ACL that already exists succeeds without a new metadata
+    /// record.
     pub(crate) fn create_acls(
         &self,
         image: &ClusterImage,

@@ -15,7 +15,7 @@ use keld_wire::messages::alter_partition_request::{BrokerState, PartitionData};
 use keld_wire::messages::alter_partition_response as answer;
 use keld_wire::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
-/// First request version in which ISR members carry their broker epochs.
+/// The first AlterPartition version in which each ISR member carries its broker epoch.
 const WITH_EPOCHS: i16 = 3;
 
 impl Controller {
@@ -123,7 +123,7 @@ impl Proposal<'_> {
         Ok(after)
     }
 
-    /// Validates the proposal with the same checks as Kafka, in the same order.
+    /// Validates a leader's proposed ISR change with the same checks as Kafka, in the same order.
     fn check(
         &self,
         image: &ClusterImage,

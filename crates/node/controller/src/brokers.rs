@@ -122,9 +122,9 @@ impl Controller {
         Ok((records, epoch))
     }
 
-    /// Whether the registering process replaces one that must be dead. That holds if the old one
-    /// has sent no heartbeat since its connection broke or this controller became active, and the
-    /// new one has the same endpoints.
+    /// Whether a registering broker process replaces one that must be dead. That is the case if the
+    /// old process has sent no heartbeat since its connection broke or this controller became
+    /// active, and the new process has the same endpoints.
     fn is_successor(
         &self,
         before: &BrokerRegistration,
@@ -257,8 +257,9 @@ impl Controller {
         Ok(())
     }
 
-    /// Marks the single-replica partitions of `leader` as recovered, since there is no other
-    /// replica to recover from. Other leaders report recovery with AlterPartition.
+    /// Adds records that mark the single-replica partitions led by `leader` as recovered from an
+    /// unclean election, since they have no other replica to recover from. Leaders of other
+    /// partitions report their recovery with AlterPartition.
     pub(crate) fn end_recovery(
         image: &ClusterImage,
         leader: BrokerId,

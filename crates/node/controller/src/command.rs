@@ -24,7 +24,7 @@ pub struct BrokerRef {
 /// default.
 #[derive(Clone, PartialEq, Eq)]
 pub enum TokenCommand {
-    /// CreateDelegationToken.
+    /// Creates a delegation token (CreateDelegationToken).
     Create {
         /// The principal that the token authenticates as.
         owner: Principal,
@@ -35,7 +35,7 @@ pub enum TokenCommand {
         /// The token's maximum lifetime, including renewals.
         lifetime_ms: i64,
     },
-    /// RenewDelegationToken.
+    /// Extends a delegation token's expiry time (RenewDelegationToken).
     Renew {
         /// The token's HMAC.
         secret: Bytes,
@@ -44,7 +44,7 @@ pub enum TokenCommand {
         /// Time from now until the token expires.
         period_ms: i64,
     },
-    /// ExpireDelegationToken.
+    /// Changes a delegation token's expiry time, or removes the token (ExpireDelegationToken).
     Expire {
         /// The token's HMAC.
         secret: Bytes,
@@ -83,47 +83,50 @@ impl fmt::Debug for Token {
 /// An operation for the controller to perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Command {
-    /// The first command of a new epoch. Aborts a metadata transaction that the previous leader
-    /// left open, and bootstraps an empty log.
+    /// The first command after this node becomes the active controller. Aborts a metadata
+    /// transaction that the previous controller left open, and writes the bootstrap records if the
+    /// metadata log is empty.
     Activate {
         /// The initial records of a new cluster.
         bootstrap: Vec<VersionedRecord>,
         /// Whether the log ends inside a metadata transaction.
         in_transaction: bool,
     },
-    /// CreateTopics.
+    /// Creates the topics of a CreateTopics request.
     CreateTopics(wire::CreateTopicsRequest),
-    /// DeleteTopics, with the request version.
+    /// Deletes the topics of a DeleteTopics request. The second field is the request's version.
     DeleteTopics(wire::DeleteTopicsRequest, i16),
-    /// CreatePartitions.
+    /// Adds partitions to topics, for a CreatePartitions request.
     CreatePartitions(wire::CreatePartitionsRequest),
-    /// AlterConfigs.
+    /// Replaces all configs of each resource in an AlterConfigs request.
     AlterConfigs(wire::AlterConfigsRequest),
     /// AlterConfigs from a principal that may not change cluster links or mirrors.
     AlterConfigsExceptLinks(wire::AlterConfigsRequest),
-    /// IncrementalAlterConfigs.
+    /// Changes individual configs of each resource in an IncrementalAlterConfigs request.
     IncrementalAlterConfigs(wire::IncrementalAlterConfigsRequest),
-    /// CreateAcls.
+    /// Creates the ACLs of a CreateAcls request.
     CreateAcls(wire::CreateAclsRequest),
-    /// DeleteAcls.
+    /// Deletes the ACLs that match the filters of a DeleteAcls request.
     DeleteAcls(wire::DeleteAclsRequest),
-    /// AlterClientQuotas.
+    /// Sets or removes client quotas, for an AlterClientQuotas request.
     AlterClientQuotas(wire::AlterClientQuotasRequest),
-    /// AlterUserScramCredentials.
+    /// Sets or deletes users' SCRAM credentials, for an AlterUserScramCredentials request.
     AlterUserScramCredentials(wire::AlterUserScramCredentialsRequest),
     /// Creates, renews or expires a delegation token.
     ChangeToken(TokenCommand),
-    /// UpdateFeatures, with the request version.
+    /// Changes finalized feature levels, for an UpdateFeatures request. The second field is the
+    /// request's version.
     UpdateFeatures(wire::UpdateFeaturesRequest, i16),
-    /// UnregisterBroker.
+    /// Removes a broker's registration from the cluster metadata.
     UnregisterBroker(BrokerId),
-    /// BrokerRegistration.
+    /// Registers a broker process and assigns its broker epoch, for a BrokerRegistration request.
     RegisterBroker(wire::BrokerRegistrationRequest),
-    /// UnregisterController.
+    /// Removes a controller's registration from the cluster metadata.
     UnregisterController(BrokerId),
     /// Registers a controller when it starts.
     RegisterController(RegisterControllerRecord),
-    /// BrokerHeartbeat.
+    /// Handles a BrokerHeartbeat request, which renews the broker's session and may fence, unfence
+    /// or shut down the broker.
     Heartbeat(wire::BrokerHeartbeatRequest),
     /// A broker's heartbeat connection broke, or this controller has had no heartbeat from it yet.
     /// The node may now probe the broker's listener.
@@ -131,13 +134,14 @@ pub enum Command {
     /// A probe found the broker's process dead. Its session expires unless a heartbeat arrived
     /// meanwhile.
     BrokerGone(BrokerRef),
-    /// AlterPartition, with the request version.
+    /// Applies the ISR changes that a partition leader proposes in an AlterPartition request. The
+    /// second field is the request's version.
     AlterPartition(wire::AlterPartitionRequest, i16),
-    /// ElectLeaders.
+    /// Runs the preferred or unclean leader elections of an ElectLeaders request.
     ElectLeaders(wire::ElectLeadersRequest),
-    /// AlterPartitionReassignments.
+    /// Starts or cancels partition reassignments, for an AlterPartitionReassignments request.
     AlterPartitionReassignments(wire::AlterPartitionReassignmentsRequest),
-    /// ListPartitionReassignments.
+    /// Lists the ongoing partition reassignments, for a ListPartitionReassignments request.
     ListPartitionReassignments(wire::ListPartitionReassignmentsRequest),
     /// Runs periodic work that is due. The reply gives the time until the next tick.
     Tick,
@@ -149,7 +153,8 @@ pub enum Command {
     BeginControlledShutdown(BrokerRef),
     /// Marks log directories of a broker as offline.
     OfflineDirectories(BrokerRef, Vec<DirectoryId>),
-    /// AssignReplicasToDirs.
+    /// Records the log directory that holds each of a broker's replicas, for an
+    /// AssignReplicasToDirs request.
     AssignReplicasToDirs(wire::AssignReplicasToDirsRequest),
     /// Allocates a block of 1,000 producer IDs to a broker.
     AllocateProducerIds(BrokerRef),
@@ -239,16 +244,17 @@ impl fmt::Debug for DecideContext<'_> {
     }
 }
 
-/// The records to append as one batch, and the reply to send once they are committed. Without
-/// records, the reply waits until all earlier decisions are committed.
+/// The outcome of a controller command: the metadata records to append as one batch, and the reply
+/// to send once they are committed. If there are no records, the reply waits until those of all
+/// earlier commands are committed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Decision {
     /// The records to append, in order.
     pub records: Vec<VersionedRecord>,
     /// The reply to the command.
     pub reply: Reply,
-    /// The `kraft.version` to upgrade to, if any. The quorum writes it and the voters as control
-    /// records before `records`.
+    /// The `kraft.version` to upgrade to, if any. The Raft quorum writes the new version and the
+    /// voter set as control records before `records`.
     pub kraft_version: Option<i16>,
 }
 

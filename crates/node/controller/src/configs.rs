@@ -141,8 +141,9 @@ impl Controller {
         Decision::new(records, Reply::AlterConfigs(response))
     }
 
-    /// Whether this node accepts config changes for node `id`: its own ID, as in Kafka's broker, or
-    /// any registered node, which may have forwarded the request.
+    /// Whether this controller accepts config changes for node `id`. It does for its own ID, as a
+    /// Kafka broker does, and for any registered node, because that node may have forwarded the
+    /// request.
     fn is_known_node(&self, image: &ClusterImage, id: BrokerId) -> bool {
         id == self.node_id || image.brokers.contains_key(&id) || image.controllers.contains_key(&id)
     }
@@ -398,11 +399,12 @@ impl Controller {
     }
 }
 
-/// Validates a change of node `id`'s own dynamic options against its `layers`, and returns the
-/// resulting configuration. Each change is a name, an IncrementalAlterConfigs operation and a
-/// value.
+/// Validates a change to the dynamic configs of node `id` against that node's configuration
+/// `layers`, and returns the resulting configuration. Each change is a config name, an
+/// IncrementalAlterConfigs operation and a value.
 ///
-/// A broker calls this before it forwards a request, because only it knows its `server.properties`.
+/// A broker calls this before it forwards a request to the controller, because only the broker
+/// knows its own `server.properties`.
 pub fn validate_node_change(
     id: BrokerId,
     layers: &BrokerLayers,
@@ -415,8 +417,9 @@ pub fn validate_node_change(
         .map_err(|error| invalid_request(error.to_string()))
 }
 
-/// A topic's new options without the unknown ones that it already had, such as those that Kafka 4.0
-/// removed. They have no effect and must not block other changes.
+/// Returns a topic's new configs, `all`, without the unrecognized ones that it already had in
+/// `existing`, such as configs that Kafka 4.0 removed. Those have no effect and must not block
+/// other changes.
 fn without_leftovers(existing: &ConfigMap, all: &ConfigMap) -> ConfigMap {
     let mut options = all.clone();
     options.retain(|name, value| {

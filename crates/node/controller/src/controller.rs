@@ -13,14 +13,14 @@ use std::time::Duration;
 /// Kafka's default broker session timeout, used if the node's configuration is invalid.
 const SESSION_MS_DEFAULT: i32 = 9000;
 
-/// A node's KRaft controller. Holds its configuration and the broker sessions. The cluster state is
-/// in the image.
+/// A node's KRaft controller. It holds its configuration and the brokers' heartbeat sessions. The
+/// cluster metadata is passed to it with each command.
 #[derive(Clone, Debug)]
 pub struct Controller {
     pub(crate) cluster_id: ClusterId,
     pub(crate) node_id: BrokerId,
     pub(crate) layers: BrokerLayers,
-    /// The parsed form of `layers`, or `None` if it is invalid.
+    /// The node's parsed static configuration, or `None` if that is invalid.
     own_config: Option<Arc<NodeConfig>>,
     /// Broker heartbeat sessions.
     pub(crate) sessions: BrokerSessions,

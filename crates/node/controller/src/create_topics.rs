@@ -29,7 +29,7 @@ const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
 
 struct NewTopic {
     records: Vec<VersionedRecord>,
-    /// The response entry, without its configs.
+    /// The new topic's entry in the CreateTopics response, without its configs.
     result: CreatableTopicResult,
     configs: ConfigMap,
 }

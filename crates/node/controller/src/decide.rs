@@ -7,8 +7,8 @@ use keld_metadata::{ClusterImage, MetadataRecord};
 use keld_wire::metadata_records::NoOpRecord;
 
 impl Controller {
-    /// Runs a command and returns its records and reply. `image` must include all earlier
-    /// decisions, committed or not.
+    /// Runs a controller command and returns the metadata records to append and the reply. `image`
+    /// must include the records of all earlier commands, committed or not.
     pub fn decide(
         &mut self,
         image: &ClusterImage,

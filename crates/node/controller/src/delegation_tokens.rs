@@ -9,7 +9,8 @@ use keld_security::delegation::TokenKey;
 use keld_types::{ErrorCode, Principal};
 use keld_wire::metadata_records::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 
-/// Maximum expired tokens removed per tick.
+/// The maximum number of expired delegation tokens that one run of the controller's periodic task
+/// removes.
 const EXPIRED_PER_TICK_MAX: usize = 1000;
 
 /// The updated token record, or an error code.

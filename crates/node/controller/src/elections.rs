@@ -17,7 +17,7 @@ use keld_wire::metadata_records::PartitionChangeRecord;
 /// Kafka's limit on the metadata records that one request may generate.
 const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
-/// Kafka's limit on the periodic elections per tick.
+/// The maximum number of leader elections in one run of a periodic election task, as in Kafka.
 pub(crate) const ELECTIONS_PER_ROUND_MAX: usize = 1000;
 
 /// The election type of an ElectLeaders request.
@@ -87,8 +87,8 @@ impl Controller {
         Ok((records, response))
     }
 
-    /// Moves leadership back to preferred replicas where possible. Also returns whether the
-    /// per-tick limit was reached.
+    /// Returns the records that move leadership back to preferred replicas where possible, and
+    /// whether the limit on elections per run was reached.
     pub(crate) fn balance_leaders(
         &self,
         image: &ClusterImage,
@@ -96,8 +96,8 @@ impl Controller {
         self.elect_where(image, Election::Preferred, |partition, _| !has_preferred(partition))
     }
 
-    /// Runs unclean elections for offline partitions whose topics allow it. Also returns whether
-    /// the per-tick limit was reached.
+    /// Returns the records of unclean elections for the offline partitions whose topics allow them,
+    /// and whether the limit on elections per run was reached.
     pub(crate) fn elect_uncleanly(
         &self,
         image: &ClusterImage,
@@ -205,8 +205,9 @@ fn elect(
     Ok(())
 }
 
-/// Elects a replica whose log directory is lost. It starts over in another directory, with whatever
-/// is there or empty. Only an explicit unclean election does this.
+/// Elects as leader a replica whose log directory is lost. The replica starts over in another
+/// directory, with any copy found there or else an empty log. Only an explicitly requested unclean
+/// election does this.
 fn elect_with_lost_directory(
     image: &ClusterImage,
     subject: PartitionContext<'_>,

@@ -16,26 +16,30 @@ use keld_metadata::{
 use keld_types::{ErrorCode, LeaderEpoch, PartitionEpoch, TopicName};
 use keld_wire::metadata_records::{ConfigRecord, ProducerIdsRecord};
 
-/// The first producer id of the ranges for clusters that have or had a mirror, and the size of each
-/// range. A cluster without mirrors never reaches it.
+/// The lowest producer id used by a cluster that has or had a mirror topic, and the size of each
+/// such cluster's producer id range. These ranges keep local ids apart from those in mirrored
+/// records. A cluster without mirrors never reaches this id.
 pub const MIRRORS_PRODUCER_IDS: i64 = 1 << 32;
-/// The number of such ranges. Ids stay below 2^53, so every language represents them exactly.
+/// The number of producer id ranges available to clusters with mirror topics. Ids stay below 2^53,
+/// so every language represents them exactly.
 const RANGES: i64 = 1 << 20;
 
-/// The lowest leader epoch that a topic's options allow.
+/// The lowest leader epoch that a topic's partitions may have, from its `keld.mirror.epoch` config.
 pub(crate) fn epoch_min(configs: &ConfigMap) -> LeaderEpoch {
     Marks::of(Some(configs)).epoch_min
 }
 
-/// The initial leader epoch of partitions added to a topic. A former mirror stays in epochs that its
-/// source never uses, or both clusters could write to a new partition in the same epoch.
+/// The initial leader epoch of partitions added to a topic. A former mirror topic keeps to leader
+/// epochs that its source cluster never uses. Otherwise both clusters could write to a new
+/// partition in the same epoch.
 pub(crate) fn epoch_of_more(configs: &ConfigMap, topic: &TopicImage) -> LeaderEpoch {
     let epochs = topic.partitions.values().map(|partition| partition.leader_epoch);
     let highest = epochs.max().filter(|epoch| has_epochs_of_mirrors(*epoch));
     epoch_min(configs).max(highest.unwrap_or(LeaderEpoch::new(0)))
 }
 
-/// The records that must be written in the same batch as the config changes in `records`.
+/// The extra metadata records that the `keld.mirror.*` config changes in `records` require, such as
+/// raised leader epochs. They must be written in the same batch.
 pub(crate) fn mirror_records(
     image: &ClusterImage,
     records: &[VersionedRecord],
@@ -65,7 +69,8 @@ pub(crate) fn mirror_records(
     more
 }
 
-/// Removes the stored source id and epoch of a topic whose `keld.mirror.link` is removed by `unlink`.
+/// Builds the records that delete a topic's remaining mirror configs (source topic id and epoch)
+/// when the record `unlink` removes its `keld.mirror.link`.
 fn remove_other_marks(image: &ClusterImage, unlink: &ConfigRecord) -> Vec<VersionedRecord> {
     let stored = image.config(&ConfigResource::topic(&*unlink.resource_name));
     let is_stored = |name: &&str| stored.is_some_and(|stored| stored.contains_key(*name));
@@ -76,10 +81,11 @@ fn remove_other_marks(image: &ClusterImage, unlink: &ConfigRecord) -> Vec<Versio
     [MIRROR_SOURCE_ID, MIRROR_EPOCH].into_iter().filter(is_stored).map(remove).collect()
 }
 
-/// Replaces `decision` with a refusal if it changes a link or a mirror.
+/// Replaces `decision` with an error if its records change a cluster link or a mirror topic.
 ///
-/// AlterConfigs removes every option that the request omits. The broker authorizes the request against
-/// committed metadata, which lacks a link or mirror that is being created at the same moment.
+/// The controller must check this itself, because AlterConfigs removes every config that the
+/// request omits. The broker authorizes the request against committed metadata, which lacks a link
+/// or mirror that is being created at the same moment.
 pub(crate) fn refuse_link_changes(image: &ClusterImage, decision: Decision) -> Decision {
     let changes_link = |record: &VersionedRecord| {
         let MetadataRecord::Config(config) = &record.record else { return false };
@@ -110,8 +116,9 @@ fn raised(image: &ClusterImage, topic: &TopicImage, epoch: LeaderEpoch) -> Vec<V
     .collect()
 }
 
-/// Moves the next producer id into a range of this cluster, selected by a hash of the brokers' random
-/// incarnation ids.
+/// Builds the record that moves this cluster's next producer id into a range of its own, away from
+/// the ids in mirrored records. A hash of the brokers' random incarnation ids selects the range.
+/// Returns `None` if the cluster already has one.
 fn own_producer_ids(image: &ClusterImage) -> Option<VersionedRecord> {
     if image.next_producer_id >= MIRRORS_PRODUCER_IDS {
         return None;

@@ -12,7 +12,7 @@ pub(crate) struct ChangeRules {
     pub(crate) elr_enabled: bool,
     /// `min.insync.replicas`, capped at the number of replicas.
     pub(crate) min_isr: usize,
-    /// `unclean.leader.election.enable`.
+    /// Whether an out-of-sync replica may become the leader (`unclean.leader.election.enable`).
     pub(crate) unclean_election: bool,
 }
 
@@ -26,12 +26,13 @@ impl ChangeRules {
 /// The policy for choosing a partition's leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Election {
-    /// The preferred replica if eligible, otherwise as `Online`.
+    /// Elects the preferred replica if it is eligible, and otherwise follows the `Online` policy.
     Preferred,
-    /// The current leader if eligible, otherwise another ISR member, or an ELR member if the ISR is
-    /// empty.
+    /// Keeps the current leader if it is eligible. Otherwise elects another ISR member or, if the
+    /// ISR is empty, one of the eligible leader replicas (ELR).
     Online,
-    /// As `Online`, falling back to any live replica.
+    /// Follows the `Online` policy, but elects any live replica if no in-sync or eligible one is
+    /// available.
     Unclean,
 }
 
@@ -81,9 +82,9 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// Builds the record, or returns `None` if nothing changes. `is_acceptable` tells whether a
-    /// broker is live with its replica's directory online. `default_directory` gives the directory
-    /// of a new replica.
+    /// Builds the `PartitionChangeRecord` for this change, or returns `None` if nothing changes.
+    /// `is_acceptable` says whether a broker is live and its replica's log directory is online.
+    /// `default_directory` returns the log directory for a new replica.
     pub(crate) fn build(
         mut self,
         is_acceptable: &dyn Fn(BrokerId) -> bool,
@@ -148,9 +149,9 @@ impl<'a> PartitionChange<'a> {
         (record != unchanged).then_some(record)
     }
 
-    /// Completes a reassignment (KIP-455) once the added replicas are in sync. One that lowers the
-    /// replication factor waits for all remaining replicas, to avoid shrinking the ISR more than
-    /// needed.
+    /// Completes a partition reassignment (KIP-455) once the added replicas are in sync. A
+    /// reassignment that lowers the replication factor waits until all remaining replicas are in
+    /// sync, to avoid shrinking the ISR more than needed.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -173,8 +174,8 @@ impl<'a> PartitionChange<'a> {
         self.adding.clear();
     }
 
-    /// Computes the ELR (KIP-966). Below `min.insync.replicas`, replicas that leave the ISR stay
-    /// eligible unless they may have lost data.
+    /// Computes the partition's eligible leader replicas (ELR, KIP-966). While the ISR is below
+    /// `min.insync.replicas`, replicas that leave it stay eligible unless they may have lost data.
     fn target_elr(&self) -> Vec<BrokerId> {
         let PartitionContext { partition, rules, .. } = self.subject;
         if !rules.elr_enabled {

@@ -40,7 +40,8 @@ pub(crate) fn find_partition<'a>(
 pub(crate) struct BrokerEvent {
     /// A broker to remove from every ISR.
     pub(crate) removed: Option<BrokerId>,
-    /// A broker that may lead although the image still shows it fenced.
+    /// A broker that is being unfenced, and so may lead although the metadata still shows it as
+    /// fenced.
     pub(crate) added: Option<BrokerId>,
     /// A broker that shut down uncleanly and may have lost data.
     pub(crate) unclean: Option<BrokerId>,
@@ -77,8 +78,9 @@ impl Controller {
     }
 }
 
-/// Resolves the `ChangeRules` of partitions. Caches the last topic's configuration, which costs
-/// more to resolve than a change costs to compute.
+/// Looks up the settings that govern changes to a partition, such as `min.insync.replicas`. Caches
+/// the last topic's configuration, because resolving it costs more than computing a partition
+/// change.
 pub(crate) struct RulesResolver<'a> {
     image: &'a ClusterImage,
     node: Arc<NodeConfig>,
@@ -128,7 +130,8 @@ pub(crate) fn can_lead(
     is_active(image, broker) && has_online_directory(image, broker, partition.directory(broker))
 }
 
-/// Builds a change record, taking leader eligibility from the image alone.
+/// Builds the `PartitionChangeRecord` for `change`, using only the brokers' state in `image` to
+/// decide which replicas may lead.
 pub(crate) fn changed_partition(
     image: &ClusterImage,
     partition: &PartitionRegistration,

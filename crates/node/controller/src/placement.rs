@@ -84,7 +84,8 @@ pub(crate) fn place(
     Ok((0..partitions).map(|_| Assignment::new(image, racks.place(factor))).collect())
 }
 
-/// SplitMix64. Placement needs an even spread, not cryptographic randomness.
+/// A SplitMix64 pseudo-random number generator. Replica placement needs an even spread, not
+/// cryptographic randomness.
 #[derive(Clone, Copy, Debug)]
 struct Random(u64);
 
@@ -107,7 +108,8 @@ impl Random {
     }
 }
 
-/// A round-robin list of brokers. Each is returned at most once per epoch.
+/// A round-robin list of brokers for replica placement. Each broker is returned at most once per
+/// partition being placed.
 #[derive(Clone, Debug, Default)]
 struct RoundRobin {
     brokers: Vec<BrokerId>,
@@ -144,11 +146,11 @@ struct Rack {
 
 #[derive(Clone, Debug)]
 struct Racks {
-    /// Initially sorted by rack name, later shuffled.
+    /// The racks with their brokers, initially sorted by rack name and later shuffled.
     racks: Vec<Rack>,
     total: usize,
     unfenced: usize,
-    /// Incremented for each placed partition.
+    /// A counter that identifies the partition being placed. It is incremented after each one.
     epoch: usize,
     /// Index of the rack that the next partition starts with.
     offset: usize,

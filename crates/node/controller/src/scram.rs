@@ -19,7 +19,8 @@ use std::num::NonZeroU32;
 type Altered = Result<MetadataRecord, ApiError>;
 
 impl Controller {
-    /// Allows one change per user. Requests carry salted passwords, never cleartext.
+    /// Handles AlterUserScramCredentials, allowing one change per user in a request. Requests carry
+    /// salted passwords, never cleartext.
     pub(crate) fn alter_scram_credentials(
         &self,
         image: &ClusterImage,

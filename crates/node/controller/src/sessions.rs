@@ -11,13 +11,15 @@ use keld_types::{BrokerEpoch, BrokerId, Offset};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Number of expiry checks per session timeout.
+/// How many times per `broker.session.timeout.ms` the controller checks for expired broker
+/// sessions.
 const CHECKS_PER_SESSION: u32 = 4;
 
 #[derive(Clone, Debug)]
 struct Session {
     epoch: BrokerEpoch,
-    /// The expiry time. `None` before the first heartbeat and after the session ends.
+    /// When the broker's session expires. `None` before its first heartbeat and after the session
+    /// has ended.
     ends_at: Option<Duration>,
     /// The metadata offset that the broker last reported, or -1.
     metadata_offset: Offset,
@@ -43,8 +45,8 @@ impl BrokerSessions {
         Self { timeout, brokers: BTreeMap::new(), observed_at: None }
     }
 
-    /// Gives every unfenced broker a full session when this controller becomes active. This node's
-    /// own broker gets none, because its previous incarnation is certainly dead.
+    /// Gives every unfenced broker a session of full length when this controller becomes active.
+    /// The broker on this same node gets none, because its previous process is certainly dead.
     pub(crate) fn activate(&mut self, image: &ClusterImage, node: BrokerId, now: Duration) {
         self.observed_at = Some(now);
         self.brokers = image
@@ -66,8 +68,8 @@ impl BrokerSessions {
         self.timeout / CHECKS_PER_SESSION
     }
 
-    /// Time until the next check: the first expiry, or sooner, so that a paused controller can be
-    /// told apart from silent brokers.
+    /// The time until broker sessions must next be checked: at the earliest expiry, or sooner at a
+    /// regular interval, so that a pause of the controller can be told apart from silent brokers.
     pub(crate) fn due_in(&self, now: Duration) -> Duration {
         let check = self.observed_at.map(|at| at.saturating_add(self.check_interval()));
         let first_end = self.brokers.values().filter_map(|session| session.ends_at).min();
@@ -89,7 +91,8 @@ impl BrokerSessions {
         }
     }
 
-    /// Records a registration, with a new broker epoch or a repeated one.
+    /// Records a broker's registration at the metadata log offset `registered_at`, whether its
+    /// broker epoch is new or repeated.
     pub(crate) fn registered(&mut self, broker: BrokerRef, registered_at: Offset) {
         match self.brokers.get_mut(&broker.id).filter(|known| known.epoch == broker.epoch) {
             Some(known) => known.registered_at = registered_at,
@@ -159,14 +162,15 @@ impl BrokerSessions {
         }
     }
 
-    /// Records the last offset of the records that moved the broker's leaderships. Only the first
-    /// call counts.
+    /// Starts a broker's controlled shutdown by storing the offset of the last metadata record that
+    /// moved its partition leaderships. Only the first call has an effect.
     pub(crate) fn begin_shutdown(&mut self, broker: BrokerRef, offset: Offset) {
         let session = self.session(broker);
         session.shutdown_offset.get_or_insert(offset);
     }
 
-    /// The offset recorded by `begin_shutdown`, if the broker is in controlled shutdown.
+    /// The offset of the last metadata record that moved a broker's partition leaderships, if the
+    /// broker is in controlled shutdown.
     pub(crate) fn shutdown_offset(&self, broker: BrokerRef) -> Option<Offset> {
         let session = self.brokers.get(&broker.id).filter(|known| known.epoch == broker.epoch)?;
         session.shutdown_offset

@@ -8,8 +8,8 @@ use crate::periodic::PeriodicTasks;
 use keld_metadata::{ClusterImage, VersionedRecord};
 
 impl Controller {
-    /// Runs one due task. Brokers are fenced one per tick, so that each fencing sees the effects of
-    /// the previous one.
+    /// Runs one of the controller's periodic tasks that is due. Each call fences at most one
+    /// broker, so that each fencing sees the effects of the previous one.
     pub(crate) fn tick(
         &mut self,
         image: &ClusterImage,

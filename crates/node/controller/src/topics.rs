@@ -144,8 +144,8 @@ impl Results {
     }
 }
 
-/// Returns the names and IDs that appear once. Invalid and duplicate entries get an error in
-/// `results`.
+/// Returns the topic names and topic IDs that appear exactly once in a DeleteTopics request.
+/// Invalid and duplicate entries get an error in `results`.
 fn distinct(request: &DeleteTopicsRequest, results: &mut Results) -> (Vec<Str>, Vec<Uuid>) {
     let mut names: BTreeMap<Str, u32> = BTreeMap::new();
     let mut ids: BTreeMap<Uuid, u32> = BTreeMap::new();

@@ -17,7 +17,7 @@ const RESPONSE_GRACE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct BrokerClient {
     node_context: Arc<NodeContext>,
-    /// Identifies the calling component in the client id.
+    /// The name of the calling component, such as `transactions`. It becomes part of the client id.
     purpose: &'static str,
     /// Connections per broker. A request that waits for a commit delays later responses on its
     /// connection.
@@ -41,7 +41,7 @@ impl BrokerClient {
         }
     }
 
-    /// `request.timeout.ms`.
+    /// The timeout for a request to another broker, from `request.timeout.ms`.
     pub(crate) fn timeout(&self) -> Duration {
         let timeout = self.node_context.config().limits.request_timeout_ms;
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))

@@ -7,8 +7,8 @@ use keld_types::BrokerId;
 /// DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS.
 pub(crate) const TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
 
-/// The same for the cluster: CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS,
-/// ALTER_CONFIGS and IDEMPOTENT_WRITE.
+/// The authorized operations on the cluster without an authorizer, as bits: CREATE, ALTER,
+/// DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS and IDEMPOTENT_WRITE.
 pub(crate) const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
 
 const fn bits(operations: &[u32]) -> i32 {
@@ -21,7 +21,7 @@ const fn bits(operations: &[u32]) -> i32 {
     field
 }
 
-/// A metadata image and the listener of a request.
+/// The cluster metadata as seen through the listener on which a request arrived.
 #[derive(Clone, Copy)]
 pub(crate) struct ClusterView<'a> {
     pub(crate) image: &'a ClusterImage,
@@ -29,7 +29,8 @@ pub(crate) struct ClusterView<'a> {
 }
 
 impl<'a> ClusterView<'a> {
-    /// Every broker that has the listener, fenced ones too, in the order of their ids.
+    /// Every broker that has an endpoint for the request's listener, including fenced brokers,
+    /// ordered by id.
     pub(crate) fn brokers(
         self,
     ) -> impl Iterator<Item = (&'a BrokerRegistration, &'a BrokerEndpoint)> {
@@ -37,13 +38,13 @@ impl<'a> ClusterView<'a> {
         brokers.filter_map(move |broker| Some((&**broker, broker.endpoint(self.listener)?)))
     }
 
-    /// The leader, if it is registered and has the listener.
+    /// The partition's leader, if it is registered and has an endpoint for the request's listener.
     pub(crate) fn reachable_leader(self, partition: &PartitionRegistration) -> Option<BrokerId> {
         self.image.broker(partition.leader)?.endpoint(self.listener)?;
         Some(partition.leader)
     }
 
-    /// Whether a broker is not fenced and has the listener.
+    /// Whether a broker is unfenced and has an endpoint for the request's listener.
     pub(crate) fn is_alive(self, broker: BrokerId) -> bool {
         let known = self.image.broker(broker);
         known.is_some_and(|known| !known.fenced && known.endpoint(self.listener).is_some())
@@ -129,7 +130,7 @@ pub(crate) mod fixture {
         TopicId::new(Uuid::from_parts(77, number))
     }
 
-    /// Topics get the ids 1, 2 and so on.
+    /// Builds a metadata image for tests. Its topics get the ids 1, 2 and so on.
     pub(crate) fn image(
         brokers: Vec<BrokerRegistration>,
         topics: Vec<(&str, Vec<PartitionRegistration>)>,

@@ -19,7 +19,7 @@ impl Failure {
         });
     }
 
-    /// Subscribes to the fatal error.
+    /// Returns a receiver that holds the reason for the node's first fatal error once one occurs.
     pub(crate) fn watch(&self) -> watch::Receiver<Option<String>> {
         self.reason.subscribe()
     }

@@ -25,24 +25,26 @@ const UNREGISTERED: i64 = -1;
 #[derive(Debug)]
 pub(crate) struct NodeContext {
     pub(crate) env: Env,
-    /// The environment with the security settings for connections to brokers.
+    /// The I/O environment for connections to other brokers, with their TLS and SASL settings.
     pub(crate) to_brokers: Env,
-    /// The environment with the security settings for connections to controllers.
+    /// The I/O environment for connections to controllers, with their TLS and SASL settings.
     pub(crate) to_controllers: Env,
     pub(crate) cluster_id: ClusterId,
-    /// Random, and new on each start of the process.
+    /// A random id for this run of the process. It changes on every restart.
     pub(crate) incarnation_id: Uuid,
     /// When the node was opened.
     pub(crate) opened_at: Monotonic,
-    /// Response counters. Used only for metrics.
+    /// Per-topic request counters and error counters, derived from responses. Used only for
+    /// metrics.
     pub(crate) traffic: Traffic,
     config: ArcSwap<NodeConfig>,
     layers: ArcSwap<BrokerLayers>,
-    /// The image that requests see.
+    /// The snapshot of the cluster metadata that request handlers see.
     image: ArcSwap<ClusterImage>,
-    /// The offset of the last image that all components have applied.
+    /// The metadata log offset of the last metadata image that all of the node's components have
+    /// applied.
     published: watch::Sender<Offset>,
-    /// Assigned by the controller at registration.
+    /// The broker epoch that the controller assigned at registration, or -1 before that.
     broker_epoch: AtomicI64,
     stopping: CancellationToken,
 }
@@ -53,7 +55,7 @@ impl NodeContext {
         self.config.load_full()
     }
 
-    /// The configuration by source.
+    /// The node's configuration with its static and dynamic layers kept separate.
     pub(crate) fn layers(&self) -> Arc<BrokerLayers> {
         self.layers.load_full()
     }
@@ -63,25 +65,28 @@ impl NodeContext {
         self.image.load_full()
     }
 
-    /// A cheaper handle to the image. Do not hold it for long.
+    /// The current metadata image, as a guard that is cheaper than cloning the `Arc`. Do not hold
+    /// it for long.
     pub(crate) fn image_now(&self) -> Guard<Arc<ClusterImage>> {
         self.image.load()
     }
 
-    /// Reports the offset of each image once all components have applied it.
+    /// Returns a receiver for the metadata log offset of each metadata image, sent once all of the
+    /// node's components have applied that image.
     pub(crate) fn watch_published(&self) -> watch::Receiver<Offset> {
         self.published.subscribe()
     }
 
-    /// The epoch of this process, if it has registered. The metadata may show another process with
-    /// the same broker id, so it cannot be used for this.
+    /// The broker epoch of this process, if it has registered. The epoch in the cluster metadata is
+    /// no substitute, because it may belong to another process with the same broker id.
     pub(crate) fn registered_epoch(&self) -> Option<BrokerEpoch> {
         let epoch = self.broker_epoch.load(Ordering::Acquire);
         (epoch != UNREGISTERED).then(|| BrokerEpoch::new(epoch))
     }
 
-    /// The epoch of this process, or -1 before registration. A replaced process keeps its stale
-    /// epoch and must not fetch without one (KIP-903).
+    /// The broker epoch of this process, or -1 before registration. If another process registers
+    /// with the same broker id, this one keeps its stale epoch, because it must not fetch without
+    /// an epoch (KIP-903).
     pub(crate) fn broker_epoch(&self) -> BrokerEpoch {
         BrokerEpoch::new(self.broker_epoch.load(Ordering::Acquire))
     }
@@ -118,7 +123,8 @@ impl NodeContext {
     }
 }
 
-/// The environments for connections to other nodes.
+/// The I/O environments, with TLS and SASL settings, for connections to other brokers and to
+/// controllers.
 #[derive(Debug)]
 pub(crate) struct PeerEnvironments {
     to_brokers: Env,
@@ -126,7 +132,8 @@ pub(crate) struct PeerEnvironments {
 }
 
 impl PeerEnvironments {
-    /// Reads certificates and keys; blocks.
+    /// Sets up TLS and SASL for connections to other nodes. Blocks while it reads certificates and
+    /// keys.
     pub(crate) fn new(env: &Env, config: &NodeConfig) -> Result<Self, InvalidSecurityConfig> {
         let to = |whom: &str, options| {
             protected(env, options)
@@ -175,7 +182,7 @@ impl NodeContextWriter {
         }))
     }
 
-    /// The read-only handle.
+    /// Returns a read-only handle to the node's shared state.
     pub(crate) fn node_context(&self) -> Arc<NodeContext> {
         Arc::clone(&self.0)
     }
@@ -185,7 +192,7 @@ impl NodeContextWriter {
         self.0.image.store(Arc::new(image.clone()));
     }
 
-    /// Announces that all components have applied the current image.
+    /// Announces that all of the node's components have applied the current metadata image.
     pub(crate) fn published(&self) {
         let offset = self.0.image.load().provenance.offset;
         self.0.published.send_replace(offset);

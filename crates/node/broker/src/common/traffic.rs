@@ -25,10 +25,11 @@ const ROUTINE_ERRORS: [ErrorCode; 10] = [
     ErrorCode::TOPIC_AUTHORIZATION_FAILED,
 ];
 
-/// Error counts by API and code. Both sets are bounded.
+/// Error counts by API name and error code. The map is bounded, because both sets are finite.
 pub(crate) type Errors = BTreeMap<(&'static str, ErrorCode), u64>;
 
-/// Counters derived from responses.
+/// Per-topic request counters and error counters for metrics, derived from the responses that the
+/// broker sends.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     is_wanted: AtomicBool,
@@ -36,14 +37,15 @@ pub(crate) struct Traffic {
     errors: Mutex<Errors>,
 }
 
-/// The counters of the topics that were local at the last scrape.
+/// The request counters of the topics that had a replica on this broker at the last metrics scrape.
 #[derive(Debug, Default)]
 struct Table {
     by_name: HashMap<TopicName, Arc<Counts<AtomicU64>>>,
     by_id: HashMap<TopicId, Arc<Counts<AtomicU64>>>,
 }
 
-/// A topic's counters. As in Kafka, a request counts once per partition.
+/// A topic's request and byte counters. As in Kafka, a request counts once for each partition that
+/// it names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Counts<T = u64> {
     /// Record bytes sent to clients, excluding replication.
@@ -106,7 +108,8 @@ impl Traffic {
         self.errors.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Counts a fetch response. Only its handler knows whether it is for a follower.
+    /// Adds a Fetch response to the per-topic counters. The Fetch handler calls this, because only
+    /// it knows whether the response is for a follower.
     #[inline]
     pub(crate) fn fetched(&self, response: &FetchResponse, is_for_replica: bool) {
         if self.is_wanted.load(Ordering::Relaxed) {
@@ -114,7 +117,8 @@ impl Traffic {
         }
     }
 
-    /// Counts everything in a response that [`Self::fetched`] does not.
+    /// Adds a response to the traffic and error counters, except for the per-topic Fetch counters,
+    /// which [`Self::fetched`] updates.
     #[inline]
     pub(crate) fn record_response(&self, api: ApiKey, response: &Response) {
         if self.is_wanted.load(Ordering::Relaxed) {

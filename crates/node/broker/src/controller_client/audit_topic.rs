@@ -24,13 +24,15 @@ const REPLICAS: usize = 3;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 enum NextStep {
-    /// The topic has its replicas, or this broker must not take one.
+    /// Nothing is left to do: the audit topic has enough replicas, or all of this broker's log
+    /// directories are cordoned.
     Done,
     Wait,
     Reassign(Vec<BrokerId>),
 }
 
-/// Runs until the audit topic has its replicas or the node stops.
+/// Adds this broker as a replica of the audit topic if that topic has too few. Runs until the topic
+/// has enough replicas or the node stops.
 pub(crate) async fn replicate_audit_topic(
     node_context: Arc<NodeContext>,
     controller: Arc<ControllerClient>,

@@ -24,11 +24,12 @@ pub(crate) struct ControllerClient {
     quorum: QuorumHandle,
 }
 
-/// The result of one attempt.
+/// The result of one attempt to send a request to the active controller.
 pub(super) enum Attempt<T> {
     /// The active controller responded.
     Accepted(T),
-    /// No active controller responded. The value is returned if the timeout expires.
+    /// No active controller responded, so the request is retried. Holds the fallback result for the
+    /// caller if the timeout expires.
     NotAccepted(T),
 }
 
@@ -73,14 +74,15 @@ impl ControllerClient {
         self.retry_until_accepted(timeout, ask).await
     }
 
-    /// `request.timeout.ms`.
+    /// How long a request to the controller is retried, from `request.timeout.ms`.
     pub(super) fn request_timeout(&self) -> Duration {
         let timeout = self.node_context.config().limits.request_timeout_ms;
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
     }
 
-    /// Calls `ask` with the active controller and the remaining time until a controller accepts,
-    /// the timeout expires or the node stops. Retries immediately when the controller changes.
+    /// Repeats `ask` until a controller accepts the request, the timeout expires or the node stops.
+    /// `ask` receives the active controller and the remaining time. Retries immediately when the
+    /// active controller changes.
     pub(super) async fn retry_until_accepted<T, F: Future<Output = Attempt<T>>>(
         &self,
         timeout: Duration,
@@ -232,7 +234,7 @@ fn not_controller_among(mut codes: impl Iterator<Item = ErrorCode>) -> ErrorCode
     if is_none { ErrorCode::NOT_CONTROLLER } else { ErrorCode::NONE }
 }
 
-/// A retriable error.
+/// Builds a retriable `NOT_CONTROLLER` error reply with the message `why`.
 fn not_controller(why: &str) -> Reply {
     Reply::Refused(ApiError::new(ErrorCode::NOT_CONTROLLER, why))
 }

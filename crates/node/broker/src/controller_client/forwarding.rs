@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The version of the principal in an envelope.
+/// The schema version with which the client's principal is encoded in an Envelope request.
 const PRINCIPAL_VERSION: i16 = 0;
 
 /// Whether brokers forward this API to the controller.
@@ -126,7 +126,8 @@ async fn send(
 enum Forwarded {
     /// The response for the client, including its header, and the controller's audit report.
     Answered { answer: Bytes, account: Option<Bytes> },
-    /// The client must reconnect.
+    /// The controller does not support the request's version. The client's connection is closed, so
+    /// that it negotiates API versions again.
     Refused,
     /// No controller accepted the request.
     NotAccepted,

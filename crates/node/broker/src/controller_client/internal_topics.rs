@@ -23,7 +23,8 @@ pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// The topic config that allows share groups to use a topic as a dead-letter queue.
 pub(crate) const DLQ_ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
-/// Selects the broker's default or, if it has none, the controller's.
+/// The partition count or replication factor that means "use the default": this broker's default
+/// or, if it sets none, the controller's.
 const DEFAULT: i16 = -1;
 
 /// Maximum topic creations in flight. Beyond it, clients have to retry.
@@ -52,7 +53,8 @@ impl TopicCreator {
         }
     }
 
-    /// Whether a failure should be logged.
+    /// Whether the topic creation failure with the text `refusal` should be logged now. Repeats are
+    /// rate-limited.
     fn should_log(&self, refusal: String) -> bool {
         self.refused.should_log(refusal, self.node_context.env.clock.monotonic()).is_some()
     }

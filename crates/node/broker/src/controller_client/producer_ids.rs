@@ -14,11 +14,13 @@ use tokio::sync::Semaphore;
 pub(crate) struct ProducerIds {
     controller: Arc<ControllerClient>,
     block: Block,
-    /// Lets one task request a new block while the others wait.
+    /// Lets one task request a new block of producer ids from the controller while other tasks
+    /// wait.
     refill: Semaphore,
 }
 
-/// The rest of the current block: the next id and the exclusive end.
+/// The unused part of the block of producer ids that the controller assigned: the next id and the
+/// exclusive end.
 #[derive(Debug, Default)]
 struct Block {
     rest: Mutex<(i64, i64)>,
@@ -29,8 +31,8 @@ impl ProducerIds {
         Self { controller, block: Block::default(), refill: Semaphore::new(1) }
     }
 
-    /// Allocates an id. If the controller provides no block, returns the retriable
-    /// `COORDINATOR_LOAD_IN_PROGRESS`, as Kafka does.
+    /// Allocates a producer id. If the current block of ids is used up and the controller provides
+    /// no new one, returns the retriable `COORDINATOR_LOAD_IN_PROGRESS`, as Kafka does.
     pub(crate) async fn next(&self) -> Result<ProducerId, ErrorCode> {
         let ids = self.controller.node_context.image_now().next_producer_id;
         if ids >= MIRRORS_PRODUCER_IDS {
@@ -64,7 +66,7 @@ impl Block {
         })
     }
 
-    /// Discards the block if its next id is below `first`.
+    /// Discards the current block of producer ids if its next id is below `first`.
     fn drop_below(&self, first: i64) {
         let mut rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
         if rest.0 < first {

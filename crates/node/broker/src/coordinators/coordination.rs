@@ -80,13 +80,14 @@ impl Groups {
         timer::run(Arc::clone(&self.shards), self.node_context.stop_token()).await;
     }
 
-    /// The offsets partition that stores a group.
+    /// The partition of `__consumer_offsets` that stores a group.
     pub(crate) fn partition_of(&self, group: &str) -> PartitionIndex {
         let configured_partitions = self.node_context.config().offsets.topic.num_partitions;
         self.shards.partition_of(group, &self.node_context.image(), configured_partitions)
     }
 
-    /// Hands a request for a group to its shard.
+    /// Runs `request` on the coordinator shard (one partition of `__consumer_offsets`) that owns
+    /// `group`.
     pub(crate) fn ask(
         &self,
         group: &str,
@@ -95,7 +96,7 @@ impl Groups {
         self.ask_shard(self.partition_of(group), request)
     }
 
-    /// Hands a request to a shard.
+    /// Runs `request` on the coordinator shard for partition `index` of `__consumer_offsets`.
     pub(crate) fn ask_shard(
         &self,
         index: PartitionIndex,
@@ -141,7 +142,7 @@ impl Groups {
         }
     }
 
-    /// Reads the shard of a group.
+    /// Calls `look` with read-only access to the coordinator shard that owns `group`.
     pub(crate) fn read_shard<T>(
         &self,
         group: &str,
@@ -150,7 +151,8 @@ impl Groups {
         self.shards.read_shard(self.partition_of(group), look)
     }
 
-    /// Reads all shards. Fails if any is still loading.
+    /// Calls `look` on each group coordinator shard of this node. Fails if any shard is still
+    /// loading.
     pub(crate) fn read_all_shards<T>(
         &self,
         look: impl FnMut(&GroupShard) -> T,
@@ -159,7 +161,8 @@ impl Groups {
     }
 }
 
-/// The request properties that the coordinator needs.
+/// Extracts what the group coordinator needs from a request's context: API version, client id,
+/// client host and topic permissions.
 pub(crate) fn context_of(
     node_context: &NodeContext,
     context: &crate::network::context::RequestContext,
@@ -175,7 +178,7 @@ pub(crate) fn context_of(
     }
 }
 
-/// The ACLs of the member that sent a request.
+/// Checks which topics the group member that sent a request is authorized to describe.
 #[derive(Debug)]
 struct MemberAccess {
     access: Access,

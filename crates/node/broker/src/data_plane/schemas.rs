@@ -12,7 +12,8 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The registry's own topic is never validated, or no schema could be registered.
+/// The schema registry's own topic. Its records are never validated, because otherwise no schema
+/// could be registered.
 const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// Access to a schema registry.
@@ -30,41 +31,44 @@ pub type Validator<'a> = Box<dyn FnMut(&[u8], Option<&[u8]>) -> Result<(), Schem
 /// The schema requirements for a topic's keys or values.
 #[derive(Clone, Copy, Debug)]
 pub struct ExpectedSchema<'a> {
-    /// The topic.
+    /// The name of the topic whose records are validated.
     pub topic: &'a str,
     /// Whether keys are validated, as opposed to values.
     pub is_key: bool,
     /// The subject name strategy.
     pub naming: SubjectNaming,
-    /// Whether the data must also decode with its schema.
+    /// Whether each key or value must also decode with its schema, rather than only refer to a
+    /// valid schema.
     pub is_decoded: bool,
 }
 
 /// A schema validation error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SchemaError {
-    /// Invalid with the schemas known so far. It may pass once the registry has caught up.
+    /// The data is invalid according to the schemas known so far. It may pass once the schema
+    /// registry has caught up.
     Unknown(String),
-    /// Permanently invalid.
+    /// The data is invalid, and a retry cannot change that. Holds the reason.
     Wrong(String),
 }
 
-/// The validation settings by topic, and the registry.
+/// The schema validation settings of each topic, and the schema registry that validates records.
 #[derive(Debug, Default)]
 pub(crate) struct SchemaRules {
-    /// Whether any topic enables validation. If none does, requests skip the lookup.
+    /// Whether any topic enables schema validation. If none does, requests skip the per-topic
+    /// lookup.
     is_any: AtomicBool,
     by_topic: ArcSwap<BTreeMap<TopicName, SchemaValidation>>,
     provider: OnceLock<Arc<dyn SchemaProvider>>,
 }
 
 impl SchemaRules {
-    /// Sets the registry. Only the first call has an effect.
+    /// Sets the schema registry that validates records. Only the first call has an effect.
     pub(crate) fn set_provider(&self, schemas: Arc<dyn SchemaProvider>) {
         self.provider.get_or_init(|| schemas);
     }
 
-    /// The registry, once set.
+    /// The schema registry that validates records, or `None` until one has been set.
     pub(crate) fn provider(&self) -> Option<&Arc<dyn SchemaProvider>> {
         self.provider.get()
     }

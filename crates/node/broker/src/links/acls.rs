@@ -27,16 +27,20 @@ use keld_wire::messages::{CreateAclsRequest, DeleteAclsRequest, IncrementalAlter
 use plan::{Inputs, Plan};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Fingerprints in one option: each takes 13 bytes, and a value holds at most 32,767.
+/// The maximum ACL fingerprints stored in one config value of a cluster link. Each takes 13 bytes,
+/// and a value holds at most 32,767 bytes.
 const FINGERPRINTS_PER_OPTION: usize = 2_500;
-/// ACLs in one request. The controller compares each deletion with all ACLs of the cluster.
+/// The maximum ACLs per CreateAcls or DeleteAcls request. It is limited because the controller
+/// compares each deletion with all ACLs of the cluster.
 const ACLS_PER_REQUEST: usize = 500;
 /// The DELETE operation of IncrementalAlterConfigs.
 const DELETE: i8 = 1;
 
-/// Synchronizes the link's ACLs with the source once. The error says what is missing and why.
+/// Synchronizes a cluster link's ACLs with its source cluster once. An error says which ACLs are
+/// missing and why.
 ///
-/// While the source's ACLs cannot be read nothing changes, so clients keep their access in a disaster.
+/// While the source cluster's ACLs cannot be read nothing changes, so clients keep their access in
+/// a disaster.
 pub(super) async fn carry(shared: &Shared, link: &Link, source: &Source) -> Result<(), String> {
     if shared.node_context.config().authorization.is_none() {
         return Err("this cluster has no authorizer".to_owned());
@@ -68,7 +72,8 @@ pub(super) async fn carry(shared: &Shared, link: &Link, source: &Source) -> Resu
     listed
 }
 
-/// Changes the link's ACLs from `carried` to those of `plan`.
+/// Creates and deletes ACLs in this cluster so that those owned by the cluster link, currently
+/// `carried`, match `plan`.
 async fn apply(
     shared: &Shared,
     ledger: &mut Ledger,
@@ -100,10 +105,12 @@ async fn apply(
     ledger.write(shared, plan.acls.iter()).await
 }
 
-/// The options in which a link records the ACLs that it created.
+/// The config entries in which a cluster link records the fingerprints of the ACLs that it created
+/// in this cluster.
 struct Ledger {
     link: String,
-    /// Comma-separated fingerprints by option name, without the link's prefix.
+    /// Comma-separated ACL fingerprints by config name. The names omit the prefix that identifies
+    /// the cluster link.
     options: BTreeMap<String, String>,
 }
 
@@ -119,7 +126,8 @@ impl Ledger {
         self.options.values().flat_map(|value| value.split(',')).map(str::to_owned).collect()
     }
 
-    /// Records exactly `acls`, in one atomic change. Does nothing if they are recorded already.
+    /// Stores the fingerprints of exactly `acls` in the cluster link's config, in one atomic
+    /// change. Does nothing if they are stored already.
     async fn write(
         &mut self,
         shared: &Shared,

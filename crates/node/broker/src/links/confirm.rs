@@ -14,16 +14,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time between rounds, and so the resolution of the lag in time.
+/// The interval at which a cluster link checks its source cluster's end offsets. This is also the
+/// resolution of the reported time lag.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Added to [`INTERVAL`] for each partition, which bounds the Metadata load on the source.
+/// Added to [`INTERVAL`], the time between end offset checks, for each mirrored partition. This
+/// bounds the load of Metadata requests on the source cluster.
 const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(200);
-/// The least time between rounds when source leaders keep changing.
+/// The minimum time between a cluster link's end offset checks when the source cluster's leaders
+/// keep changing.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// How long after the next round is due a confirmation still counts as current.
+/// How long a confirmed end offset of the source cluster stays valid after the next check was due.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// Runs until the link is changed or deleted.
+/// Periodically confirms the source cluster's end offsets of the mirrored partitions, until the
+/// link is changed or deleted.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
     let client = link.source.client().separate();
     let clock = &shared.node_context.env.clock;
@@ -44,7 +48,8 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
     link.stop.run_until_cancelled(rounds).await;
 }
 
-/// Confirms every fetched partition once, and returns the time until the next round.
+/// Confirms the source cluster's end offset of every partition that this broker mirrors. Returns
+/// the interval until the next check.
 async fn round(shared: &Shared, link: &Link, client: &Client) -> Duration {
     let leaders = link.leaders();
     let count = u32::try_from(leaders.len()).unwrap_or(u32::MAX);
@@ -79,8 +84,8 @@ async fn round(shared: &Shared, link: &Link, client: &Client) -> Duration {
     interval
 }
 
-/// Asks every known source broker for its metadata. A broker that fails to answer, or belongs to
-/// another cluster, has no view.
+/// Asks every known broker of the source cluster for its own metadata of `topics`. A broker that
+/// does not answer, or belongs to another cluster, is left out.
 async fn views(
     client: &Client,
     cluster_id: &str,
@@ -95,8 +100,9 @@ async fn views(
     answered.collect()
 }
 
-/// The log end offsets of `leaders`, by the source's partition names. Unlike the high watermark, the
-/// log end covers records acknowledged with `acks=1` and those acknowledged by the previous leader.
+/// Asks the source cluster's partition leaders for their log end offsets, keyed by the partition's
+/// name in that cluster. Unlike the high watermark, the log end offset covers records acknowledged
+/// with `acks=1` and those acknowledged by the previous leader.
 async fn log_ends<'a>(
     client: &Client,
     leaders: impl Iterator<Item = &'a SourceLeader>,

@@ -6,12 +6,15 @@ use keld_record::stored_batches;
 use keld_replication::Partition;
 use keld_types::Offset;
 
-/// The size of one read. The bytes are read without the partition's lock.
+/// The bytes per read when computing a replica's digest. They are read without holding the
+/// partition's lock.
 const LOOK_BYTES: usize = 8 << 20;
-/// Reads per response, so that even a slow disk finishes before the client times out.
+/// The maximum log reads for one digest response, so that even a slow disk finishes before the
+/// client times out.
 const LOOKS_MAX: usize = 32;
 
-/// Reads the log until the query or one response is complete. Blocks.
+/// Computes a digest of the batch checksums in the queried offset range of a replica. Stops early
+/// at the size limit of one response. Blocks.
 pub(super) fn digest(partition: &Partition, query: &DigestQuery) -> Digest {
     let mut digest = Digest::new(query.from, query.each);
     for _ in 0..LOOKS_MAX {
@@ -30,7 +33,8 @@ pub(super) fn digest(partition: &Partition, query: &DigestQuery) -> Digest {
     digest
 }
 
-/// Adds the batches of one read, and returns whether more may follow.
+/// Reads the next chunk of the log below offset `to` and adds its batches to `digest`. Returns
+/// whether more batches may follow.
 fn look(partition: &Partition, to: Offset, digest: &mut Digest) -> Result<bool, String> {
     let found = partition.with_log(|log| {
         let bounds = ReadBounds {

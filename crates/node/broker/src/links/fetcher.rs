@@ -20,7 +20,8 @@ use keld_wire::messages::fetch_response::PartitionData;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Runs until source broker `leader` leads nothing that is mirrored here, or the link ends.
+/// Fetches a cluster link's mirror partitions from the source cluster's broker `leader`, until that
+/// broker leads none of them or the link stops.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, leader: BrokerId) {
     let client = link.source.client().separate();
     let (stop, mut assigned) = (link.stop.clone(), link.assigned.subscribe());
@@ -104,7 +105,8 @@ impl Fetcher {
         }
     }
 
-    /// Returns the partitions whose logs have the source's history; the others back off.
+    /// Compares each mirror partition's log with the source cluster's and returns the partitions
+    /// that are safe to fetch. The others back off.
     async fn check_histories(&self, fetches: Vec<PartitionFetch>) -> Vec<PartitionFetch> {
         let (env, client) = (&self.shared.node_context.env, &self.client);
         let checks = stream::iter(fetches.clone()).map(|fetch| async move {
@@ -139,7 +141,8 @@ impl Fetcher {
         passed
     }
 
-    /// Backs off after the source broker failed to answer. Another broker may lead by now.
+    /// Backs off all partitions in `fetches` after the source cluster's broker failed to answer,
+    /// and triggers a metadata refresh, because another broker may lead them by now.
     fn fail_all<'a>(&self, fetches: impl Iterator<Item = &'a PartitionFetch>, reason: &str) {
         let partitions = fetches.filter(|fetch| self.back_off(fetch, reason)).count();
         if partitions > 0 {
@@ -156,7 +159,8 @@ impl Fetcher {
         }
     }
 
-    /// Returns whether `reason` is new for the partition.
+    /// Records a failed fetch of a mirror partition and delays its next one. Returns whether
+    /// `reason` differs from the previous failure's.
     fn back_off(&self, fetch: &PartitionFetch, reason: &str) -> bool {
         let now = self.shared.node_context.env.clock.monotonic();
         self.link.with(&fetch.partition, |followed| followed.failed(reason, now)).unwrap_or(false)
@@ -219,7 +223,9 @@ impl Fetcher {
         }
     }
 
-    /// The source has nothing at the mirror's end offset, and reports no diverging epoch.
+    /// Handles `OFFSET_OUT_OF_RANGE` from the source cluster. If the source has already deleted the
+    /// next records, restarts the mirror at the source's log start offset. Otherwise reports a
+    /// failure.
     async fn handle_out_of_range(&self, fetch: &PartitionFetch) {
         let name = fetch.at_source();
         let mut range = [Offset::ZERO; 2];
@@ -250,7 +256,8 @@ impl Fetcher {
         self.fail(fetch, &reason);
     }
 
-    /// Runs a truncation or restart of the log, and reports what was lost and `why`.
+    /// Runs `work`, which truncates or restarts a mirror partition's log, and reports any lost
+    /// records with the reason `why`.
     async fn truncate(
         &self,
         fetch: &PartitionFetch,
@@ -277,7 +284,7 @@ impl Fetcher {
     }
 }
 
-/// Prepares partitions for their first fetch. Blocks.
+/// Prepares mirror partitions for their first fetch from the source cluster. Blocks.
 pub(super) fn prepare(partitions: &[Arc<Partition>]) {
     for partition in partitions {
         if let Err(error) = partition.begin_mirroring() {

@@ -10,51 +10,60 @@ use std::time::Duration;
 /// The backoff after a partition's first failure. It doubles with each further failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// The problem of a mirror that has batches in this cluster's own epochs.
+/// The problem reported for a mirror partition that contains batches written in this cluster's own
+/// leader epochs.
 const WRITTEN_HERE: &str = "clients wrote to it while an Apache Kafka broker led it; fail it over to \
                             keep those records, then fail it back to discard them";
 
-/// Where a mirror partition fetches from.
+/// The leader in the source cluster from which a mirror partition fetches, and the upper bound on
+/// its leader epochs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct FetchTarget {
     pub(super) leader: SourceLeader,
-    /// `keld.mirror.epoch`: every batch from the source has a lower epoch.
+    /// The mirror topic's lowest own leader epoch (`keld.mirror.epoch`). Every batch from the
+    /// source cluster has a lower epoch.
     pub(super) epoch_min: LeaderEpoch,
 }
 
-/// One partition of a fetch request to the source.
+/// One mirror partition's part of a fetch request to a cluster link's source cluster.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionFetch {
     pub(super) partition: Arc<Partition>,
     pub(super) leader: SourceLeader,
     pub(super) position: MirrorPosition,
-    /// The log must be compared with this leader's before anything is appended or truncated.
+    /// Whether the mirror's log must be compared with the source leader's log before anything is
+    /// appended or truncated.
     pub(super) needs_history_check: bool,
 }
 
 impl PartitionFetch {
-    /// The partition under its name at the source.
+    /// The topic and partition as named in the source cluster.
     pub(super) fn at_source(&self) -> TopicPartition {
         TopicPartition::new(self.leader.topic.clone(), self.leader.partition)
     }
 }
 
-/// A mirror partition in one leadership of this broker.
+/// The fetch state of one mirror partition, valid for one leader epoch in which this broker leads
+/// it.
 #[derive(Debug)]
 pub(super) struct Followed {
     pub(super) partition: Arc<Partition>,
-    /// The epoch in which this broker leads. In another epoch the log may have changed.
+    /// The leader epoch in which this broker leads the mirror partition. In another epoch the log
+    /// may have changed.
     own_epoch: LeaderEpoch,
-    /// The error says why the partition cannot be fetched.
+    /// The source cluster's leader to fetch from, or the reason why the mirror partition cannot be
+    /// fetched.
     target: Result<FetchTarget, String>,
     is_history_checked: bool,
     progress: Progress,
     bytes: u64,
     /// Why the last fetch failed; empty if it succeeded.
     failure: String,
-    /// Why the last confirmation failed; empty if it succeeded.
+    /// Why the last attempt to confirm the source cluster's end offset failed; empty if it
+    /// succeeded.
     unconfirmed: String,
-    /// The last loss of records, by truncation or by retention at the source.
+    /// A description of the mirror's last loss of records, through truncation or through retention
+    /// in the source cluster; empty if there was none.
     loss: String,
     retry_at: Monotonic,
     failures: u32,
@@ -86,7 +95,8 @@ impl Followed {
         self.target.as_ref().ok().map(|target| &target.leader)
     }
 
-    /// Returns whether the target changed. A new target ends the backoff.
+    /// Sets the source leader that the mirror partition fetches from, and returns whether it
+    /// changed. A change ends any backoff.
     pub(super) fn set_target(
         &mut self,
         target: Result<FetchTarget, String>,
@@ -102,7 +112,8 @@ impl Followed {
         true
     }
 
-    /// The next fetch, or the time at which to ask again.
+    /// The parameters of the mirror partition's next fetch or, if it cannot be fetched now, the
+    /// time at which to call again.
     pub(super) fn next_fetch(
         &mut self,
         link: &str,
@@ -131,13 +142,15 @@ impl Followed {
         })
     }
 
-    /// Records that the log has the same history as that of `leader`.
+    /// Records that the mirror's log was checked against the log of the source cluster's `leader`
+    /// and does not conflict with it.
     pub(super) fn history_checked(&mut self, leader: &SourceLeader) {
         self.is_history_checked |= self.leader() == Some(leader);
     }
 
-    /// Records a successful fetch from `leader`. `high_watermark` is `None` if an incremental
-    /// response omitted the partition; the result is false if no earlier response named it either.
+    /// Records a successful fetch from the source cluster's `leader`. `high_watermark` is `None` if
+    /// an incremental fetch response omitted the partition. Returns `false` if no earlier response
+    /// supplied a high watermark either.
     pub(super) fn fetched(
         &mut self,
         leader: &SourceLeader,
@@ -157,7 +170,8 @@ impl Followed {
         true
     }
 
-    /// Records a failed fetch and backs off. Returns whether `reason` is new.
+    /// Records a failed fetch of the mirror partition and delays the next one. Returns whether
+    /// `reason` differs from the previous failure's.
     pub(super) fn failed(&mut self, reason: &str, now: Monotonic) -> bool {
         let factor = 1_u32.checked_shl(self.failures).unwrap_or(u32::MAX);
         self.retry_at = now + BACKOFF_FIRST.saturating_mul(factor).min(BACKOFF_MAX);
@@ -166,8 +180,9 @@ impl Followed {
         std::mem::replace(&mut self.failure, reason.to_owned()) != reason
     }
 
-    /// Demands a new history check. The broker that answers next may have been restored from a
-    /// backup, and lead in the same epoch with other records.
+    /// Requires the mirror's log to be compared with the source cluster's again before the next
+    /// fetch. The source broker that answers next may have been restored from a backup, and lead in
+    /// the same epoch with other records.
     pub(super) fn disconnected(&mut self) {
         self.is_history_checked = false;
         self.progress.interrupted();
@@ -178,12 +193,14 @@ impl Followed {
         self.progress.interrupted();
     }
 
-    /// Records a loss that the operator should know about. Fetching continues.
+    /// Stores a description of records that the mirror lost, for the link's status report. Fetching
+    /// continues.
     pub(super) fn lost(&mut self, loss: String) {
         self.loss = loss;
     }
 
-    /// Records an attempt to confirm the end offset of `leader`.
+    /// Records the result of asking the source cluster's `leader` to confirm the partition's end
+    /// offset.
     pub(super) fn confirmed(
         &mut self,
         leader: &SourceLeader,
@@ -197,7 +214,8 @@ impl Followed {
         self.unconfirmed = result.err().unwrap_or_default();
     }
 
-    /// Only records that are committed here count as mirrored: the rest is lost with this broker.
+    /// Updates the mirroring progress from the local high watermark, and returns that offset. Only
+    /// committed records count as mirrored, because the others are lost if this broker fails.
     fn note_high_watermark(&mut self) -> Option<Offset> {
         let high_watermark = self.partition.offsets()?.high_watermark;
         if self.partition.leader_and_epoch().1 == self.own_epoch {

@@ -28,15 +28,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval while this cluster's coordinators are not ready.
+/// The interval between a cluster link's group offset syncs while this cluster's group coordinators
+/// are not ready.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// Groups synced at once, so that a slow group does not delay the others.
 const CONCURRENT_GROUPS: usize = 16;
 
-/// Groups whose offsets here are not the source's, each with the reason and the next step.
+/// The groups whose offsets a cluster link could not copy from its source cluster, each with the
+/// reason and a suggested fix.
 pub(super) type Problems = BTreeMap<GroupId, GroupProblem>;
 
-/// The reason why a pass could not visit every group that this node coordinates.
+/// The reason why a cluster link's offset sync could not cover every group that this node
+/// coordinates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Incomplete {
     /// The link has no mirrors yet, or a local coordinator is loading or moving.
@@ -45,7 +48,7 @@ pub(super) enum Incomplete {
     Source(String),
 }
 
-/// Runs until the link ends.
+/// Periodically copies group offsets from a cluster link's source cluster, until the link stops.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source) {
     let source = Source { admin: keld_client::Admin::new(source.client().separate()) };
     let clock = Arc::clone(&shared.node_context.env.clock);
@@ -86,7 +89,8 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source) {
     }
 }
 
-/// Syncs every group that this node coordinates. An incomplete pass still syncs the groups it found.
+/// Copies the source cluster's offsets once for every group that this node coordinates. If not all
+/// groups can be listed, still syncs those that were found.
 pub(super) async fn sync_once(
     shared: &Shared,
     link: &Link,
@@ -163,7 +167,8 @@ fn coordinators(shared: &Shared) -> Option<Coordinators> {
     Some(partitions.map(|(index, known)| (*index, (known.leader, known.leader_epoch))).collect())
 }
 
-/// Whether no coordinator has moved since `before`, and all of this node's are loaded.
+/// Whether the leaders of `__consumer_offsets` are the same as in `before`, and this node has
+/// loaded all the partitions that it leads.
 fn is_serving(shared: &Shared, before: &Coordinators) -> bool {
     let node = shared.node_context.config().node_id;
     let led = before.values().filter(|(leader, _)| *leader == node).count();
@@ -180,7 +185,8 @@ impl Pass<'_> {
         (visit.group, result)
     }
 
-    /// This node's groups that have a position on a mirror.
+    /// The groups coordinated by this node that have a committed offset or share group state on one
+    /// of the link's mirror topics.
     fn local_groups(&self) -> Vec<Visit> {
         let of_shard = |shard: &GroupShard| {
             let visits = shard.list_groups(&[], &[]).into_iter().filter_map(|listed| {

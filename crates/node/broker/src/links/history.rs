@@ -20,7 +20,8 @@ use keld_types::{ErrorCode, LeaderEpoch, Offset, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Partitions that are compared at the same time. Each holds two batches in memory.
+/// The number of mirror partitions whose logs are compared with the source cluster's concurrently.
+/// Each comparison holds two batches in memory.
 pub(super) const CONCURRENCY: usize = 32;
 
 /// Compares the partitions of `topic` that this broker leads with the link's source, and returns
@@ -60,7 +61,8 @@ pub(super) async fn of_topic(
     verdicts.buffered(CONCURRENCY).collect().await
 }
 
-/// The source's metadata for `topic`, or the verdict for all partitions if there is none.
+/// The source cluster's metadata for `topic`. If there is none, the error is the result of the log
+/// comparison for all its partitions.
 async fn source_topic(
     shared: &Shared,
     link: &Link,
@@ -135,12 +137,13 @@ struct Check<'a> {
     leader: &'a SourceLeader,
 }
 
-/// The result of comparing the two logs at one offset.
+/// The result of comparing a local log with the source cluster's log at one offset.
 enum Sample {
     Verdict(History),
     /// The offset is at or above the source's high watermark.
     Uncommitted,
-    /// One side has deleted the records there, or the epochs differ.
+    /// Nothing could be compared at this offset, because one cluster has deleted the records or
+    /// their leader epochs differ.
     NoOverlap {
         source_start: Offset,
     },
@@ -194,7 +197,8 @@ impl Check<'_> {
         read.unwrap_or_else(|| Err("the broker is stopping".to_owned()))
     }
 
-    /// The offset up to which both logs have the same leader epochs (KIP-101, KIP-279).
+    /// The offset up to which the local log and the source cluster's log have the same leader
+    /// epochs (KIP-101, KIP-279).
     async fn shared_end(&self) -> Result<Result<Offset, String>, ClientError> {
         let mut epoch = self.partition.with_log(|log| log.latest_epoch());
         // The epoch falls with each turn, so this ends.
@@ -224,8 +228,9 @@ fn first_of(bytes: Bytes) -> Option<RecordBatch> {
     stored_batches(bytes).next()?.ok()
 }
 
-/// `None` if the batches are of different epochs or have no offset in common. Compaction rewrites
-/// batches, so unequal checksums lead to a comparison of the records that both still have.
+/// Checks whether a local batch and a batch of the source cluster hold the same records. Returns
+/// `None` if they are of different leader epochs or have no offset in common. Compaction rewrites
+/// batches, so if the checksums differ, the records that both still have are compared.
 fn compare_batches(local: &RecordBatch, remote: &RecordBatch) -> Option<History> {
     let (one, other) = (local.header(), remote.header());
     if one.partition_leader_epoch != other.partition_leader_epoch {

@@ -30,9 +30,10 @@ pub(super) struct Link {
     pub(super) source: Source,
     /// Cancelled when the link is changed or deleted, or the node stops.
     pub(super) stop: CancellationToken,
-    /// Wakes the main task to refresh the source's metadata.
+    /// Wakes the cluster link's main task, which then refreshes the source cluster's metadata.
     pub(super) changed: Notify,
-    /// Incremented when a partition gets another source leader.
+    /// A counter that is incremented when the set of mirror partitions or their leaders in the
+    /// source cluster change.
     pub(super) assigned: watch::Sender<u64>,
     state: Mutex<State>,
 }
@@ -47,11 +48,13 @@ struct State {
     acl_problem: String,
     /// When the last complete sync of group offsets began.
     groups_at: Option<Monotonic>,
-    /// When a partition of `__consumer_offsets` last changed. An earlier sync may have missed groups.
+    /// When a partition of `__consumer_offsets` last got a new leader epoch. An offset sync that
+    /// began earlier may have missed groups.
     coordinators_changed: Monotonic,
     /// Groups whose offsets the last sync could not copy, with the reason.
     group_problems: BTreeMap<GroupId, GroupProblem>,
-    /// When the last complete sync of topics and their settings began, if this broker manages topics.
+    /// When the last complete sync of topics and their configs began. Set only on the one broker
+    /// that syncs the link's topics.
     topics_at: Option<Monotonic>,
     topic_problems: TopicProblems,
     /// The mirror partitions that this broker led at the last metadata refresh.
@@ -131,8 +134,9 @@ impl Link {
         cluster_id.clone_into(&mut state.cluster_id);
     }
 
-    /// Records that this broker has stopped contacting the source, because it leads no mirror and does
-    /// not manage topics. What it knew about the source is out of date from now on.
+    /// Records that this broker has stopped contacting the source cluster, because it leads no
+    /// mirror partition and is not the broker that syncs topics. Its last known state of that
+    /// cluster is discarded.
     pub(super) fn set_idle(&self) {
         let mut state = self.state();
         state.state = LinkState::Connecting;
@@ -183,16 +187,17 @@ impl Link {
         state.acl_problem = problem;
     }
 
-    /// Records the result of a topic sync. `complete_at` is when the last one began that covered
-    /// settings and left nothing to do.
+    /// Records the result of a cluster link's topic sync. `complete_at` is the start time of the
+    /// last sync that also checked topic configs and found no topic to create or change.
     pub(super) fn topics_synced(&self, complete_at: Option<Monotonic>, problems: TopicProblems) {
         let mut state = self.state();
         state.topics_at = complete_at;
         state.topic_problems = problems;
     }
 
-    /// Replaces the set of led partitions, each with its target or the reason why it has none.
-    /// Returns the source brokers that need a new fetcher task.
+    /// Replaces the set of mirror partitions that this broker leads, each given with its leader in
+    /// the source cluster or the reason why it cannot be fetched. Returns the source brokers that
+    /// need a new fetcher task.
     pub(super) fn assign(
         &self,
         targets: Vec<(Arc<Partition>, Result<FetchTarget, String>)>,
@@ -253,7 +258,8 @@ impl Link {
         }
     }
 
-    /// Runs `change` on the state of `partition`; `None` if the partition is not assigned.
+    /// Runs `change` on the fetch state of a mirror partition. Returns `None` if this broker does
+    /// not track the partition for the link.
     pub(super) fn with<T>(
         &self,
         partition: &Partition,
@@ -299,8 +305,9 @@ impl Link {
         failed.map(|(name, _)| name.clone()).collect()
     }
 
-    /// The report's lines on the link, its topics and its groups. `coordinator_problem` says why some
-    /// groups have no coordinator in this cluster.
+    /// Builds the status report entries for the cluster link itself and for its topics and groups
+    /// with problems. `coordinator_problem` says why some groups have no coordinator in this
+    /// cluster.
     pub(super) fn report(
         &self,
         now: Monotonic,

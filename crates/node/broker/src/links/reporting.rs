@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The metrics of one mirror topic, over the partitions that this broker reports.
+/// The lag and fetched bytes of one mirror topic, over the partitions for which this broker reports
+/// metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct MirrorStats {
     pub(crate) link: String,
@@ -21,7 +22,7 @@ pub(crate) struct MirrorStats {
     pub(crate) bytes: u64,
 }
 
-/// The metric of a topic's last promotion or failover.
+/// The downtime of a mirror topic's last promotion or failover, for metrics.
 #[derive(Clone, Debug)]
 pub(crate) struct FailoverStats {
     pub(crate) link: String,
@@ -29,7 +30,8 @@ pub(crate) struct FailoverStats {
     pub(crate) downtime: Duration,
 }
 
-/// This broker's report on `link`, without the failovers.
+/// This broker's status report on a cluster link, without the entries for topics that were failed
+/// over.
 pub(super) fn report(shared: &Shared, link: &Link) -> Vec<Report> {
     let image = shared.node_context.image();
     let mirrors = shared.mirrors(&link.name);
@@ -93,8 +95,8 @@ pub(super) fn mirror_stats(
     stats.chain(unmirrored).collect()
 }
 
-/// Reports on the partitions of `mirrors` that this broker leads. The broker that manages topics also
-/// reports those without a leader.
+/// Builds status reports for the partitions of `mirrors` that this broker leads. The one broker
+/// that syncs topics for cluster links also reports the partitions without a leader.
 fn partitions<'a>(
     shared: &Shared,
     mirrors: &BTreeMap<TopicName, Marks>,

@@ -15,9 +15,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time between metadata refreshes when nothing triggers one.
+/// The interval at which a cluster link refreshes its source cluster's metadata when no event
+/// triggers a refresh.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
-/// The least time between refreshes, which coalesces bursts of changes.
+/// The minimum time between a cluster link's metadata refreshes, which coalesces bursts of changes.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const ACL_SYNC_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -30,7 +31,8 @@ struct Manager {
     acls_cover: BTreeSet<TopicName>,
 }
 
-/// Runs until the link is changed or deleted.
+/// A cluster link's main task: starts its other tasks and keeps refreshing the source cluster's
+/// metadata, until the link is changed or deleted.
 pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
     if link.config.is_paused {
         return;

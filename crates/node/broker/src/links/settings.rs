@@ -8,9 +8,9 @@ use keld_metadata::ConfigMap;
 /// The `config_source` of a value that is set on the topic itself.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
-/// Settings that decide which records a topic keeps. A mirror gets their effective values, even when
-/// those come from the source's brokers, so that this cluster's defaults never delete what the
-/// source keeps.
+/// The topic configs that decide which records are retained. A mirror topic copies their effective
+/// values, even those inherited from the source cluster's broker defaults, so that this cluster's
+/// defaults never delete records that the source keeps.
 const RETENTION: [&str; 6] = [
     "cleanup.policy",
     "retention.ms",
@@ -32,8 +32,9 @@ pub(super) fn for_mirror(link: &LinkConfig, entries: &[ConfigEntry]) -> ConfigMa
     synced.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect()
 }
 
-/// The changes that bring a mirror's `own` settings up to date. A local `keld.*` setting stays,
-/// because the source may not know it.
+/// The config changes that make a mirror topic's overrides, `own`, match the source topic's
+/// `entries`. A local `keld.*` override is never removed, because the source cluster may not
+/// support it.
 pub(super) fn changes(link: &LinkConfig, own: &ConfigMap, entries: &[ConfigEntry]) -> Changes {
     let wanted = for_mirror(link, entries);
     let set = wanted.iter().filter(|(name, value)| own.get(*name) != Some(*value));

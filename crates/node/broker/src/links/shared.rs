@@ -68,7 +68,8 @@ impl Shared {
         })
     }
 
-    /// Why the cluster that sent `metadata` must not be mirrored.
+    /// The reason why the cluster that sent `metadata` must not be mirrored: it is this cluster, or
+    /// not the one that the link expects. `None` if it may be.
     pub(super) fn wrong_cluster(
         &self,
         link: &LinkConfig,

@@ -23,14 +23,17 @@ use keld_wire::messages::{
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The Fetch version that names topics and reports diverging epochs. Kafka has it since 2.7.
+/// The Fetch version that cluster links use. It identifies topics by name and reports diverging
+/// epochs. Kafka has supported it since 2.7.
 const FETCH_VERSION: i16 = 12;
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 const FETCH_BYTES_MAX: i32 = 32 << 20;
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
-/// The timeout of one call with its retries. After it the link counts as failed, and keeps trying.
+/// The timeout of one call to a cluster link's source cluster, including retries. After a timeout
+/// the link is reported as failed but keeps trying.
 const API_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout of a request that confirms end offsets. One silent broker delays a round by this much.
+/// The timeout of a request that confirms the source cluster's end offsets. One unresponsive broker
+/// delays the check of all partitions by this long.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client of a link's source cluster.
@@ -42,7 +45,8 @@ pub(super) struct Source {
 /// The position of one partition in a fetch session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct FetchPosition {
-    /// The source leader's epoch. Without it a former leader would answer as a follower.
+    /// The leader epoch of the partition in the source cluster. Without it in the request, a former
+    /// leader would serve the fetch as a follower.
     pub(super) leader_epoch: LeaderEpoch,
     pub(super) own: MirrorPosition,
 }

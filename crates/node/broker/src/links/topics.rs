@@ -25,27 +25,31 @@ use keld_wire::messages::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Topics in one request.
+/// The maximum topics per request when a cluster link creates mirror topics or syncs their configs.
 const TOPICS_MAX: usize = 100;
-/// The time between syncs of settings is this much per mirror, which bounds the load on the source.
+/// The interval between a cluster link's topic config syncs is this duration times the number of
+/// mirror topics, which bounds the load on the source cluster.
 const SETTINGS_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(30);
 const SETTINGS_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// The state of the topic sync between passes.
+/// The state that a cluster link keeps between runs of its topic sync, which creates mirror topics
+/// and copies their configs.
 #[derive(Default)]
 pub(super) struct TopicSync {
     settings_due: Monotonic,
-    /// The problems that the last sync of settings found.
+    /// The problems that the last sync of topic configs found, by topic.
     settings_problems: TopicProblems,
-    /// When the last pass began that covered settings and found no topic to create or change.
+    /// The start time of the last topic sync that also checked topic configs and found no topic to
+    /// create or change.
     complete_at: Option<Monotonic>,
 }
 
 impl TopicSync {
-    /// Runs one pass on the source's `metadata`, which was requested at `began`.
+    /// Creates and updates the link's mirror topics once to match the source cluster's `metadata`,
+    /// which was requested at `began`.
     pub(super) async fn run(
         &mut self,
         shared: &Shared,
@@ -86,7 +90,8 @@ struct Pass<'a> {
     shared: &'a Shared,
     link: &'a Link,
     problems: TopicProblems,
-    /// A mirror was created or changed, so this broker's metadata is not up to date yet.
+    /// Whether this sync created or changed a mirror topic, so that this broker's metadata is not
+    /// up to date yet.
     has_changed: bool,
 }
 
@@ -240,7 +245,8 @@ impl Pass<'_> {
         self.note("cannot apply the source's settings (see the link's configs.exclude)", results);
     }
 
-    /// Records the controller's results; a refusal becomes a problem that starts with `action`.
+    /// Records the controller's result for each topic. An error is reported as a problem of that
+    /// topic, with a message that starts with `action`.
     fn note(&mut self, action: &str, results: Vec<TopicResult>) {
         for (name, code, message) in results {
             match code {
@@ -250,8 +256,8 @@ impl Pass<'_> {
         }
     }
 
-    /// The source's settings for `mirrors`, by the mirrors' names. A topic that the source does not
-    /// describe gets a problem instead.
+    /// Fetches the source topics' configs for `mirrors`, keyed by mirror topic name. If a topic's
+    /// configs cannot be read, a problem is recorded for it instead.
     async fn source_settings(
         &mut self,
         mirrors: &[TopicName],

@@ -14,13 +14,15 @@ use keld_replication::Lease;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pause checks per session timeout.
+/// How many times per broker session timeout the broker checks whether its process was paused.
 const TICKS_PER_SESSION: u32 = 20;
 
-/// Minimum interval between checks, for very short sessions.
+/// The minimum interval between checks for a process pause. It matters only for very short broker
+/// session timeouts.
 const TICK_MIN: Duration = Duration::from_millis(10);
 
-/// The task that maintains the lease.
+/// Maintains the broker's lease to lead partitions: detects process pauses, which void the lease,
+/// and regains it afterwards.
 #[derive(Debug)]
 pub(crate) struct LeaseKeeper {
     node_context: Arc<NodeContext>,
@@ -29,7 +31,7 @@ pub(crate) struct LeaseKeeper {
 }
 
 impl LeaseKeeper {
-    /// Creates the lease of a starting broker.
+    /// Creates a starting broker's lease to lead partitions, and the component that maintains it.
     pub(crate) fn new(node_context: Arc<NodeContext>, quorum: QuorumHandle) -> Self {
         let lease = Arc::new(Lease::new(session(&node_context), node_context.opened_at));
         Self { node_context, quorum, lease }
@@ -39,7 +41,8 @@ impl LeaseKeeper {
         Arc::clone(&self.lease)
     }
 
-    /// Runs until the node stops.
+    /// Periodically checks for process pauses, which void the broker's lease to lead partitions,
+    /// until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = Arc::clone(&self.node_context.env.clock);
         let tick = (session(&self.node_context) / TICKS_PER_SESSION).max(TICK_MIN);
@@ -75,7 +78,8 @@ impl LeaseKeeper {
         note_pause(self.lease.heard(sent_at, self.node_context.env.clock.monotonic()));
     }
 
-    /// Records that the image and all partitions reflect everything committed at `as_of`.
+    /// Records that this broker has applied all metadata that was committed at the time `as_of`,
+    /// which can restore its lease to lead partitions.
     pub(crate) fn mark_caught_up(&self, as_of: Monotonic) {
         if self.lease.complete(as_of) {
             tracing::info!("metadata is current again; this broker resumes leading its partitions");

@@ -39,8 +39,8 @@ use tokio_util::sync::CancellationToken;
 /// Backoff between registration attempts.
 const REGISTRATION_BACKOFF: Duration = Duration::from_millis(200);
 
-/// Heartbeat interval while waiting to be unfenced or to shut down, and the minimum interval while
-/// other brokers wait for this one.
+/// The broker's heartbeat interval while it waits to be unfenced or to shut down. Also the minimum
+/// interval while another broker's controlled shutdown waits for this broker.
 const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The lifecycle state of this broker.
@@ -48,19 +48,20 @@ const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) enum BrokerState {
     /// Not registered yet.
     Starting,
-    /// Registered; it leads nothing.
+    /// The broker is registered but fenced, so it leads no partitions.
     Fenced,
-    /// Still fenced, but its metadata has reached its own registration.
+    /// The broker is still fenced, but it has replayed the metadata log up to its own registration.
     CaughtUp,
-    /// It may lead.
+    /// The broker is unfenced and may lead partitions.
     Running,
-    /// It may shut down, or the controller did not respond in time.
+    /// The broker may shut down: its controlled shutdown has finished, or the controller did not
+    /// respond in time.
     Gone,
 }
 
 impl BrokerState {
-    /// Whether this broker's metadata is fit for clients, which forget any broker or topic that a
-    /// response omits.
+    /// Whether this broker's metadata is current enough to serve to clients, which forget any
+    /// broker or topic that a Metadata response omits.
     pub(crate) const fn has_caught_up(self) -> bool {
         matches!(self, Self::CaughtUp | Self::Running)
     }
@@ -86,7 +87,7 @@ pub(crate) struct Lifecycle {
     parts: LifecycleParts,
     registration: Registration,
     standing: watch::Sender<BrokerState>,
-    /// Directories that failed.
+    /// The ids of the failed log directories, which heartbeats report to the controller.
     offline: Mutex<BTreeSet<DirectoryId>>,
     /// Triggers an immediate heartbeat.
     wake: Notify,
@@ -113,7 +114,8 @@ impl Lifecycle {
         }
     }
 
-    /// The controller registered this process.
+    /// Stores the broker epoch with which the controller registered this process, and enters the
+    /// fenced state.
     fn registered(&self, epoch: BrokerEpoch) {
         self.parts.writer.registered(epoch);
         self.standing.send_replace(BrokerState::Fenced);
@@ -150,7 +152,7 @@ impl Lifecycle {
 /// The result of a heartbeat.
 enum HeartbeatResult {
     Answered(BrokerHeartbeatResponse),
-    /// The controller knows no registration of this epoch.
+    /// The controller has no registration for this broker epoch (`STALE_BROKER_EPOCH`).
     Stale,
     /// No response, or a retriable error.
     Failed,
@@ -163,7 +165,8 @@ struct HeartbeatTriggers {
 }
 
 impl Lifecycle {
-    /// Registers this node's roles, unless that is done, and keeps the broker's session until the stop.
+    /// Registers this node as a controller and as a broker, according to its roles and unless
+    /// already done. Then sends broker heartbeats until shutdown.
     pub(crate) async fn run(self: Arc<Self>) {
         let roles = self.node_context.config().roles;
         if roles.controller {
@@ -212,7 +215,8 @@ impl Lifecycle {
         }
     }
 
-    /// Registers and unfences the only voter of a quorum directly, since it has all the metadata.
+    /// Registers and unfences this node without heartbeats when it is the quorum's only voter,
+    /// because it already has all the metadata.
     pub(crate) async fn register_alone(&self, image: &ClusterImage) -> Result<(), QuorumError> {
         let (config, quorum) = (self.node_context.config(), &self.parts.quorum);
         let version = image.features.metadata_version();
@@ -236,7 +240,8 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Retries the registration. Fails the node after `initial.broker.registration.timeout.ms`.
+    /// Registers this broker with the controller, with retries, and returns whether that succeeded.
+    /// Reports a fatal error after `initial.broker.registration.timeout.ms`.
     async fn register_broker(self: &Arc<Self>) -> bool {
         let clock = Arc::clone(&self.node_context.env.clock);
         let config = self.node_context.config();

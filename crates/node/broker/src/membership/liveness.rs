@@ -26,15 +26,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Consecutive refusals that prove a failure. A single one can occur while a port is taken over.
+/// The number of consecutive refused connections that prove that a broker's process is dead. A
+/// single refusal can occur while its port is being taken over.
 const REFUSALS: u32 = 2;
-/// Delay between the first two probes. A live broker reconnects within it. Standard clients ask for
-/// the new leader about 100 ms after losing the old one.
+/// The delay between the controller's first two connection probes of a disconnected broker. A live
+/// broker reconnects within it. It is short because standard clients ask for the new leader about
+/// 100 ms after losing the old one.
 const PROBE_BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum delay between probes.
 const PROBE_BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// Maximum probes after one disconnect, which covers about one default session. A dying process may
-/// close a connection some time before its listener.
+/// The maximum connection probes after a broker disconnects, which together take about one default
+/// broker session timeout. Several are needed because a dying process may close a connection some
+/// time before its listener.
 const PROBES_MAX: u32 = 20;
 /// Connect timeout of a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,17 +54,22 @@ pub(crate) struct Liveness {
     has_changes: Notify,
 }
 
-/// Each map has at most one entry per registered broker.
+/// The controller's state for detecting dead brokers. Each map has at most one entry per registered
+/// broker.
 #[derive(Debug, Default)]
 struct State {
     heard: BTreeMap<BrokerId, LastHeartbeat>,
-    /// The epoch and address at which each broker was reached.
+    /// The broker epoch and address with which this node last connected successfully to each
+    /// broker.
     reached: BTreeMap<BrokerId, (BrokerEpoch, Address)>,
-    /// Brokers that this node tries to reach.
+    /// The brokers for which a task is checking that their advertised address is reachable from
+    /// this node.
     reaching: BTreeSet<BrokerId>,
-    /// Brokers that registered or changed.
+    /// The brokers whose registration is new or changed, and whose address must be checked for
+    /// reachability.
     changed: BTreeSet<BrokerId>,
-    /// Brokers whose connection broke.
+    /// The brokers whose heartbeat connection has closed and that have not been probed yet, each
+    /// with its last heartbeat.
     broken: BTreeMap<BrokerId, LastHeartbeat>,
 }
 
@@ -119,7 +127,8 @@ impl Liveness {
         self.state().heard.get(&id).copied()
     }
 
-    /// Where a broker was reached in this registration.
+    /// The address at which this node has connected successfully to a broker during the broker's
+    /// current registration.
     fn reached(&self, broker: BrokerRef) -> Option<Address> {
         let state = self.state();
         let (_, at) = state.reached.get(&broker.id).filter(|(epoch, _)| *epoch == broker.epoch)?;
@@ -144,7 +153,8 @@ impl Liveness {
         self.has_changes.notify_one();
     }
 
-    /// Probes brokers until the node stops.
+    /// On the active controller, probes disconnected brokers with TCP connections to detect dead
+    /// processes early. Runs until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let mut controllers = self.quorum.watch_controller();
         let mut led = None;

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long a fenced broker is still listed: a few client refresh intervals. Kafka lists a dead
-/// broker for its whole session.
+/// How long a fenced broker is still listed in Metadata responses: a few client refresh intervals.
+/// Kafka lists a dead broker until its session expires.
 const LISTED_FOR: Duration = Duration::from_secs(3);
 
 /// Recently fenced brokers, at most one entry per registered broker.
@@ -22,7 +22,7 @@ pub(crate) struct RecentlyFenced {
     fenced: Fenced,
 }
 
-/// The time until which each fenced broker is listed.
+/// The time until which each fenced broker is still listed in Metadata responses.
 #[derive(Debug, Default)]
 struct Fenced {
     until: Mutex<BTreeMap<BrokerId, Monotonic>>,
@@ -38,7 +38,7 @@ impl RecentlyFenced {
         self.fenced.note(loaded, self.node_context.env.clock.monotonic());
     }
 
-    /// The fenced brokers that are still listed.
+    /// The ids of the recently fenced brokers that Metadata responses still list.
     pub(crate) fn fenced_ids(&self) -> BTreeSet<BrokerId> {
         self.fenced.at(self.node_context.env.clock.monotonic())
     }

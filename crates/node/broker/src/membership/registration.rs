@@ -13,7 +13,7 @@ use keld_wire::metadata_records::RegisterControllerRecord;
 use keld_wire::metadata_records::register_controller_record as record;
 use std::sync::Arc;
 
-/// The sources of the registration data.
+/// The components from which this node's broker and controller registrations are built.
 #[derive(Debug)]
 pub(crate) struct Registration {
     pub(crate) node_context: Arc<NodeContext>,

@@ -20,7 +20,8 @@ pub(crate) struct RequestContext {
     pub(crate) principal: Principal,
     /// How the client authenticated.
     pub(crate) proof: AuthMethod,
-    /// `None` if there is no authorizer, which allows everything.
+    /// The principal's access to resources under the ACLs. `None` if no authorizer is configured,
+    /// in which case everything is allowed.
     pub(crate) access: Option<Access>,
     /// The name of the listener that accepted the connection.
     pub(crate) listener: Arc<str>,
@@ -42,7 +43,7 @@ impl RequestContext {
         }
     }
 
-    /// The client id, empty when it sent none.
+    /// The client id from the request header, or an empty string if the client sent none.
     pub(crate) fn client_id(&self) -> &str {
         self.client_id.as_ref().map_or("", Str::as_str)
     }

@@ -18,17 +18,19 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Listeners {
     node_context: Arc<NodeContext>,
-    /// Set from binding until shutdown.
+    /// The network server. It is present from the time the listeners are bound until shutdown.
     server: Mutex<Option<Arc<Server>>>,
     /// The security settings that the current authenticators were built from.
     protection: Mutex<NodeSecurityConfig>,
-    /// The request memory budget in bytes, fixed at binding.
+    /// The memory budget in bytes for the requests of all connections. It is fixed when the
+    /// listeners are bound.
     memory: OnceLock<usize>,
     /// Records successful and failed authentications.
     audit: Option<Arc<AuditLog>>,
 }
 
-/// By default, requests may use a quarter of the system's memory.
+/// The divisor of the system's memory size that gives the default memory budget for requests: a
+/// quarter.
 const REQUEST_MEMORY_PART: u64 = 4;
 /// The request memory budget if the system's memory size is unknown.
 const REQUEST_MEMORY_DEFAULT: u64 = 256 << 20;
@@ -109,13 +111,13 @@ impl Listeners {
         }
     }
 
-    /// The listeners with the ports the system chose.
+    /// The bound listeners, with the actual port where the configuration specified port 0.
     pub(crate) fn bound(&self) -> Vec<BoundListener> {
         self.server().map(|server| server.bound().to_vec()).unwrap_or_default()
     }
 
-    /// The advertised listeners of brokers and of controllers, with the ports that were bound where
-    /// the configuration left the choice to the system.
+    /// The advertised broker listeners and the advertised controller listeners, in that order. A
+    /// configured port 0 is replaced by the port that was actually bound.
     pub(crate) fn advertised(&self) -> (Vec<Listener>, Vec<Listener>) {
         let (config, bound) = (self.node_context.config(), self.bound());
         let reachable = |listeners: &[Listener]| {

@@ -31,18 +31,20 @@ use topics::TopicLimits;
 pub(crate) use usage::QuotaDelay;
 use usage::{Rate, TokenBucket};
 
-/// Lock shards of the usage table.
+/// The number of separately locked shards in the table of quota usage.
 const SHARDS: usize = 16;
-/// Maximum entities exported as metrics, highest usage first.
+/// The maximum number of quota entities (clients, topics and IP addresses) exported as metrics.
+/// Those with the highest usage are chosen.
 const STATS_MAX: usize = 500;
-/// Table size from which idle entries are evicted.
+/// The minimum size of a quota usage table at which its idle entries are evicted.
 const SWEEP_MIN: usize = 256;
 
 /// A node's quota limits and their usage.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     node_context: Arc<NodeContext>,
-    /// Whether requests must be metered, and the reasons why.
+    /// Whether requests must be metered, because a quota is configured or client sampling is
+    /// active.
     are_set: AtomicBool,
     metering: MeteringState,
     limits: ArcSwap<Limits>,
@@ -66,7 +68,8 @@ type Key = (QuotaKind, QuotaOwner);
 /// The entity that shares a quota.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum QuotaOwner {
-    /// A user and a client id; empty where it is all of them together.
+    /// A user name and a client id. Either is empty if the quota is shared by all users or by all
+    /// client ids, respectively.
     Client(Box<str>, Box<str>),
     /// All clients of a topic.
     Topic(Box<str>),
@@ -85,7 +88,7 @@ pub(crate) enum QuotaSubject<'a> {
 struct Usage {
     rate: Rate,
     tokens: TokenBucket,
-    /// The limit at the last use.
+    /// The quota limit that applied when this usage was last accessed, kept for metrics.
     limit: f64,
 }
 
@@ -96,11 +99,12 @@ pub(crate) struct QuotaStats {
     pub(crate) quota: &'static str,
     pub(crate) owner: QuotaOwner,
     pub(crate) limit: f64,
-    /// 1 at the limit, more beyond it.
+    /// The usage divided by the quota limit: 1 at the limit, greater than 1 above it.
     pub(crate) used_ratio: f64,
 }
 
-/// An active client sampling session. Dropping it ends the sampling.
+/// A guard that keeps the requests of one client or topic being sampled for diagnostics. Dropping
+/// it ends the sampling.
 #[derive(Debug)]
 pub(crate) struct SamplingGuard {
     quotas: Arc<Quotas>,
@@ -113,7 +117,7 @@ impl Drop for SamplingGuard {
     }
 }
 
-/// A limit and the time at which it is evaluated.
+/// A quota limit, its measurement window and the time at which usage is evaluated.
 #[derive(Clone, Copy)]
 struct LimitAt {
     quota: &'static str,
@@ -203,13 +207,13 @@ impl Quotas {
         SamplingGuard { quotas: Arc::clone(self), sampler }
     }
 
-    /// Whether client sampling is active.
+    /// Whether a diagnostics query is currently sampling client requests.
     pub(crate) fn is_sampling(&self) -> bool {
         self.metering.is_sampling()
     }
 
-    /// Reports a completed request to the active samplers. A throttled request is also kept for
-    /// samplers that start during its throttle time.
+    /// Passes a completed request to the active diagnostics samplers. A throttled request is also
+    /// kept for samplers that start during its throttle time.
     pub(crate) fn report_sample(&self, asked: SampledRequest) {
         self.metering.report_sample(asked, self.node_context.env.clock.monotonic());
     }
@@ -253,7 +257,8 @@ impl Quotas {
         topics.of(kind, name.as_str()).map(|_| name)
     }
 
-    /// The version of the client limits. A [`QuotaHandle`] is valid until it changes.
+    /// A counter that is incremented when the client quota limits change. A [`QuotaHandle`] is
+    /// valid only until then.
     pub(crate) fn changes(&self) -> u64 {
         self.changes.load(Ordering::Acquire)
     }
@@ -291,7 +296,8 @@ impl Quotas {
         Some(QuotaHandle { quota, limit, window: window(&config.quotas, kind), used })
     }
 
-    /// Runs `look` on the usage, if there is a limit.
+    /// Calls `look` with the usage and limit of a client's or topic's quota. Returns `None` if it
+    /// has no quota of this kind.
     fn with<T>(
         &self,
         kind: QuotaKind,
@@ -307,8 +313,9 @@ impl Quotas {
         line.map(|line| line.charge(kind, amount, self.now())).unwrap_or_default()
     }
 
-    /// Charges all amounts if all of them fit, otherwise returns the throttle time. An idle entity
-    /// is allowed any amount, because a batch cannot be split.
+    /// Charges each amount in `shares` to its client's or topic's quota if none would exceed its
+    /// limit. Otherwise charges nothing and returns the throttle time. A client or topic without
+    /// recent usage is allowed any amount, because a batch cannot be split.
     pub(crate) fn take(&self, kind: QuotaKind, shares: &[(QuotaSubject<'_>, f64)]) -> QuotaDelay {
         let pause = |(subject, amount): &(QuotaSubject<'_>, f64)| {
             let pause = self.with(kind, *subject, |used, measure| {
@@ -338,8 +345,9 @@ impl Quotas {
         most.map(|most| most.clamp(1.0, f64::from(i32::MAX)) as i32)
     }
 
-    /// Takes mutation tokens. `Err` rejects the mutation with the time to wait first. `Ok` allows
-    /// it with the time to throttle afterwards.
+    /// Charges `count` partition mutations to a client's `controller_mutation_rate` quota. `Err`
+    /// rejects the mutations and holds the time to wait before a retry. `Ok` allows them and holds
+    /// the time to throttle the client afterwards.
     pub(crate) fn mutate(
         &self,
         who: ClientIdentity<'_>,
@@ -362,7 +370,8 @@ impl Quotas {
         mutated.unwrap_or(Ok(Duration::ZERO))
     }
 
-    /// How long to delay a new connection from `address` before closing it. Zero accepts it.
+    /// Checks a new connection from `address` against its connection rate quota. Returns zero to
+    /// accept the connection, otherwise how long to hold it before closing it.
     pub(crate) fn connect(&self, address: IpAddr) -> Duration {
         let address = address.to_canonical();
         let Some(limit) = self.limits.load().of_ip(address) else { return Duration::ZERO };

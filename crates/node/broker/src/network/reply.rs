@@ -56,7 +56,7 @@ impl<R: Into<Response>> From<R> for Reply {
 }
 
 impl Reply {
-    /// A reply that comes later.
+    /// Creates a deferred reply whose response is the output of `future`.
     pub(crate) fn later<R: Into<Response>>(
         future: impl Future<Output = R> + Send + 'static,
     ) -> Self {
@@ -190,7 +190,8 @@ fn encode_and_record(
     outcome
 }
 
-/// Records a request as complete when it has no typed response.
+/// Records the latency metrics of a completed request whose response is already encoded, or that
+/// has no response.
 fn record_completion(
     outcome: Outcome,
     context: &RequestContext,

@@ -25,7 +25,8 @@ pub(crate) use wait_times::WaitKind;
 /// Maximum slow-request log lines per second. More logging would slow requests further.
 const LOG_LINES_PER_SECOND_MAX: u32 = 20;
 
-/// Requests per API whose latency breakdown is sampled after each scrape that asks for it.
+/// The number of requests per API whose latency breakdown is recorded after each scrape of the
+/// Kafka-compatible metrics.
 const SAMPLE_SIZE: u64 = 1_000;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
@@ -38,7 +39,7 @@ pub(crate) struct ApiLabel {
 pub(crate) struct ApiLatencies {
     /// The total latencies as a metric family, for the registry.
     pub(crate) seconds: Family<ApiLabel, Latency>,
-    /// By API key.
+    /// The latency histograms of each API, indexed by API key.
     apis: Vec<Option<ApiLatency>>,
 }
 
@@ -46,18 +47,21 @@ pub(crate) struct ApiLatencies {
 #[derive(Debug)]
 pub(crate) struct ApiLatency {
     key: ApiKey,
-    /// From the last byte of the request until its response is ready.
+    /// The histogram of the time from a request's last byte until its response is ready.
     pub(crate) total: Latency,
-    /// Local processing time and remote wait time, sampled.
+    /// The histogram of local processing time, from a sample of requests. `remote` holds their wait
+    /// time.
     pub(crate) local: Latency,
     pub(crate) remote: Latency,
-    /// Time queued behind earlier responses on the connection, from the same sample.
+    /// The histogram of the time that a response is queued behind earlier ones on its connection,
+    /// from a sample of requests.
     pub(crate) queued: Latency,
-    /// Latency above which a request takes the slow path for sampling, logging or tracing.
+    /// The latency in nanoseconds from which a completed request is examined further, for sampling,
+    /// logging or tracing.
     inspect_from_ns: AtomicU64,
     /// Latency above which a request is among the slowest of the last hour.
     slow_from_ns: AtomicU64,
-    /// Requests still to be sampled.
+    /// How many more requests of this API should have their latency breakdown sampled.
     wanted: AtomicU64,
 }
 
@@ -67,14 +71,15 @@ pub(crate) struct RequestMetrics {
     node_context: Arc<NodeContext>,
     times: Arc<ApiLatencies>,
     slowest: Mutex<SlowRequestLog>,
-    /// Requests to be exported as spans.
+    /// The buffer of requests to be exported as trace spans.
     pub(crate) traces: Traces,
     /// Latency above which a request is logged.
     log_from_ns: AtomicU64,
     logged: Mutex<LogWindow>,
 }
 
-/// Log lines written in the current second, and lines suppressed since the last one.
+/// The rate limit state for slow-request log lines: the lines written in the current second, and
+/// the number suppressed since the last line.
 #[derive(Debug, Default)]
 struct LogWindow {
     second: u64,
@@ -208,7 +213,8 @@ impl ApiLatency {
         self.key.name()
     }
 
-    /// Claims a slot in the sample, if one is left.
+    /// Whether to sample this request's latency breakdown. Decrements the number of requests still
+    /// to be sampled.
     fn is_wanted(&self) -> bool {
         let less = |wanted: u64| wanted.checked_sub(1);
         self.wanted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
@@ -229,7 +235,7 @@ impl RequestMetrics {
         Arc::new(request_metrics)
     }
 
-    /// Applies the current configuration.
+    /// Applies the configured latency threshold for logging slow requests.
     pub(crate) fn configure(&self) {
         let from = self.node_context.config().log_slow_requests;
         self.log_from_ns.store(from.map_or(u64::MAX, ns), Ordering::Relaxed);
@@ -244,13 +250,15 @@ impl RequestMetrics {
         }
     }
 
-    /// Starts buffering spans for this fraction of all requests, and for all slow requests.
+    /// Starts buffering trace spans for the fraction `ratio` of all requests, and for all slow
+    /// requests.
     pub(crate) fn trace(&self, ratio: f64) {
         self.traces.begin(ratio);
         self.times.apis().for_each(|api| self.update_threshold(api));
     }
 
-    /// Recomputes the API's slow-path threshold.
+    /// Recomputes the latency from which an API's requests are examined for sampling, logging or
+    /// tracing.
     fn update_threshold(&self, api: &ApiLatency) {
         let slow = api.slow_from_ns.load(Ordering::Relaxed);
         let from = match api.wanted.load(Ordering::Relaxed) {
@@ -360,7 +368,7 @@ impl RequestMetrics {
     }
 }
 
-/// Milliseconds, rounded to three decimals.
+/// Converts a duration to milliseconds, rounded to three decimals.
 fn ms(time: Duration) -> f64 {
     (time.as_secs_f64() * 1e6).round() / 1e3
 }

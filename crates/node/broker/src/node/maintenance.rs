@@ -20,10 +20,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// The interval between rounds.
+/// The interval between rounds of background log maintenance.
 const TICK: Duration = Duration::from_secs(1);
 
-/// When each kind of work was last done, in milliseconds of the monotonic clock.
+/// When each periodic maintenance task last ran, in milliseconds of the monotonic clock.
 #[derive(Debug, Default)]
 struct Last {
     checkpoint_ms: i64,
@@ -40,7 +40,7 @@ pub(crate) struct MaintenanceParts {
     pub(crate) partitions: Arc<PartitionTable>,
     pub(crate) lifecycle: Arc<Lifecycle>,
     pub(crate) failure: Arc<Failure>,
-    /// Partitions that changed since the last round.
+    /// The partitions that changed since the last round of log maintenance.
     pub(crate) touched: Arc<DirtyPartitions>,
 }
 
@@ -48,7 +48,8 @@ pub(crate) struct MaintenanceParts {
 #[derive(Debug)]
 pub(crate) struct Maintenance {
     parts: MaintenanceParts,
-    /// Held by the round in flight.
+    /// The schedule of each partition's next maintenance. A maintenance round holds the lock while
+    /// it runs.
     schedule: Mutex<Schedule>,
 }
 
@@ -57,7 +58,8 @@ impl Maintenance {
         Self { parts, schedule: Mutex::default() }
     }
 
-    /// Runs until the node stops.
+    /// Runs a round of log maintenance (flushes, checkpoints, retention and producer expiry) every
+    /// second until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = Arc::clone(&self.parts.node_context.env.clock);
         let monotonic_ms = || i64::try_from(clock.monotonic().as_millis()).unwrap_or(i64::MAX);
@@ -165,7 +167,8 @@ impl Maintenance {
         }
     }
 
-    /// One round. Blocks.
+    /// Runs one round of log maintenance on the partitions that changed or are due, including the
+    /// periodic checks in `due`. Blocks.
     fn run_round(&self, due: Checks) {
         let now_ms = self.parts.node_context.env.clock.wall_ms();
         let mut schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
@@ -182,7 +185,8 @@ impl Maintenance {
         }
     }
 
-    /// Maintains one partition and returns its next due times. Returns `None` if it has no log.
+    /// Runs log maintenance on one partition and returns when each kind of maintenance is next due
+    /// for it. Returns `None` if it has no log.
     fn keep(&self, partition: &Arc<Partition>, checks: Checks, now_ms: i64) -> Option<DueTimes> {
         let look = partition.keep(|log| self.inspect_log(log, checks, now_ms))?;
         let name = partition.topic_partition();
@@ -245,19 +249,21 @@ impl Maintenance {
         self.for_each_partition(|partition| partition.shrink_isr());
     }
 
-    /// Whether a round without periodic checks would have nothing to do.
+    /// Whether a log maintenance round would have nothing to do, apart from periodic checks such as
+    /// retention.
     fn is_idle(&self, now_ms: i64) -> bool {
         let schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
         self.parts.touched.is_empty() && schedule.is_idle(now_ms)
     }
 
-    /// Partitions that changed since the last round.
+    /// The partitions that changed since the last round of log maintenance.
     #[cfg(test)]
     pub(crate) fn touched(&self) -> &DirtyPartitions {
         &self.parts.touched
     }
 
-    /// Counts the partitions that a round with all checks would visit. Consumes the schedule.
+    /// Counts the partitions that a maintenance round with all periodic checks would process. This
+    /// removes them from the schedule.
     #[cfg(test)]
     pub(crate) fn visits_due(&self, now_ms: i64) -> usize {
         let mut schedule = self.schedule.lock().unwrap_or_else(PoisonError::into_inner);
@@ -266,7 +272,8 @@ impl Maintenance {
     }
 }
 
-/// The result of inspecting a log.
+/// The result of the maintenance done under a partition's lock: the segments deleted, the file work
+/// still to do and the next due times.
 struct Inspection {
     deleted: Result<usize, LogError>,
     removal: Option<SegmentRemoval>,

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Maximum records per batch searched for a trace context, and maximum parent spans per request.
+/// The maximum number of records per batch whose headers are searched for a trace context.
 const RECORDS_MAX: usize = 500;
 const PARENTS_MAX: usize = 16;
 
@@ -24,17 +24,19 @@ const PARENTS_MAX: usize = 16;
 const TRACE_PARENT: &[u8] = b"traceparent";
 
 impl Node {
-    /// Starts buffering spans for this fraction of all requests, and for all slow requests.
+    /// Starts buffering trace spans for the fraction `ratio` of all requests, and for all slow
+    /// requests.
     pub fn trace(&self, ratio: f64) {
         self.dispatch.request_metrics.trace(ratio);
     }
 
-    /// Completes when the span buffer should be drained.
+    /// Completes when enough trace spans are buffered that the exporter should drain them.
     pub async fn many_spans(&self) {
         self.dispatch.request_metrics.traces.many().await;
     }
 
-    /// Removes up to `most` of the oldest spans. Reads their records, so it may block.
+    /// Removes and returns up to `most` of the oldest buffered trace spans. May block, because it
+    /// reads each request's records to find the parent spans.
     pub fn take_spans(&self, most: usize) -> Vec<Span> {
         let random = &self.node_context.env.random;
         let taken = self.dispatch.request_metrics.traces.take(most).into_iter();
@@ -52,7 +54,7 @@ impl Node {
         self.dispatch.request_metrics.traces.dropped()
     }
 
-    /// The client spans named in the record headers of a batch.
+    /// The ids of the clients' trace spans in the `traceparent` record headers of a batch.
     fn parents(&self, (name, id, index, offset): &TracedBatch) -> Option<Vec<SpanId>> {
         let partition = match *id {
             Uuid::ZERO => self.partitions.partition(name, *index),
@@ -200,7 +202,8 @@ impl Node {
         self.partitions.troubled()
     }
 
-    /// The latest push of client metrics of each instance: its id, and OTLP `MetricsData`.
+    /// The metrics that each client instance last pushed (KIP-714): its client instance id and the
+    /// OTLP `MetricsData` payload.
     pub fn client_metrics(&self) -> Vec<(Uuid, bytes::Bytes)> {
         self.telemetry.latest()
     }

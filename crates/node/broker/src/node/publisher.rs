@@ -55,12 +55,15 @@ struct ToOpen {
 /// Whether the metadata contains this process's registration.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum RegistrationProgress {
-    /// Not yet. The image describes the previous process, or a deleted topic whose name another
-    /// topic now uses on disk. Nothing is opened, created, renamed or removed.
+    /// The metadata does not contain this process's registration yet. It may describe the previous
+    /// process's replicas, or a deleted topic whose name another topic now uses on disk. So no
+    /// partition directory is opened, created, renamed or removed.
     NotRegistered,
-    /// This delta adds the registration, so the whole image must be applied now.
+    /// This metadata update adds this process's registration, so all partitions in the metadata
+    /// image must be applied now.
     JustRegistered,
-    /// Already registered. Deltas are applied incrementally.
+    /// This process's registration was already in the metadata, so only the changes of each update
+    /// are applied.
     Registered,
 }
 
@@ -72,9 +75,9 @@ pub(crate) struct PublisherParts {
     pub(crate) listeners: Arc<Listeners>,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,
-    /// One group committer per log directory.
+    /// The group committers, which batch the fsyncs of partitions. There is one per log directory.
     pub(crate) committers: Arc<GroupCommitters>,
-    /// The in-memory tail caches of the partitions.
+    /// The in-memory caches of each partition's most recently appended records.
     pub(crate) tails: Arc<TailCaches>,
     /// Partitions with pending maintenance.
     pub(crate) touched: Arc<DirtyPartitions>,
@@ -88,7 +91,7 @@ pub(crate) struct PublisherParts {
     pub(crate) recently_fenced: Arc<RecentlyFenced>,
     pub(crate) lease: Arc<LeaseKeeper>,
     pub(crate) schemas: Arc<SchemaRules>,
-    /// `None` if authorization is disabled.
+    /// The ACL authorizer. `None` if authorization is disabled.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) links: Arc<Links>,
@@ -109,7 +112,8 @@ impl Publisher {
         Self { node_context: parts.writer.node_context(), parts, ended: CancellationToken::new() }
     }
 
-    /// Applies committed deltas in order, then releases the controller replies that depend on them.
+    /// Applies committed metadata updates to the node in order. After each, releases the controller
+    /// replies that waited for it to be applied.
     pub(crate) async fn run(self: Arc<Self>, mut publications: Publications) {
         while let Some(next) = publications.recv().await {
             for delta in &next.deltas {
@@ -131,7 +135,8 @@ impl Publisher {
         self.ended.cancelled().await;
     }
 
-    /// Applies one delta. Calls must be sequential and in order.
+    /// Applies one metadata update to all of the node's components. Calls must be sequential and in
+    /// order.
     pub(crate) async fn publish(self: &Arc<Self>, loaded: &LoadedDelta) {
         let LoadedDelta { after, delta, .. } = loaded;
         if !delta.changed_configs.is_empty() {
@@ -231,7 +236,7 @@ impl Publisher {
         self.node_context.env.block("delete", work).await;
     }
 
-    /// Deletes what is no longer assigned to this broker.
+    /// Deletes the local replicas that are no longer assigned to this broker.
     async fn drop_replicas(
         self: &Arc<Self>,
         image: &ClusterImage,
@@ -447,8 +452,9 @@ impl Publisher {
     }
 }
 
-/// Defers partition changes until the metadata contains this process's registration. Earlier roles
-/// belong to the previous process, whose logs this one may lack. All roles are then taken at once.
+/// Holds back a metadata update's partition changes until the metadata contains this process's
+/// registration, then returns all partitions as changed. Earlier leader and follower roles belong
+/// to the previous process, whose logs this one may lack.
 fn roles_of_this_process(
     loaded: &LoadedDelta,
     progress: RegistrationProgress,
@@ -473,7 +479,7 @@ fn by_topic(delta: &ClusterDelta) -> BTreeMap<TopicId, BTreeSet<PartitionIndex>>
     touched
 }
 
-/// Applies a partition's registration from the image.
+/// Applies a partition's leader, replicas and ISR from the metadata image to its local replica.
 fn apply_registration(
     topic: &TopicImage,
     held: &TopicEntry,

@@ -77,7 +77,8 @@ pub(super) struct DataPlane {
     committers: Arc<GroupCommitters>,
 }
 
-/// The coordinators, and the share partitions and cluster links that keep their state in them.
+/// The group, transaction and share coordinators, plus the share partitions and cluster links that
+/// store their state through them.
 pub(super) struct Coordinators {
     pub(super) groups: Arc<Groups>,
     pub(super) transactions: Arc<Transactions>,
@@ -95,7 +96,8 @@ pub(super) struct Membership {
     recently_fenced: Arc<RecentlyFenced>,
 }
 
-/// The input of the last steps, whose components span several groups.
+/// All component groups of a node, from which the components that depend on several groups are
+/// built last.
 pub(super) struct Components {
     pub(super) base: Base,
     pub(super) data_plane: DataPlane,

@@ -24,10 +24,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 
-/// Maximum topics, groups and clients with a history. Uses at most 3 MB.
+/// The maximum number of topics, groups and clients for which a 24-hour metric history is kept.
+/// That many use at most 3 MB.
 const HISTORIES_MAX: usize = 2_000;
 
-/// Maximum concurrent profiles. Each takes seconds.
+/// The maximum number of diagnostics queries that profile client waits concurrently. Each takes
+/// seconds.
 const PROFILES_MAX: usize = 4;
 
 /// The components that diagnostics read from.
@@ -48,7 +50,8 @@ pub(crate) struct Diagnostics {
     parts: DiagnosticsParts,
     brokers: BrokerClient,
     days: Mutex<MetricHistory>,
-    /// The counters at the last sample.
+    /// The cumulative counters at the last sample of the metric history, used to compute
+    /// increments.
     seen: Mutex<PreviousSample>,
     watches: Semaphore,
 }
@@ -103,7 +106,7 @@ impl Diagnostics {
         })
     }
 
-    /// Minutes since 1970.
+    /// The current wall-clock time in minutes since the Unix epoch.
     fn minute(&self) -> i64 {
         self.parts.node_context.env.clock.wall_ms() / MINUTE_MS
     }
@@ -130,7 +133,7 @@ impl Diagnostics {
     }
 }
 
-/// The offset, unless it is unknown.
+/// Converts an offset to an integer, or to `None` if it is negative, which means unknown.
 fn known(offset: Offset) -> Option<i64> {
     (offset.get() >= 0).then(|| offset.get())
 }

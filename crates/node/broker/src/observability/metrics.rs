@@ -53,7 +53,7 @@ struct DestinationLabel {
     place: &'static str,
 }
 
-/// Values read at scrape time.
+/// The metric values that are read from the node's components at the time of a Prometheus scrape.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshot {
     pub(crate) uptime: Duration,
@@ -62,9 +62,11 @@ pub(crate) struct Snapshot {
     pub(crate) refused_connections: u64,
     pub(crate) refused_handshakes: u64,
     pub(crate) handshakes: usize,
-    /// Request memory in use beyond each connection's own allowance, and its limit.
+    /// The bytes of request memory in use beyond the 16 KiB that each connection gets, and the
+    /// limit on those bytes.
     pub(crate) request_memory: (usize, usize),
-    /// Slow connections closed under memory pressure, and those closed while receiving a request.
+    /// The number of slow connections closed to free request memory, and the number closed because
+    /// a request took too long to arrive.
     pub(crate) slow_connections: (u64, u64),
     pub(crate) received_bytes: u64,
     pub(crate) sent_bytes: u64,
@@ -77,14 +79,15 @@ pub(crate) struct Snapshot {
     pub(crate) metadata_offset: i64,
     pub(crate) telemetry_pushes: u64,
     pub(crate) telemetry_bytes: u64,
-    /// Directory, whether it is online, total and usable bytes of its volume.
+    /// For each log directory: its path, whether it is online, and the total and usable bytes of
+    /// its volume.
     pub(crate) directories: Vec<(String, bool, u64, u64)>,
     pub(crate) throttles: Vec<ThrottleStats>,
     /// Groups that are coordinated here, by type and state.
     pub(crate) groups: BTreeMap<(&'static str, &'static str), usize>,
     /// Transactional ids that are coordinated here, by the state of their transaction.
     pub(crate) transactions: BTreeMap<&'static str, usize>,
-    /// Mirrors whose partitions are led here.
+    /// The lag and fetched bytes of the mirror topics whose partitions this broker leads.
     pub(crate) mirrors: Vec<MirrorStats>,
     pub(crate) failovers: Vec<FailoverStats>,
     /// For each audit destination: the events recorded and dropped.
@@ -128,7 +131,8 @@ struct Gauges {
     quotas: QuotaGauges,
 }
 
-/// Counters that mirror values kept elsewhere. They are updated at scrape time.
+/// Prometheus counters that copy values maintained by other components. They are updated at scrape
+/// time.
 #[derive(Debug, Default)]
 struct Counters {
     accepted: Counter,

@@ -225,8 +225,8 @@ fn serve_envelope(
     }))
 }
 
-/// Serves the request inside an Envelope on behalf of the client in `outer`. An error becomes the
-/// error code of the Envelope response.
+/// Serves the client request enclosed in an Envelope request, as the client whose principal and
+/// address are in `outer`. An error becomes the error code of the Envelope response.
 fn serve_enclosed(apis: &Apis, outer: RequestContext, request: Bytes) -> Result<Answer, ErrorCode> {
     let mut input = Decoder::new(request);
     let preamble =

@@ -57,9 +57,11 @@ pub(crate) trait Authorize: Rpc {
 pub(crate) enum Decision {
     /// The whole request is allowed.
     Allow,
-    /// The rest of the request is allowed, and the response must be amended.
+    /// The denied items were removed from the request and the rest is allowed. The function adjusts
+    /// the response, for example by adding the denied items' errors.
     AllowPartial(Amend),
-    /// The rest of the request is allowed. The connection is then closed without a response.
+    /// The denied items were removed from the request and the rest is allowed. After it is handled,
+    /// the connection is closed without a response.
     AllowPartialAndClose,
     /// The request is denied with this response.
     Deny(Box<Response>),
@@ -101,7 +103,8 @@ pub(crate) struct Permissions<'a> {
     access: &'a Access,
 }
 
-/// An owned copy of the permissions for filtering the response. Logs nothing.
+/// An owned copy of a principal's permissions, used to remove unauthorized resources from a
+/// response. It logs no denials.
 #[derive(Clone)]
 struct ResponseFilter {
     access: Access,
@@ -113,7 +116,8 @@ impl Permissions<'_> {
         self.context.version
     }
 
-    /// Whether the principal has the dispatch table's permission on the resource `name`.
+    /// Whether the principal has the permission that the request's API requires on the resource
+    /// `name`.
     fn has(&self, name: &str) -> bool {
         match self.access.required_acl() {
             RequiredAcl::Nothing => true,
@@ -161,7 +165,8 @@ impl Permissions<'_> {
         ResponseFilter { access: self.access.clone(), host: self.context.host() }
     }
 
-    /// Denies the whole request unless the principal has the dispatch table's permission.
+    /// Allows the request if the principal has the permission that its API requires on the resource
+    /// `name`. Otherwise denies the whole request with the response that `refused` builds.
     fn require<T: Into<Response>>(
         &self,
         name: &str,
@@ -173,7 +178,8 @@ impl Permissions<'_> {
         Decision::refused(refused(self.code()))
     }
 
-    /// Kafka's error code for lacking the dispatch table's permission.
+    /// Kafka's error code for a principal that lacks the permission that the request's API
+    /// requires.
     fn code(&self) -> ErrorCode {
         match self.access.required_acl() {
             RequiredAcl::Topic(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -204,7 +210,8 @@ impl ResponseFilter {
         self.access.operations(self.host, resource_type, name)
     }
 
-    /// The authorized operations on the cluster. Empty without DESCRIBE on it.
+    /// The principal's authorized operations on the cluster, as a bit field. It is 0 if the
+    /// principal lacks DESCRIBE on the cluster.
     fn cluster_operations(&self) -> i32 {
         if self.cluster(AclOperation::Describe) {
             self.operations(ResourceType::Cluster, CLUSTER_NAME)
@@ -252,8 +259,8 @@ macro_rules! amend {
 }
 use amend;
 
-/// Builds a verdict that appends one entry per denied item to a list in the response, unless the
-/// top-level error `$code` is set.
+/// Builds an authorization `Decision` that appends one entry per denied item to a list in the
+/// response, unless the response's top-level error code `$code` is set.
 macro_rules! append_denied {
     ($api:ident.$list:ident $(unless $code:ident)?, $refused:expr, $told:expr) => {{
         let refused = $refused;
@@ -286,7 +293,8 @@ macro_rules! require {
 }
 use require;
 
-/// Like `require!`, with an error message too.
+/// Implements `Authorize` for requests that are denied as a whole, with both an error code and an
+/// error message.
 macro_rules! require_with_message {
     ($($request:ident => $response:ident),* $(,)?) => {$(
         impl $crate::request_handling::authorization::Authorize for keld_wire::messages::$request {

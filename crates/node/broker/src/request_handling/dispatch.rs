@@ -39,9 +39,9 @@ pub(crate) struct Dispatch {
     pub(crate) apis: Arc<Apis>,
     pub(crate) controller: Arc<ControllerClient>,
     pub(crate) liveness: Arc<Liveness>,
-    /// `None` if authorization is disabled.
+    /// The ACL authorizer. `None` if authorization is disabled.
     pub(crate) authorizer: Option<Arc<Authorizer>>,
-    /// `None` if auditing is disabled.
+    /// The audit log. `None` if auditing is disabled.
     pub(crate) audit: Option<Arc<AuditLog>>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) request_metrics: Arc<RequestMetrics>,
@@ -243,7 +243,8 @@ impl Dispatch {
         Ok((context, reply))
     }
 
-    /// Forwards the request. If no controller responds, the local handler reports the error.
+    /// Forwards a request to the active controller. If no controller responds, the API's handler
+    /// runs on this node to build the error response.
     fn forward(
         &self,
         context: RequestContext,
@@ -260,7 +261,8 @@ impl Dispatch {
         (context, reply)
     }
 
-    /// Converts the reply for `keld-net` and records its latency on completion.
+    /// Converts a handler's reply to the form that the network layer sends, and records the
+    /// request's latency once the response is ready.
     fn answer(&self, context: RequestContext, reply: Reply, began: Monotonic) -> Answer {
         reply.into_answer(
             context,

@@ -23,19 +23,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub(crate) enum RequiredAcl {
     /// No permission is required.
     Nothing,
-    /// On each topic of the request.
+    /// The API requires this operation on each topic of the request.
     Topic(AclOperation),
-    /// On the transactional id of the request.
+    /// The API requires this operation on the transactional id of the request.
     TransactionalId(AclOperation),
-    /// On each group of the request.
+    /// The API requires this operation on each group of the request.
     Group(AclOperation),
-    /// On the cluster.
+    /// The API requires this operation on the cluster.
     Cluster(AclOperation),
-    /// By the type of each resource of the request.
+    /// The API requires this operation on each config resource of the request. The ACL resource
+    /// type depends on the config resource's type.
     Resource(AclOperation),
 }
 
-/// Keeps the compiled ACLs in sync with the metadata.
+/// The ACL authorizer. It keeps a lookup structure of the ACLs in sync with the cluster metadata.
 #[derive(Debug)]
 pub(crate) struct Authorizer {
     node_context: Arc<NodeContext>,
@@ -43,7 +44,8 @@ pub(crate) struct Authorizer {
     /// Whether the node has caught up with the metadata log.
     is_loaded: AtomicBool,
     current: ArcSwap<Current>,
-    /// Serializes compilation, so that older ACLs never overwrite newer ones.
+    /// Held while the ACL lookup structure is rebuilt, so that older ACLs never overwrite newer
+    /// ones.
     compiling: Mutex<()>,
     refused: Arc<LogRateLimiter>,
     audit: Option<Arc<AuditLog>>,
@@ -68,7 +70,7 @@ pub(crate) struct Access {
 }
 
 impl Authorizer {
-    /// Returns `None` if authorization is not configured.
+    /// Creates the ACL authorizer. Returns `None` if authorization is not configured.
     pub(crate) fn new(
         node_context: &Arc<NodeContext>,
         audit: Option<Arc<AuditLog>>,
@@ -106,7 +108,8 @@ impl Authorizer {
         }
     }
 
-    /// Marks the metadata as caught up. From now on the ACLs decide.
+    /// Records that the node has caught up with the metadata log, and loads the ACLs. From now on
+    /// they decide which requests are allowed.
     pub(crate) fn mark_caught_up(&self) {
         if !self.is_loaded.swap(true, Ordering::AcqRel) {
             self.compile();

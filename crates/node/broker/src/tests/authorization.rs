@@ -43,7 +43,8 @@ fn acl(right: RequiredAcl, pattern: PatternType, name: &str, permission: Permiss
     }
 }
 
-/// Whether the ACLs grant a permission. All of them apply to the test principal.
+/// Whether `acls` grant an operation on the test's resource of the given type. All of the ACLs are
+/// assumed to apply to the test principal.
 fn has(acls: &[Acl], (resource_type, operation): RequiredAcl) -> bool {
     let name = if resource_type == ResourceType::Cluster { CLUSTER_NAME } else { NAME };
     let is_about = |acl: &&Acl| {
@@ -59,7 +60,7 @@ fn has(acls: &[Acl], (resource_type, operation): RequiredAcl) -> bool {
     !denies && about.iter().any(|acl| acl.permission == Permission::Allow && is(acl))
 }
 
-/// A request as it is sent.
+/// An encoded test request, with the port, API and version with which it is sent.
 #[derive(Clone, Debug)]
 struct Sent {
     port: u16,
@@ -128,7 +129,8 @@ impl World {
         }
     }
 
-    /// The topic that the requests name, recreated if one of them deleted it.
+    /// Returns the id of the topic that the test requests name, and recreates the topic if one of
+    /// them deleted it.
     fn topic(&self) -> Uuid {
         let known = self.node.node_context.image().topic_ids.get(NAME).copied();
         known.unwrap_or_else(|| self.create(NAME, 1, &[])).uuid()
@@ -237,7 +239,8 @@ fn a_super_user_may_do_everything() {
     }
 }
 
-/// Only the first request of a session lists its partitions.
+/// Revoking an ACL must affect an open fetch session, although only the session's first request
+/// lists its partitions.
 #[test]
 fn a_session_shows_nothing_any_more_once_the_right_is_gone() {
     let world = World::new(&AUTHORIZER);
@@ -276,7 +279,8 @@ fn a_session_shows_nothing_any_more_once_the_right_is_gone() {
     }
 }
 
-/// A member of a share group asks for the partitions of its session.
+/// Sends a ShareFetch request as a share group member, and returns the error code and the partition
+/// results.
 async fn share(
     client: &mut Client,
     epoch: i32,

@@ -63,7 +63,7 @@ fn properties(id: i32) -> Properties {
     properties
 }
 
-/// A broker's options in addition to the common ones.
+/// A function that returns the extra config options of the broker with the given id.
 type Options = fn(i32) -> Vec<(&'static str, String)>;
 
 fn start(
@@ -153,7 +153,7 @@ impl Cluster {
         self.partition(&self.brokers[&broker].1, index).unwrap()
     }
 
-    /// A client's request to a broker.
+    /// Sends a request to a broker as a client and returns the response.
     fn ask<R: Rpc + Send + Sync + 'static>(
         &self,
         broker: i32,

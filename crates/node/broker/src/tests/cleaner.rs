@@ -62,7 +62,8 @@ async fn connect_to_group(env: &Env, group: &str) -> Client {
     panic!("no coordinator for {group}");
 }
 
-/// The committed offset of `t`, partition 0, −1 for none; `None` while the group is loading.
+/// The group's committed offset (-1 if it has none) and metadata for partition 0 of topic `t`.
+/// `None` while the group is loading.
 async fn committed(client: &mut Client, group: &str, id: TopicId) -> Option<(i64, String)> {
     let topics = OffsetFetchRequestTopics {
         name: "t".into(),

@@ -98,8 +98,8 @@ impl Trio {
         self.nodes.iter().find(|(_, (_, node))| is_active(node)).map(|(id, _)| *id)
     }
 
-    /// Topic `t`; each node is preferred for the partition of its number, and partition 0 is led by
-    /// the controller.
+    /// Creates topic `t` with three partitions, each with a different node as its preferred leader.
+    /// The active controller leads partition 0.
     fn create(&self) -> TopicId {
         let first = self.controller().unwrap();
         let second = first % 3 + 1;
@@ -119,7 +119,7 @@ impl Trio {
         id
     }
 
-    /// A producer to each partition.
+    /// Creates topic `t` and starts one producer for each of its partitions.
     fn producers(&self) -> Vec<Acknowledged> {
         let id = self.create();
         let begun = (0..3).map(|partition| produce(self.client.env(), (id, partition), &[1, 2, 3]));
@@ -189,7 +189,8 @@ fn a_node_that_comes_back_answers_no_client_before_it_has_the_metadata() {
     assert!(answer.brokers.iter().any(|broker| broker.node_id == 1), "{answer:?}");
 }
 
-/// All nodes that saw the previous processes died too, so no old session needs to expire.
+/// When all nodes die together, none has to wait for an old broker session to expire, because the
+/// nodes that knew those sessions died too.
 #[test]
 fn nodes_that_all_died_are_back_in_a_moment() {
     for seed in 1..=5 {

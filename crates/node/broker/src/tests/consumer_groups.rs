@@ -26,7 +26,7 @@ const OPTIONS: &[(&str, &str)] = &[
     ("group.consumer.min.heartbeat.interval.ms", "100"),
 ];
 
-/// A node of a cluster that has the feature.
+/// Starts a node with the consumer group protocol (KIP-848) enabled.
 fn world(options: &[(&str, &str)]) -> World {
     let world = World::new(options);
     world.talk(|env| async move {

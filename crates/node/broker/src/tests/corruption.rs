@@ -11,8 +11,8 @@ use keld_wire::messages::{DeleteRecordsRequest, DescribeLogDirsRequest, FetchRes
 
 const SEGMENT: &str = "/data/bad-0/00000000000000000000.log";
 
-/// A node with three uncached records in `bad` and one in `good`, and the size of each batch in
-/// `bad`.
+/// Starts a node with three uncached records in topic `bad` and one in topic `good`. Also returns
+/// the size in bytes of each batch in `bad`.
 fn world() -> (World, usize) {
     let world = World::new(&[]);
     world.create("bad", 1, &[]);
@@ -78,7 +78,8 @@ fn a_flipped_bit_in_a_header_is_told() {
     }
 }
 
-/// The same check for damage that reads cannot skip.
+/// Checks that the undamaged topic is still readable and writable. Used after damage that reads
+/// cannot skip.
 fn the_others_go_on(world: &World) {
     assert_eq!(values(&read(world, "good", 0), 0, 0), ["fine"]);
     let response = world.talk(|env| async move {
@@ -181,7 +182,8 @@ fn a_segment_that_was_removed_costs_its_partition_only() {
     assert_eq!(world.node.troubled_partitions(), []);
 }
 
-/// The same for a log that cannot be opened at all.
+/// A partition whose log cannot be opened at all is reported as unhealthy, with the name of the
+/// faulty file.
 #[test]
 fn a_log_that_cannot_be_opened_is_named_with_its_file() {
     let (world, _) = world();

@@ -17,7 +17,8 @@ use keld_wire::messages::{
 };
 use std::time::Duration;
 
-/// A produce request of one partition, by name and by id.
+/// Builds a Produce request for one partition. It identifies the topic by both name and id, so it
+/// suits every version.
 pub(super) fn produce(
     topic: &str,
     id: TopicId,

@@ -40,7 +40,7 @@ fn write(world: &World, topic: &'static str, value: &'static str) -> ErrorCode {
     })
 }
 
-/// All records of a topic; none where it cannot be read.
+/// The values of all records in a topic, or `None` if it cannot be read.
 fn read(world: &World, topic: &'static str) -> Option<Vec<String>> {
     world.talk(move |env| async move {
         let mut client = Client::connect(&env).await;
@@ -135,8 +135,8 @@ fn an_option_that_names_an_empty_place_for_the_metadata_is_refused() {
     has_all(&start(disk, &["/a", "/b"], &[]).unwrap());
 }
 
-/// The metadata disk is unmounted or no longer configured. A new cluster would not know the
-/// partitions.
+/// A node must not start a new, empty cluster when its metadata disk is unmounted or no longer
+/// configured, because that cluster would not know the existing partitions.
 #[test]
 fn no_empty_cluster_begins_beside_partitions() {
     let apart = [("metadata.log.dir", "/m")];
@@ -161,7 +161,8 @@ fn no_empty_cluster_begins_beside_partitions() {
     has_all(&start(disk, &["/a", "/b"], &apart).unwrap());
 }
 
-/// The state left by an empty cluster that was started next to the real one.
+/// A node that finds two metadata logs, as after an empty cluster was started next to the real one,
+/// must not pick the shorter one on its own.
 #[test]
 fn of_two_metadata_logs_the_shorter_is_not_taken_unasked() {
     let disk = written(&["/a"], &[]);

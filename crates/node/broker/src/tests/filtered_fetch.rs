@@ -9,7 +9,8 @@ use keld_record::Compression;
 use keld_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
 use keld_wire::FetchFilter;
 
-/// Record sizes of two-record batches: within one read, across reads, and too large to scan.
+/// The record size in bytes for each two-record test batch. Some batches fit in one read of the
+/// filter's scan, some span reads, and one is too large to scan.
 const LENGTHS: [usize; 10] = [10, 10, 90_000, 90_000, 200_000, 10, 1_100_000, 10, 40_000, 10];
 
 /// The batches that contain the search term.

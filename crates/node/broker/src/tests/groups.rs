@@ -163,7 +163,8 @@ fn errors_of(response: &OffsetCommitResponse) -> Vec<(i32, ErrorCode)> {
     errors
 }
 
-/// The offset of `t`, partition 0, in the forms of all versions.
+/// Fetches a group's committed offset for partition 0 of `topic`, with a request that suits any
+/// OffsetFetch version.
 async fn committed(
     client: &mut Client,
     group: &str,
@@ -585,8 +586,8 @@ fn commit_that_cannot_be_written_is_refused_and_not_seen() {
     });
 }
 
-/// The offsets partition of `g`, with an in-sync follower that never fetches, so nothing is
-/// committed.
+/// The partition of `__consumer_offsets` for group `g`, given an in-sync follower that never
+/// fetches, so that no append is committed.
 struct Lagging {
     partition: std::sync::Arc<keld_replication::Partition>,
     registration: PartitionRegistration,

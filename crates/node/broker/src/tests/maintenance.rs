@@ -47,7 +47,7 @@ fn files(world: &World, suffix: &str) -> usize {
     entries.iter().filter(|entry| entry.name.ends_with(suffix)).count()
 }
 
-/// Sets an option of a topic, or of all brokers where the resource has no name.
+/// Sets a config of `topic`, or a default for all brokers if `topic` is empty.
 fn set_option(world: &World, topic: &str, name: &str, value: &str) {
     let config = AlterableConfig {
         name: name.into(),

@@ -139,7 +139,8 @@ impl Quorum {
         known(self).unwrap()
     }
 
-    /// Sets an option of all brokers at the leader.
+    /// Submits a cluster-wide broker config change with `value` to the active controller and
+    /// returns its reply.
     #[track_caller]
     fn decide(&self, value: &str) -> Reply {
         self.decide_at(self.leader(), value)

@@ -115,7 +115,7 @@ fn who_reads_too_much_gets_nothing_until_later_and_then_all() {
     });
 }
 
-/// Kafka's tools set them as they set any option of a topic.
+/// Topic quotas are ordinary topic configs, so Kafka's tools can set them.
 #[test]
 fn a_topic_has_quotas_that_all_its_clients_share() {
     let world = World::new(&[]);

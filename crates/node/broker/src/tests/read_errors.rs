@@ -13,8 +13,8 @@ use std::time::Duration;
 
 const DIRS: [&str; 2] = ["/one", "/two"];
 
-/// A topic with a partition in each directory, one record in each, and an environment whose reads
-/// of the second directory's partition may be cold.
+/// Starts a node whose topic has one partition with one record in each of two log directories. Also
+/// returns a handle that can make reads of the second partition miss the page cache.
 fn world() -> (World, Arc<SlowReads>) {
     let disk = SimDisk::new();
     format(&disk, &DIRS);

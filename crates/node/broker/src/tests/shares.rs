@@ -19,14 +19,15 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// State batches by their first offset, cut so that none overlap.
+/// A share partition's start offset and per-record delivery state, as the in-memory test persister
+/// stores them.
 #[derive(Debug, Default)]
 struct StoredState {
     start: i64,
     records: BTreeMap<i64, (i8, i16)>,
 }
 
-/// Keeps the state of one partition.
+/// An in-memory stand-in for the share coordinator that stores the state of one share partition.
 #[derive(Debug)]
 struct MemoryPersister(Mutex<Option<StoredState>>);
 

@@ -30,9 +30,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// The default of `KELD_SIM_SEEDS`.
+/// The number of seeds to simulate, unless the environment variable `KELD_SIM_SEEDS` is set.
 const SEEDS: u64 = 30;
-/// The default of `KELD_SIM_BASE`.
+/// The first seed to simulate, unless the environment variable `KELD_SIM_BASE` is set.
 const BASE: u64 = 1;
 /// Threads that run seeds.
 const THREADS: usize = 2;
@@ -45,7 +45,7 @@ fn variable(name: &str) -> Option<u64> {
 /// Runs one seed of a simulation.
 type Scenario = fn(u64) -> Result<Report, Box<Failure>>;
 
-/// Runs a seed; a panic is a failure.
+/// Runs the simulation for one seed and reports a panic as a failure.
 fn run_caught(scenario: Scenario, seed: u64) -> Result<Report, Box<Failure>> {
     std::panic::catch_unwind(|| scenario(seed)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);

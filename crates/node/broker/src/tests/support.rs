@@ -48,7 +48,7 @@ pub(super) async fn diagnostics(env: &Env, question: &str) -> Vec<Value> {
     lines.map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Formats the directories of a cluster of one.
+/// Formats the log directories of a single-node cluster.
 pub(super) fn format(disk: &SimDisk, dirs: &[&str]) {
     for (index, dir) in dirs.iter().enumerate() {
         let meta = MetaProperties {
@@ -308,7 +308,7 @@ pub(super) fn formatted(id: i32) -> SimDisk {
     formatted_in("qJ8oL0l0RkCkKmSvbSjSZQ", id)
 }
 
-/// Like [`formatted`], for another cluster.
+/// A simulated disk formatted for node `id`, like [`formatted`], but in the cluster `cluster_id`.
 pub(super) fn formatted_in(cluster_id: &str, id: i32) -> SimDisk {
     let disk = SimDisk::new();
     let meta = MetaProperties {

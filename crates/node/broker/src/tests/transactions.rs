@@ -144,7 +144,8 @@ pub(super) fn read_committed(index: i32) -> wire::FetchRequest {
     }
 }
 
-/// Leaves out what was aborted, as clients do.
+/// Decodes a fetched partition as a `read_committed` consumer does, dropping the records of aborted
+/// transactions.
 pub(super) fn seen(data: &PartitionData) -> Seen {
     assert_eq!(data.error_code, ErrorCode::NONE);
     let mut values = Vec::new();
@@ -172,7 +173,7 @@ pub(super) fn seen(data: &PartitionData) -> Seen {
     Seen { values, last_stable: data.last_stable_offset }
 }
 
-/// A node with topic `t` and a coordinator for every name.
+/// A test node with topic `t` that is the coordinator of every group and transactional id.
 struct Served {
     world: World,
 }
@@ -194,7 +195,7 @@ impl Served {
         })
     }
 
-    /// Polls until the coordinator is available.
+    /// Initializes a transactional producer, retrying until its coordinator is available.
     fn producer(&self, name: &str, timeout_ms: i32) -> Producer {
         for _ in 0..1_000 {
             self.ask(find(1, name), 6);
@@ -219,7 +220,8 @@ impl Served {
         answer.transaction_states[0].transaction_state.to_string()
     }
 
-    /// Polls until the markers are written.
+    /// Waits until the transaction of the transactional id `name` is complete, and returns its
+    /// final state.
     fn ended(&self, name: &str) -> String {
         for _ in 0..1_000 {
             let state = self.state(name);

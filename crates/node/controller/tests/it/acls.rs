@@ -51,7 +51,8 @@ fn entries_are_created_once_and_deleted_by_filter() {
     assert!(cluster.image.acls.is_empty());
 }
 
-/// CVE-2024-27309: deleting one ACL of a resource also dropped a deny ACL on it.
+/// Guards against CVE-2024-27309, in which deleting one ACL of a resource also dropped a deny ACL
+/// on it.
 #[test]
 fn a_denial_stays_when_other_entries_of_its_resource_are_deleted() {
     let mut cluster = Cluster::empty(false, &[]);

@@ -7,14 +7,14 @@ use keld_replication::{Append, Appended, Partition, PartitionError};
 use keld_types::{ErrorCode, LeaderEpoch, RequiredAcks};
 use std::sync::Arc;
 
-/// A failed append.
+/// The error code and reason for a failed append to a coordinator's internal topic.
 #[derive(Debug)]
 pub(super) struct AppendFailure {
     pub(super) code: ErrorCode,
     pub(super) reason: String,
 }
 
-/// Appends the records atomically.
+/// Appends coordinator records to `partition` atomically, as one batch.
 pub(super) fn append(
     partition: &Arc<Partition>,
     leader_epoch: LeaderEpoch,

@@ -9,8 +9,9 @@ use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicName};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// The metadata offset at which topics were last created, deleted, expanded or moved to other
-/// racks, or ACLs changed which of them a regex subscription may match.
+/// The metadata log offset of the last change that can affect group assignments: a topic was
+/// created, deleted, expanded or moved to other racks, or ACLs changed, which decide the topics
+/// that a regex subscription may match.
 #[derive(Debug)]
 pub(super) struct TopicsVersion(AtomicI64);
 
@@ -19,7 +20,8 @@ impl TopicsVersion {
         Self(AtomicI64::new(-1))
     }
 
-    /// Must be called after the new image is visible to requests.
+    /// Stores the offset of a metadata update if the update can affect group assignments. Must be
+    /// called after the new metadata image is visible to requests.
     pub(super) fn follow(&self, loaded: &LoadedDelta) {
         if have_topics_changed(loaded) {
             self.0.store(loaded.after.provenance.offset.get(), Ordering::Release);
@@ -69,7 +71,8 @@ impl Metadata {
         replicas.filter_map(|id| self.image.broker(*id)?.rack.as_deref()).collect()
     }
 
-    /// The group's settings with the prefix `of`, which is the group type.
+    /// A group's session timeout and intervals. `of` is the prefix of their config keys: `consumer`
+    /// or `share`.
     fn group_settings(&self, group: &str, of: &str) -> GroupSettings {
         let group = self.group_config(group);
         let defaults = GroupSettings::default();

@@ -8,11 +8,12 @@ use keld_types::{BrokerId, TopicName};
 use std::sync::atomic::AtomicU64;
 use tokio::sync::Notify;
 
-/// The parameters of a coordinator runtime.
+/// The parameters of the runtime that drives a coordinator's state machines, one per partition of
+/// its internal topic.
 pub(crate) struct DriverOptions<M> {
-    /// The topic that keeps its state.
+    /// The internal topic that stores the coordinator's state, such as `__consumer_offsets`.
     pub(crate) topic: TopicName,
-    /// This node.
+    /// The id of this broker.
     pub(crate) local: BrokerId,
     /// The compression codec for appended batches.
     pub(crate) compression: Compression,
@@ -26,9 +27,10 @@ pub(crate) struct DriverOptions<M> {
 pub(crate) struct Common<M> {
     pub(super) env: Env,
     pub(super) options: DriverOptions<M>,
-    /// The next reply token.
+    /// The next unused token. A token matches a coordinator's reply to the request that waits for
+    /// it.
     pub(super) next_token: AtomicU64,
-    /// Notified when a deadline moves earlier.
+    /// Wakes the coordinator's timer task when a shard's next deadline moves earlier.
     pub(super) deadline_changed: Notify,
     /// Notified when a shard has finished loading.
     pub(crate) loaded: Notify,

@@ -43,18 +43,20 @@ impl LoadError {
     }
 }
 
-/// How many logs are read at the same time.
+/// The maximum number of coordinator partitions whose logs are loaded concurrently.
 const LOADERS_MAX: usize = 4;
 
-/// The backoff between attempts. Its maximum is the retry interval for a damaged log.
+/// The backoff between attempts to load a coordinator partition. A damaged log is retried
+/// indefinitely at the maximum backoff.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 
-/// Begins to load shards.
+/// Starts replaying the logs of the coordinator shards in `to_load` in the background.
 pub(super) fn start<M: CoordinatorMachine>(common: &Arc<Common<M>>, to_load: Vec<Arc<Shard<M>>>) {
     start_after(common, to_load, 0);
 }
 
-/// Starts loading. `failures` counts the earlier attempts.
+/// Starts replaying the logs of the coordinator shards in `to_load`. `failures` is the number of
+/// earlier failed attempts.
 fn start_after<M: CoordinatorMachine>(
     common: &Arc<Common<M>>,
     to_load: Vec<Arc<Shard<M>>>,

@@ -22,22 +22,26 @@ pub(crate) struct Shard<M: CoordinatorMachine> {
 /// The requests waiting for a reply.
 type Waiting<R> = BTreeMap<ReplyToken, oneshot::Sender<R>>;
 
+/// The lifecycle state of a coordinator shard.
+///
 /// ```text
-/// Loading → Serving → GivenUp
+/// Loading → Serving → Unloaded
 ///    └──────────────────↑
 /// ```
 enum State<M: CoordinatorMachine> {
-    /// The log is being read; topics that were deleted meanwhile are remembered.
+    /// The shard's log is being replayed. Holds the topics deleted in the meantime, which are
+    /// applied after the load.
     Loading(Vec<(TopicName, TopicId)>),
     Serving(Box<Serving<M>>),
-    /// The leader or epoch changed, or the log is gone.
+    /// The shard no longer serves requests, because its partition's leader or leader epoch changed
+    /// or its log is gone.
     Unloaded,
 }
 
 struct Serving<M: CoordinatorMachine> {
     machine: M,
     waiting: Waiting<M::Reply>,
-    /// The high watermark the coordinator knows.
+    /// The last high watermark that was reported to the coordinator's state machine.
     committed: Offset,
     /// Whether a task is waiting for the high watermark.
     is_watching: bool,
@@ -46,17 +50,18 @@ struct Serving<M: CoordinatorMachine> {
 /// An immediate or pending coordinator reply.
 pub(crate) enum ShardReply<R = Reply> {
     Now(R),
-    /// A dropped sender means that the shard was unloaded.
+    /// The reply arrives later through this channel. A dropped sender means that the coordinator
+    /// shard was unloaded.
     Later(oneshot::Receiver<R>),
 }
 
 impl<R: From<ErrorCode>> ShardReply<R> {
-    /// The reply to a request that no shard accepted.
+    /// Builds an immediate error reply for a request that no coordinator shard accepted.
     pub(super) fn refused(error: ErrorCode) -> Self {
         Self::Now(error.into())
     }
 
-    /// The reply; NOT_COORDINATOR when the shard went away.
+    /// Waits for the coordinator's reply. Returns `NOT_COORDINATOR` if the shard is unloaded first.
     pub(crate) async fn reply(self) -> R {
         match self {
             Self::Now(reply) => reply,
@@ -113,7 +118,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         *state = State::Serving(serving);
     }
 
-    /// Rejects requests until the next leader epoch, because the log is gone.
+    /// Marks the shard as unloaded because its log is offline or deleted. It rejects requests until
+    /// the next leader epoch.
     pub(super) fn cannot_load(&self) {
         *self.state() = State::Unloaded;
     }
@@ -162,7 +168,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         }
     }
 
-    /// Reads the state machine.
+    /// Calls `look` with read-only access to the coordinator's state machine. Fails if the shard is
+    /// loading or unloaded.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&M) -> T) -> Result<T, ErrorCode> {
         match &*self.state() {
             State::Serving(serving) => Ok(look(&serving.machine)),
@@ -171,7 +178,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         }
     }
 
-    /// Applies a change that produces no records and no deferred reply.
+    /// Runs `touch` on the coordinator's state machine, for a change that writes no records and
+    /// defers no reply.
     pub(crate) fn touch<T>(
         &self,
         common: &Common<M>,
@@ -219,7 +227,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         serving.machine.next_deadline()
     }
 
-    /// Sends a step's replies, appends its records and processes the steps that follow.
+    /// Carries out a `Step`, the output of the coordinator's state machine: sends its replies,
+    /// appends its records and does the same for any resulting steps.
     fn drive(
         self: &Arc<Self>,
         common: &Arc<Common<M>>,
@@ -275,7 +284,8 @@ impl<M: CoordinatorMachine> Shard<M> {
         Some(seen)
     }
 
-    /// Starts a task that reports commits, if any records are uncommitted.
+    /// If the shard has uncommitted records, starts a task that reports high watermark advances to
+    /// the coordinator's state machine.
     fn watch(self: &Arc<Self>, common: &Arc<Common<M>>, serving: &mut Serving<M>) {
         if serving.machine.has_uncommitted() && !serving.is_watching {
             serving.is_watching = true;

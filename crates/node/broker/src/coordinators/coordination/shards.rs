@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// A coordinator's shards, by partition.
+/// The shards of one coordinator: one for each partition of its internal topic that this node
+/// leads.
 pub(crate) struct Shards<M: CoordinatorMachine> {
     pub(crate) common: Arc<Common<M>>,
     by_index: RwLock<BTreeMap<PartitionIndex, Arc<Shard<M>>>>,
@@ -38,8 +39,8 @@ impl<M: CoordinatorMachine> Shards<M> {
         shards.values().cloned().collect()
     }
 
-    /// The partition that stores the key `name`. Uses `configured_partitions` if the topic does not
-    /// exist yet.
+    /// The partition of the coordinator's internal topic that stores the key `name`, such as a
+    /// group id. Assumes `configured_partitions` partitions if the topic does not exist yet.
     pub(crate) fn partition_of(
         &self,
         name: &str,
@@ -53,7 +54,7 @@ impl<M: CoordinatorMachine> Shards<M> {
         keld_coordinator::partition_for(name, partitions)
     }
 
-    /// Reads one shard.
+    /// Calls `look` with read-only access to the coordinator's state machine for partition `index`.
     pub(crate) fn read_shard<T>(
         &self,
         index: PartitionIndex,
@@ -62,7 +63,8 @@ impl<M: CoordinatorMachine> Shards<M> {
         self.get(index).ok_or(ErrorCode::NOT_COORDINATOR)?.look(look)
     }
 
-    /// Reads all shards. Fails if any is still loading.
+    /// Calls `look` on the state machine of each coordinator shard. Fails if any shard is still
+    /// loading.
     pub(crate) fn read_all_shards<T>(
         &self,
         mut look: impl FnMut(&M) -> T,
@@ -94,7 +96,8 @@ impl<M: CoordinatorMachine> Shards<M> {
         self.all().into_iter().for_each(|shard| self.unload(shard.index()));
     }
 
-    /// Hands a request to a shard.
+    /// Runs `request` on the coordinator shard for partition `index`. Replies `NOT_COORDINATOR` if
+    /// this node has no such shard.
     pub(crate) fn ask(
         &self,
         index: PartitionIndex,

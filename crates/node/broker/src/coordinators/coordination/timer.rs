@@ -5,7 +5,8 @@ use keld_coordinator::CoordinatorMachine;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Runs until the node stops, then fails all waiting requests.
+/// Fires the timers of a coordinator's shards until the node stops, then fails all waiting
+/// requests.
 pub(crate) async fn run<M: CoordinatorMachine>(
     shards: Arc<Shards<M>>,
     stopping: CancellationToken,

@@ -16,7 +16,8 @@ use keld_wire::messages::TxnOffsetCommitRequest;
 use std::sync::Arc;
 
 impl Groups {
-    /// The offsets partition of a group, if this node is its coordinator.
+    /// The partition of `__consumer_offsets` that stores a group, if this node is the group's
+    /// coordinator.
     pub(crate) fn partition_here(&self, group: &str) -> Option<Arc<Partition>> {
         let shard = self.shards.get(self.partition_of(group))?;
         Some(Arc::clone(shard.partition()))

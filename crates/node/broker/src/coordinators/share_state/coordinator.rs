@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bounds one write so that it fits in a record batch. A partition weighs `PARTITION_WEIGHT` plus
-/// its number of state batches.
+/// The fixed cost of one partition in a write of share state. Each of its state batches adds 1. The
+/// total is limited to `WEIGHT_MAX`, so that the write fits in one record batch.
 const PARTITION_WEIGHT: usize = 8;
 const WEIGHT_MAX: usize = 10_000;
 
@@ -58,13 +58,14 @@ impl ShareStates {
         self.shards.follow(loaded, &self.partitions);
     }
 
-    /// Runs timers and pruning until the node stops, then fails all waiting requests.
+    /// Runs the share coordinator's timers and deletes its redundant records until the node stops,
+    /// then fails all waiting requests.
     pub(crate) async fn run(self: Arc<Self>) {
         let timer = run_timer(Arc::clone(&self.shards), self.node_context.stop_token());
         tokio::join!(timer, self.prune());
     }
 
-    /// The partition of `__share_group_state` that keeps a share partition, by its key.
+    /// The partition of `__share_group_state` that stores the share partition identified by `key`.
     pub(crate) fn partition_of(&self, key: &str) -> PartitionIndex {
         let configured_partitions = self.node_context.config().share.topic.num_partitions;
         self.shards.partition_of(key, &self.node_context.image(), configured_partitions)
@@ -79,7 +80,8 @@ impl ShareStates {
         R::respond(ids.into_iter().zip(answers).collect())
     }
 
-    /// Runs the operations and returns the results in the same order.
+    /// Runs operations on the state of a group's share partitions and returns their results in the
+    /// same order.
     pub(super) async fn ask(
         &self,
         group: &GroupId,
@@ -126,7 +128,8 @@ impl ShareStates {
         answers
     }
 
-    /// Periodically deletes redundant records.
+    /// Periodically deletes the oldest records of `__share_group_state` that are no longer needed
+    /// to restore any state.
     async fn prune(&self) {
         let clock = &self.node_context.env.clock;
         let interval = milliseconds(self.node_context.config().share.prune_interval_ms);

@@ -23,11 +23,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connections per broker. A write responds only once committed, which delays later requests on its
-/// connection.
+/// Connections to each remote share coordinator. There are several because a write is answered only
+/// once it is committed, which delays later requests on the same connection.
 const CONNECTIONS: usize = 4;
 
-/// The initial backoff. It doubles after each attempt.
+/// The initial backoff before a share coordinator request is retried. It doubles after each
+/// attempt.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 /// The maximum backoff.
 const RETRY_MAX: Duration = Duration::from_millis(500);
@@ -59,7 +60,8 @@ impl Persister {
         self.ask(request).await
     }
 
-    /// Reads the state for a partition leader, which fences earlier leaders.
+    /// Reads the state of share partitions for their partition leader. The read fences earlier
+    /// leaders.
     pub(crate) async fn read(
         &self,
         request: ReadShareGroupStateRequest,
@@ -67,7 +69,8 @@ impl Persister {
         self.ask(request).await
     }
 
-    /// Reads a summary of the state.
+    /// Reads a summary of each share partition's state, such as its start offset, without the state
+    /// batches.
     pub(crate) async fn read_summary(
         &self,
         request: ReadShareGroupStateSummaryRequest,
@@ -75,7 +78,7 @@ impl Persister {
         self.ask(request).await
     }
 
-    /// Writes state changes for the leader that read the state.
+    /// Writes changes to the state of share partitions for the partition leader that last read it.
     pub(crate) async fn write(
         &self,
         request: WriteShareGroupStateRequest,
@@ -142,7 +145,8 @@ impl Persister {
         }
     }
 
-    /// Sends the partitions in `open` to their current coordinators once.
+    /// Makes one attempt, without retries, to send partitions to their current share coordinators.
+    /// `open` holds the indexes in `asked` of the partitions to send.
     async fn ask_once<R: StateApi>(
         &self,
         group: &Str,

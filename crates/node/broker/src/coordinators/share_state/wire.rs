@@ -18,7 +18,7 @@ pub(crate) trait StateApi: Rpc + Send {
     /// The request data of one partition.
     type PartitionRequest: Clone + Send + Sync + 'static;
 
-    /// The group, and its partitions in the order of the request.
+    /// Splits the request into its group id and its per-partition data, in request order.
     fn into_partitions(self) -> (Str, Vec<(TopicIdPartition, Self::PartitionRequest)>);
 
     /// Builds a request for these partitions.
@@ -54,8 +54,10 @@ fn partition(topic_id: Uuid, index: i32) -> TopicIdPartition {
     TopicIdPartition { topic_id: TopicId::new(topic_id), partition: PartitionIndex::new(index) }
 }
 
-/// Implements [`StateApi`] from the request type, its module and topic entry, the same for the
-/// response, the per-partition operation, and the result fields other than the error.
+/// Implements [`StateApi`] for one share coordinator API. The arguments are the request type and
+/// its topic entry type, the response type and its topic entry type, the conversion of a
+/// partition's data to an operation, and the conversions of the non-error result fields to and from
+/// the response.
 macro_rules! state_api {
     (
         $request:ident, $asked:ident::$asked_topic:ident;

@@ -2,7 +2,8 @@
 
 use keld_types::ErrorCode;
 
-/// The client-facing code for an error that unloads the share partition. `None` if it is retriable.
+/// Maps a share coordinator error that must unload the share partition to the error code for
+/// clients. Returns `None` for a retriable error.
 pub(super) fn final_code(code: ErrorCode) -> Option<ErrorCode> {
     match code {
         ErrorCode::FENCED_LEADER_EPOCH

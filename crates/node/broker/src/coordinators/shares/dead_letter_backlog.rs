@@ -7,12 +7,14 @@
 use super::dead_letter_queue::Session;
 use keld_shares::DeadLetter;
 
-/// A queue that one task at a time drains, in order.
+/// The dead-letter records of one share partition that wait to be written. One task at a time
+/// writes them, in order.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     waiting: Vec<DeadLetter>,
     is_draining: bool,
-    /// Kept between tasks, so that a share partition uses one producer id.
+    /// The idempotent producer's state, kept between writer tasks so that a share partition keeps
+    /// using one producer id.
     session: Option<Session>,
 }
 
@@ -21,7 +23,8 @@ impl Backlog {
         self.is_draining
     }
 
-    /// Queues `letters`. Returns true if the caller must start the draining task.
+    /// Queues dead-letter records. Returns `true` if no task is writing the queue, so the caller
+    /// must start one.
     pub(super) fn push(&mut self, letters: impl IntoIterator<Item = DeadLetter>) -> bool {
         self.waiting.extend(letters);
         let must_start = !self.is_draining && !self.waiting.is_empty();
@@ -29,12 +32,13 @@ impl Backlog {
         must_start
     }
 
-    /// Takes the producer session that the previous task left.
+    /// Takes the idempotent producer's state that the previous dead-letter writer task left behind.
     pub(super) fn take_session(&mut self) -> Option<Session> {
         self.session.take()
     }
 
-    /// Takes the waiting records. `None` ends the task, and keeps its `session` for the next one.
+    /// Takes the queued dead-letter records. If there are none, returns `None`, which ends the
+    /// writer task, and keeps the producer `session` for the next task.
     pub(super) fn next(&mut self, session: Option<Session>) -> Option<Vec<DeadLetter>> {
         if !self.waiting.is_empty() {
             return Some(std::mem::take(&mut self.waiting));

@@ -38,7 +38,7 @@ const OWN: [&str; 6] = [TOPIC, PARTITION, OFFSET, GROUP, DELIVERIES, MESSAGE];
 const BATCH_BYTES: usize = 256 << 10;
 /// Bytes per read of the original records.
 const READ_BYTES: usize = 1 << 20;
-/// Maximum attempts after retriable errors.
+/// Maximum attempts to write one batch to the dead-letter topic while the errors are retriable.
 const TRIES_MAX: u32 = 8;
 /// The initial backoff. It doubles after each attempt.
 const RETRY_MIN: Duration = Duration::from_millis(50);
@@ -47,11 +47,13 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct DeadLetterQueue {
     pub(crate) topic: TopicName,
-    /// `errors.deadletterqueue.copy.record.enable`.
+    /// Whether a dead-letter record includes the original's key, value and headers
+    /// (`errors.deadletterqueue.copy.record.enable`).
     pub(crate) copies_records: bool,
 }
 
-/// Writes dead-letter records on the leader of the source partition.
+/// Writes a share partition's dead-letter records. It runs on the leader of the partition that
+/// holds the original records.
 #[derive(Debug)]
 pub(super) struct Writer<'a> {
     pub(super) node_context: &'a NodeContext,
@@ -62,14 +64,15 @@ pub(super) struct Writer<'a> {
     pub(super) partition: &'a Partition,
 }
 
-/// The destination partition.
+/// The partition of the dead-letter topic to write to, and its leader.
 struct Target {
     topic_id: TopicId,
     partition: PartitionIndex,
     leader: BrokerId,
 }
 
-/// The idempotent producer of one share partition. Its sequence numbers belong to one partition.
+/// The state of the idempotent producer that writes one share partition's dead-letter records. Its
+/// sequence numbers are valid for one destination partition only.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Session {
     topic_id: TopicId,
@@ -78,7 +81,8 @@ pub(super) struct Session {
 }
 
 impl Writer<'_> {
-    /// Writes one dead-letter record per offset in `run`. The error is the reason for the log.
+    /// Writes one dead-letter record for each offset in the range `run`. An error is a message for
+    /// the broker's log.
     pub(super) async fn send(
         &self,
         run: &DeadLetter,
@@ -119,7 +123,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// `None` while the topic is being created.
+    /// Chooses the partition of the dead-letter topic to write to. Returns `None` while that topic
+    /// is being created.
     fn target(&self, to: &DeadLetterQueue) -> Result<Option<Target>, String> {
         let config = self.node_context.config();
         let prefix = &config.share.dead_letters_prefix;
@@ -146,7 +151,8 @@ impl Writer<'_> {
         Ok(Some(Target { topic_id: topic.id, partition, leader: registration.leader }))
     }
 
-    /// Writes the batch that `build` returns with its record count, and returns that count.
+    /// Writes one batch to the dead-letter topic, with retries, and returns its record count.
+    /// `build` returns the batch and that count.
     async fn send_batch(
         &self,
         build: impl Fn(Option<BatchProducer>) -> Result<(Records, i64), String>,
@@ -189,8 +195,9 @@ impl Writer<'_> {
         }
     }
 
-    /// `None` if no producer id is available. The batch is then sent without one: a possible
-    /// duplicate is better than a lost record.
+    /// Obtains a producer id for idempotent writes to `target`. Returns `None` if none is
+    /// available. The batch is then sent without one, because a possible duplicate is better than a
+    /// lost record.
     async fn open_session(&self, target: &Target) -> Option<Session> {
         let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
         let response = self.brokers.call(self.node_context.config().node_id, request).await.ok()?;
@@ -224,7 +231,8 @@ impl Writer<'_> {
         headers
     }
 
-    /// Reads some of the original records from `first` on. Empty if they were deleted.
+    /// Reads the records to be dead-lettered from offset `first`, up to `last` or the size limit of
+    /// one read. The result is empty if they were deleted.
     async fn originals(&self, first: Offset, last: Offset) -> BTreeMap<Offset, Record> {
         let request = ReadRequest {
             offset: first,
@@ -283,7 +291,7 @@ impl Writer<'_> {
 }
 
 impl Session {
-    /// The session after `count` more records; `None` when its sequence numbers run out.
+    /// Advances the producer's sequence number by `count` records. Returns `None` if it overflows.
     fn after(mut self, count: i64) -> Option<Self> {
         let count = i32::try_from(count).ok()?;
         self.producer.base_sequence = self.producer.base_sequence.checked_add(count)?;

@@ -40,7 +40,8 @@ impl Initializer<'_> {
         })
     }
 
-    /// The start offset of a new group.
+    /// The offset at which a share group without stored state starts reading, according to the
+    /// policy `reset`.
     async fn first_offset(&self, reset: ShareOffsetReset) -> Result<Offset, ErrorCode> {
         let wall_ms = self.node_context.env.clock.wall_ms();
         let query = match reset {

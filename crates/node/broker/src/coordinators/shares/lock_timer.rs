@@ -8,10 +8,11 @@ use tokio::sync::Notify;
 /// No deadline.
 const NEVER: u64 = u64::MAX;
 
-/// The earliest deadline. Acquiring records sets it, and one task waits for it.
+/// A timer for the earliest acquisition lock expiry over all share partitions. Acquiring records
+/// sets it, and one task waits for it.
 #[derive(Debug)]
 pub(super) struct LockTimer {
-    /// Nanoseconds of the monotonic clock.
+    /// The timer's deadline, in nanoseconds of the monotonic clock.
     at: AtomicU64,
     sooner: Notify,
 }
@@ -32,7 +33,8 @@ impl LockTimer {
         }
     }
 
-    /// Clears the deadline. The caller must then check all share partitions.
+    /// Clears the timer's deadline. The caller must then check all share partitions for expired
+    /// locks and set the next deadline.
     pub(super) fn clear(&self) {
         self.at.store(NEVER, Ordering::Release);
     }

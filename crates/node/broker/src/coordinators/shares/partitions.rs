@@ -40,7 +40,7 @@ pub(crate) struct Fetch {
     pub(crate) records_max: i64,
     /// Whether `records_max` must never be exceeded.
     pub(crate) is_strict: bool,
-    /// Records per acquired batch.
+    /// The number of records per acquired offset range in a ShareFetch response.
     pub(crate) lot_size: i64,
     pub(crate) bytes_min: usize,
     pub(crate) bytes_max: usize,
@@ -228,7 +228,7 @@ impl Shares {
         }
     }
 
-    /// Tries each partition once.
+    /// Tries once to acquire records from each partition of a share fetch, without waiting.
     fn round(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> Round {
         let mut round = Round::default();
         let (mut records_left, mut bytes_left) = (fetch.records_max, fetch.bytes_max);
@@ -272,7 +272,7 @@ impl Shares {
         round
     }
 
-    /// The bytes still missing to reach `bytes_min`.
+    /// How many more bytes must become available before the share fetch reaches its `bytes_min`.
     fn missing(&self, fetch: &Fetch) -> usize {
         if fetch.bytes_min <= 1 {
             return 0;
@@ -287,7 +287,8 @@ impl Shares {
         self.available_bytes(fetch, waiter).is_some_and(|bytes| bytes < fetch.bytes_min)
     }
 
-    /// The bytes available to the member. `None` if waiting would add nothing.
+    /// The bytes available to a share fetch over all its partitions. Returns `None` if waiting for
+    /// more would not help.
     fn available_bytes(&self, fetch: &Fetch, waiter: &Arc<Waiter>) -> Option<usize> {
         let mut bytes = 0;
         for (place, partition) in (0..).zip(&fetch.partitions) {
@@ -343,12 +344,13 @@ impl Shares {
     }
 }
 
-/// The result of one pass over the partitions.
+/// The result of one attempt to acquire records from each partition of a share fetch.
 #[derive(Debug, Default)]
 struct Round {
     fetched: Vec<Fetched>,
     cold: Option<keld_log::CacheMiss>,
-    /// A partition changed during the pass.
+    /// Whether the share fetch must try again at once, because a partition changed while it was
+    /// being read.
     must_look_again: bool,
 }
 

@@ -15,13 +15,14 @@ use std::sync::Arc;
 
 /// Routes requests to a share partition's coordinator, with retries.
 pub(crate) trait StatePersister: Send + Sync + Debug {
-    /// Reads the state, which fences earlier leaders.
+    /// Reads a share partition's state from its coordinator. The read fences earlier partition
+    /// leaders.
     fn read(
         self: Arc<Self>,
         request: ReadShareGroupStateRequest,
     ) -> BoxFuture<ReadShareGroupStateResponse>;
 
-    /// Writes state changes.
+    /// Writes changes to a share partition's state to its coordinator.
     fn write(
         self: Arc<Self>,
         request: WriteShareGroupStateRequest,
@@ -44,7 +45,8 @@ impl StatePersister for Persister {
     }
 }
 
-/// A group, a partition and its leader epoch.
+/// Identifies a loaded share partition: the share group, the topic partition and the partition's
+/// leader epoch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Key {
     pub(super) group: GroupId,
@@ -56,7 +58,7 @@ pub(super) struct Key {
 #[derive(Debug)]
 pub(super) struct StoredState {
     pub(super) state_epoch: i32,
-    /// `None` if the group has no start offset yet.
+    /// The share partition's start offset. `None` if the group has none yet.
     pub(super) start: Option<Offset>,
     pub(super) batches: Vec<StateBatch>,
 }

@@ -12,7 +12,7 @@ use keld_shares::{Batch, BatchPayload};
 use keld_types::{ErrorCode, Offset, ProducerId};
 use std::io;
 
-/// A batch and its bytes.
+/// A record batch read from the log: its offset range, raw bytes and record count.
 #[derive(Debug)]
 pub(super) struct StoredBatch {
     pub(super) batch: Batch,
@@ -24,7 +24,8 @@ pub(super) struct StoredBatch {
 #[derive(Debug)]
 pub(super) struct ReadBatches {
     pub(super) batches: Vec<StoredBatch>,
-    /// The readable range at the time of the read, for registering a waiter.
+    /// How far the partition could be read at the time of the read. A fetch passes this on when it
+    /// waits for new records.
     pub(super) seen: Seen,
     pub(super) log_start: Offset,
 }
@@ -111,7 +112,8 @@ fn bytes_of(data: &FetchData) -> Result<Bytes, ReadError> {
 
 /// Tracks the producers with an aborted transaction at the read position.
 struct AbortedFilter {
-    /// Sorted by first offset, descending.
+    /// The aborted transactions that the read has not reached yet, sorted by first offset,
+    /// descending.
     to_come: Vec<AbortedTransaction>,
     producers: Vec<ProducerId>,
 }

@@ -10,23 +10,26 @@ use std::time::Duration;
 /// The header with a record's earliest delivery time, as decimal milliseconds since the Unix epoch.
 const DELIVER_AT: &[u8] = b"keld-deliver-at";
 
-/// The per-record delivery features that a group enables.
+/// The optional delivery features that a share group enables: ordering by key and delayed delivery.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct DeliveryFeatures {
-    /// `share.ordering=key`.
+    /// Whether records with the same key are delivered in order (`share.ordering=key`).
     pub(crate) keeps_order: bool,
-    /// `share.deliver.at.enable`.
+    /// Whether a record is held back until the time in its `keld-deliver-at` header
+    /// (`share.deliver.at.enable`).
     pub(crate) delays_delivery: bool,
 }
 
 impl DeliveryFeatures {
-    /// Whether records must be inspected individually.
+    /// Whether ordering by key or delayed delivery is enabled, so that each record must be
+    /// inspected.
     pub(super) const fn any(self) -> bool {
         self.keeps_order || self.delays_delivery
     }
 }
 
-/// The constraints of each deliverable record in the batches.
+/// Extracts the delivery constraints (key hash and earliest delivery time) of each deliverable
+/// record in `batches`.
 pub(super) fn record_constraints(
     batches: &[StoredBatch],
     features: DeliveryFeatures,

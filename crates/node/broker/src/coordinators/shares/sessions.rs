@@ -4,9 +4,9 @@ use keld_types::{ErrorCode, GroupId, MemberId, TopicIdPartition};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The epoch that opens a session.
+/// The share session epoch with which a request opens a session.
 const FIRST: i32 = 0;
-/// The epoch that closes a session.
+/// The share session epoch with which a request closes its session.
 const LAST: i32 = -1;
 
 /// A member of a group.
@@ -22,12 +22,12 @@ pub(crate) struct SessionRequest {
 }
 
 impl SessionRequest {
-    /// Whether the session begins with it.
+    /// Whether this request opens a share session.
     pub(crate) const fn is_first(&self) -> bool {
         self.epoch == FIRST
     }
 
-    /// Whether the session ends with it.
+    /// Whether this request closes its share session.
     pub(crate) const fn is_last(&self) -> bool {
         self.epoch == LAST
     }
@@ -39,10 +39,10 @@ impl SessionRequest {
 
 #[derive(Debug)]
 struct Session {
-    /// The epoch expected next.
+    /// The share session epoch that the next request must carry.
     epoch: i32,
     connection_id: u64,
-    /// In read order.
+    /// The session's partitions, in the order in which a fetch reads them.
     partitions: Vec<TopicIdPartition>,
 }
 
@@ -75,8 +75,8 @@ impl Sessions {
         Ok(())
     }
 
-    /// Adds and removes partitions and returns the session's partitions, rotated by one on each
-    /// call.
+    /// Adds partitions to a share session and removes forgotten ones. Returns the session's
+    /// partitions, rotated by one on each call so that each gets to be read first.
     pub(super) fn update_session(
         &self,
         request: &SessionRequest,
@@ -109,7 +109,7 @@ impl Sessions {
         self.locked().remove(&(group.clone(), member.clone())).is_some()
     }
 
-    /// Closes the sessions of a connection and returns their members.
+    /// Closes the share sessions of a connection and returns the group members that owned them.
     pub(super) fn end_of_connection(&self, connection_id: u64) -> Vec<Member> {
         let mut sessions = self.locked();
         let mut ended = Vec::new();

@@ -18,7 +18,7 @@ pub(crate) struct ShareSettings {
     pub(crate) rules: DeliverySettings,
     pub(crate) isolation: IsolationLevel,
     pub(crate) offset_reset: ShareOffsetReset,
-    /// The per-record delivery features that are enabled.
+    /// Whether the share group enables ordering by key and delayed delivery.
     pub(crate) features: DeliveryFeatures,
     /// Whether members may renew acquisition locks.
     pub(crate) allows_renewal: bool,

@@ -34,19 +34,23 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The initial backoff for loading the state. It doubles after each attempt.
+/// The initial backoff between attempts to load a share partition's state. It doubles after each
+/// attempt.
 const RELOAD_MIN: Duration = Duration::from_millis(100);
 /// The maximum backoff.
 const RELOAD_MAX: Duration = Duration::from_secs(5);
-/// The backoff after a failed write of archived records. The persister has already retried transient errors.
+/// The backoff after a failure to store dead-lettered records as archived in the share coordinator.
+/// Transient errors have already been retried by then.
 const ARCHIVE_BACKOFF: Duration = Duration::from_secs(1);
 /// Minimum bytes per read. Smaller reads are hardly cheaper.
 const READ_BYTES_MIN: usize = 16 << 10;
 /// The initial estimate of the record size.
 const RECORD_BYTES: usize = 1 << 10;
-/// Maximum consecutive reads that acquire nothing before yielding to other work.
+/// The maximum number of consecutive log reads that acquire no records before a share fetch yields
+/// to other work.
 const READS_MAX: usize = 16;
-/// List size from which dropped waiters are removed.
+/// The minimum length of the list of waiting fetches at which entries of finished fetches are
+/// removed.
 const SWEEP_MIN: usize = 16;
 
 /// The dependencies shared by all share partitions of a node.
@@ -54,14 +58,14 @@ const SWEEP_MIN: usize = 16;
 pub(super) struct Common {
     pub(super) node_context: Arc<NodeContext>,
     pub(super) persister: Arc<dyn StatePersister>,
-    /// Used to write dead-letter records.
+    /// The client that sends dead-letter records to the leaders of the dead-letter topic.
     pub(super) brokers: BrokerClient,
     pub(super) topics: Arc<TopicCreator>,
     pub(super) cold_reads: Arc<ColdReads>,
     pub(super) alarm: LockTimer,
 }
 
-/// One partition of one share group on its leader.
+/// The in-memory state of one partition for one share group, held by the partition's leader.
 #[derive(Debug)]
 pub(super) struct LoadedSharePartition {
     pub(super) key: Key,
@@ -75,7 +79,8 @@ struct State {
     phase: Phase,
     /// Fetches waiting for records that other members have acquired.
     readers: Vec<Weak<Waiter>>,
-    /// The list size at which dropped waiters are next removed.
+    /// The length of the list of waiting fetches at which entries of finished fetches are next
+    /// removed.
     sweep_at: usize,
 }
 
@@ -83,7 +88,8 @@ struct State {
 enum Phase {
     Loading,
     Serving(Box<Serving>),
-    /// The leader or epoch changed, or the group is gone. Requests get this error.
+    /// The share partition is unloaded, because the leader or leader epoch changed or the group is
+    /// gone. Holds the error that requests get.
     Gone(ErrorCode),
 }
 
@@ -93,7 +99,8 @@ struct Serving {
     state_epoch: i32,
     is_writing: bool,
     dead_letters: Backlog,
-    /// No member is left, so it is unloaded once all writes have finished.
+    /// Whether the group's last member has left this broker, so the share partition is unloaded
+    /// once its writes have finished.
     is_retired: bool,
     waiting: Vec<(WriteTicket, oneshot::Sender<ErrorCode>)>,
     /// A moving average of the record size.
@@ -104,7 +111,8 @@ struct Serving {
 #[derive(Debug)]
 pub(crate) enum AckResult {
     Now(ErrorCode),
-    /// Pending until the state is written.
+    /// The error code arrives through this channel once the share coordinator has stored the state
+    /// change.
     Later(oneshot::Receiver<ErrorCode>),
 }
 
@@ -118,7 +126,7 @@ impl AckResult {
     }
 }
 
-/// A member's request to one share partition.
+/// A share group member's request to acquire records from one share partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TakeRequest<'a> {
     pub(super) wanted: AcquireRequest<'a>,
@@ -132,7 +140,8 @@ pub(super) struct TakeRequest<'a> {
 #[derive(Debug)]
 pub(super) enum TakeResult {
     Records(Vec<Acquired>, Records),
-    /// No records now. Holds the log position if new appends would help.
+    /// No records can be acquired now. If the fetch should wait for new appends, holds how far the
+    /// partition was readable.
     Nothing(Option<Seen>),
     /// Records may be available, so retry.
     Again,
@@ -187,7 +196,8 @@ impl LoadedSharePartition {
         }
     }
 
-    /// Cancels [`Self::retire`] because a member has returned.
+    /// Cancels the pending unload that [`Self::retire`] scheduled, because a group member uses the
+    /// share partition again.
     pub(super) fn cancel_retire(&self) {
         if let Phase::Serving(serving) = &mut self.state().phase {
             serving.is_retired = false;
@@ -277,8 +287,8 @@ impl LoadedSharePartition {
         taken
     }
 
-    /// Returns the bytes available to a member and whether it should stop waiting. Registers
-    /// `waiter` for more.
+    /// Returns the bytes that a share fetch could read from this partition, and whether the fetch
+    /// should stop waiting. Registers `waiter` to be woken when more are available.
     pub(super) fn available_bytes(
         &self,
         ask: &TakeRequest<'_>,
@@ -439,7 +449,8 @@ impl LoadedSharePartition {
         alarm
     }
 
-    /// Starts writing the state changes, unless a write is in flight.
+    /// Starts sending the share partition's pending state changes to the share coordinator, unless
+    /// a write is in flight.
     fn write(self: &Arc<Self>, state: &mut State) {
         let Phase::Serving(serving) = &mut state.phase else { return };
         if serving.is_writing {
@@ -451,7 +462,8 @@ impl LoadedSharePartition {
         self.common.node_context.env.spawn.spawn("write share state", Box::pin(task));
     }
 
-    /// Writes until nothing is left to write.
+    /// Sends state writes to the share coordinator one at a time, starting with `first`, until no
+    /// changes are pending.
     async fn run_writes(self: Arc<Self>, state_epoch: i32, first: Write) {
         let mut next = Some(first);
         while let Some(write) = next {
@@ -467,7 +479,8 @@ impl LoadedSharePartition {
         }
     }
 
-    /// Applies the result of a write. Returns the acknowledgements to complete and the next write.
+    /// Applies the result of a state write to the share coordinator. Returns the reply channels of
+    /// the acknowledgements that it covered, and the next write, if any.
     fn written(
         self: &Arc<Self>,
         code: ErrorCode,
@@ -501,7 +514,8 @@ impl LoadedSharePartition {
 
 /// Writing dead-letter records, and then archiving the records that they describe.
 impl LoadedSharePartition {
-    /// Queues the dead-letter records that are due, and starts the task unless it runs.
+    /// Queues the dead-letter records that are due, and starts the task that writes them unless it
+    /// is already running.
     fn send_dead_letters(self: &Arc<Self>, state: &mut State) {
         let Phase::Serving(serving) = &mut state.phase else { return };
         let backlog = &mut serving.dead_letters;
@@ -544,7 +558,8 @@ impl LoadedSharePartition {
         }
     }
 
-    /// Takes the waiting records. `None` ends the task.
+    /// Takes the queued dead-letter records. Returns `None` if there are none, which ends the
+    /// writer task.
     fn next_letters(&self, session: Option<Session>) -> Option<Vec<DeadLetter>> {
         let mut state = self.state();
         let Phase::Serving(serving) = &mut state.phase else { return None };
@@ -556,7 +571,8 @@ impl LoadedSharePartition {
         letters
     }
 
-    /// False if a shutdown interrupted the write. The records must then stay pending.
+    /// Writes the dead-letter records for `letter`. Returns `false` if a shutdown interrupted the
+    /// write, in which case the original records must not be archived yet.
     async fn send(&self, letter: &DeadLetter, session: &mut Option<Session>) -> bool {
         let Some(to) = self.settings().letters else { return true };
         let Common { node_context, brokers, topics, cold_reads, .. } = &*self.common;
@@ -574,7 +590,8 @@ impl LoadedSharePartition {
         true
     }
 
-    /// Archives the records. The answer is the result of the state write.
+    /// Marks the dead-lettered records as archived. Returns the pending result of storing that
+    /// change in the share coordinator.
     fn archive(self: &Arc<Self>, letter: &DeadLetter) -> AckResult {
         let (sender, receiver) = oneshot::channel();
         let mut state = self.state();
@@ -616,7 +633,8 @@ impl State {
 }
 
 impl Serving {
-    /// Whether unloading would lose a state change, or have a dead-letter record written again.
+    /// Whether a state write or a dead-letter write is in progress. Unloading the share partition
+    /// then would lose the change or duplicate a dead-letter record.
     fn is_busy(&self) -> bool {
         self.is_writing || self.dead_letters.is_draining()
     }

@@ -18,7 +18,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Backoff between attempts to write the completion record.
+/// Backoff between attempts to write the record that marks a transaction as complete in
+/// `__transaction_state`.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The task that completes transactions.
@@ -33,7 +34,8 @@ pub(super) struct CompletionTask {
 }
 
 impl CompletionTask {
-    /// Serves every shard that is loaded, until the node stops.
+    /// Starts a task for each loaded transaction coordinator shard that completes its transactions.
+    /// Runs until the node stops.
     pub(super) async fn run(self: Arc<Self>) {
         let mut served: BTreeMap<PartitionIndex, Weak<Shard<TransactionShard>>> = BTreeMap::new();
         loop {
@@ -77,7 +79,8 @@ impl CompletionTask {
         }
     }
 
-    /// Supplies a new producer id to a shard. On failure the shard asks again at its next check.
+    /// Allocates a new producer id for a transaction coordinator shard that needs one. On failure
+    /// the shard asks again at its next periodic check.
     async fn supply_producer_id(self: Arc<Self>, shard: Arc<Shard<TransactionShard>>) {
         if let Ok(id) = self.producer_ids.next().await {
             let common = &self.shards.common;

@@ -65,7 +65,7 @@ impl Transactions {
         Self { node_context, brokers, partitions, shards, producer_ids, markers, ended }
     }
 
-    /// The marker writer.
+    /// The component that writes transaction commit and abort markers to partitions.
     pub(crate) fn markers(&self) -> Arc<Markers> {
         Arc::clone(&self.markers)
     }
@@ -102,7 +102,7 @@ impl Transactions {
         self.shards.partition_of(id, &self.node_context.image(), configured_partitions)
     }
 
-    /// InitProducerId of a transactional producer.
+    /// Handles InitProducerId for a transactional producer.
     pub(crate) async fn initialize(&self, request: Initialize) -> TransactionReply {
         let id = request.transactional_id.clone();
         let decide = |machine: &mut TransactionShard, fresh, token, now| {
@@ -111,7 +111,7 @@ impl Transactions {
         self.retry_while_concurrent(|| self.with_producer_id(&id, &decide)).await
     }
 
-    /// EndTxn.
+    /// Handles EndTxn, which commits or aborts a producer's transaction.
     pub(crate) async fn end(&self, request: EndTransaction) -> TransactionReply {
         let id = request.transactional_id.clone();
         let decide = |machine: &mut TransactionShard, fresh, token, now| {
@@ -164,7 +164,8 @@ impl Transactions {
         Ok(chosen)
     }
 
-    /// Runs `decide`, and runs it again with a newly allocated producer id if it needs one.
+    /// Runs `decide` on the coordinator shard for `id`. If the reply asks for a new producer id,
+    /// allocates one and runs `decide` again with it.
     async fn with_producer_id<D>(&self, id: &TransactionalId, decide: &D) -> TransactionReply
     where
         D: Fn(&mut TransactionShard, Option<ProducerId>, ReplyToken, Now) -> TransactionStep + Sync,
@@ -184,7 +185,8 @@ impl Transactions {
         asked.reply().await
     }
 
-    /// Retries on `CONCURRENT_TRANSACTIONS` each time a transaction completes, until the deadline.
+    /// Repeats a request that fails with `CONCURRENT_TRANSACTIONS` each time a transaction
+    /// completes, for a limited time.
     async fn retry_while_concurrent<F: Future<Output = TransactionReply>>(
         &self,
         ask: impl Fn() -> F,

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 /// Maximum markers per request, which bounds the cost of a failed request.
 const MARKERS_MAX: usize = 1_000;
 
-/// The queue of markers for one broker.
+/// The queue of transaction markers to be sent to one remote broker.
 #[derive(Debug)]
 pub(super) struct MarkerChannel {
     broker: BrokerId,
@@ -35,7 +35,8 @@ impl MarkerChannel {
         Self { broker, waiting: Mutex::default(), turn: tokio::sync::Mutex::default() }
     }
 
-    /// Sends a marker. The result omits the partitions for which there was no response.
+    /// Sends a transaction marker to the remote broker and returns an error code per partition.
+    /// Partitions without a response are omitted.
     pub(super) async fn send(
         &self,
         brokers: &BrokerClient,

@@ -22,12 +22,14 @@ use std::time::Duration;
 
 /// The initial backoff for unwritten markers. It doubles after each attempt.
 const RETRY_MIN: Duration = Duration::from_millis(20);
-/// The maximum backoff. A metadata update ends it early.
+/// The maximum backoff between attempts to write a transaction marker. A metadata update ends the
+/// backoff early.
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// Attempts before a warning is logged, which takes at most half a minute.
+/// The number of failed attempts to write a transaction marker before a warning is logged. Their
+/// backoffs add up to at most half a minute.
 const ATTEMPTS_BEFORE_WARNING: u32 = 30;
 
-/// Writes markers to local and remote partitions.
+/// Writes transaction commit and abort markers to local and remote partitions.
 #[derive(Debug)]
 pub(crate) struct Markers {
     node_context: Arc<NodeContext>,
@@ -73,7 +75,8 @@ impl Markers {
         written
     }
 
-    /// Appends a marker. The future completes once it is committed.
+    /// Appends a transaction marker to a local partition. The future completes once the marker is
+    /// committed.
     fn begin(&self, marker: TransactionMarker, partition: &TopicPartition) -> BoxFuture<ErrorCode> {
         let (topic, index) = (partition.topic.as_str(), partition.partition);
         if topic == OFFSETS_TOPIC {
@@ -184,7 +187,8 @@ impl Markers {
     }
 }
 
-/// Maps the group coordinator's reply to the error codes of an ordinary partition.
+/// Waits for the group coordinator's reply to a transaction marker in `__consumer_offsets`, and
+/// maps it to the error code that any other partition would return.
 async fn group_code(asked: ShardReply) -> ErrorCode {
     match asked.reply().await {
         GroupReply::Error(

@@ -21,11 +21,13 @@ use std::time::Duration;
 
 /// The backoff between two attempts.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
-/// Failed attempts after which a warning is logged: at least ten seconds.
+/// The number of failed attempts to query the transaction coordinators before a warning is logged.
+/// They take at least ten seconds.
 const FAILURES_BEFORE_WARNING: u32 = 20;
 
-/// Runs until `partition` has no open transaction that began in a leader epoch below `epoch_min`,
-/// or this node stops leading it.
+/// Aborts the transactions that a cluster link's source cluster left open in a former mirror
+/// partition. Runs until `partition` has no open transaction that began in a leader epoch below
+/// `epoch_min`, or this node stops leading it.
 pub(crate) async fn abort_orphans(
     node_context: &NodeContext,
     brokers: &BrokerClient,
@@ -129,7 +131,9 @@ async fn describe(
     failure.map_or(Ok(states), Err)
 }
 
-/// One transactional id for each partition of `__transaction_state`, by the partition's leader.
+/// Makes up one transactional id that hashes to each partition of `__transaction_state`, grouped by
+/// the partition's leader. Describing these ids tests whether a broker has loaded all its
+/// partitions.
 fn probes_by_leader(topic: &TopicImage) -> BTreeMap<BrokerId, Vec<Str>> {
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let mut leaders: BTreeMap<_, _> =

@@ -18,7 +18,8 @@ use keld_wire::messages::add_partitions_to_txn_request::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Maximum verification attempts: a marker can invalidate the first, and a duplicate marker the
+/// The maximum attempts to verify a transactional write with the coordinator. A marker of the
+/// previous transaction can invalidate the first attempt, and a duplicate of that marker the
 /// second.
 const ATTEMPTS_MAX: usize = 3;
 
@@ -27,15 +28,16 @@ const ATTEMPTS_MAX: usize = 3;
 pub(crate) struct TransactionalProducer {
     pub(crate) transactional_id: TransactionalId,
     pub(crate) producer: Producer,
-    /// With version 2, the first batch adds the partition to the transaction. With version 1, the
-    /// producer has already added it.
+    /// The transaction protocol version. With version 2, the first batch adds the partition to the
+    /// transaction. With version 1, the producer has already added it.
     pub(crate) version: TransactionVersion,
 }
 
 /// The mode in which a transactional batch is appended.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Verification {
-    /// To an open transaction, or, with a guard, as the first batch of a verified one.
+    /// The batch continues an open transaction or, if a guard is present, is the first batch of a
+    /// transaction that the coordinator has verified.
     Known(Option<VerificationGuard>),
     /// Unverified, because `transaction.partition.verification.enable` is off.
     Unchecked,
@@ -67,8 +69,9 @@ impl Verification {
 }
 
 impl Transactions {
-    /// Verifies the partitions, each given with its batch's base sequence, from local state only.
-    /// Returns results in the same order, or `None` if the coordinator must be asked.
+    /// Verifies, from local state only, that each partition is part of the producer's transaction.
+    /// Each partition comes with its batch's base sequence. Returns the results in the same order,
+    /// or `None` if the coordinator must be asked.
     pub(crate) fn verify_now(
         &self,
         writer: &TransactionalProducer,
@@ -78,7 +81,8 @@ impl Transactions {
         unknown.is_empty().then_some(begun)
     }
 
-    /// Returns the local results and the partitions that the coordinator must verify.
+    /// Starts verifying a transactional write. Returns each partition's result from local state,
+    /// and the partitions that the transaction coordinator must still verify.
     fn begin(
         &self,
         writer: &TransactionalProducer,
@@ -107,7 +111,8 @@ impl Transactions {
         (begun, unknown)
     }
 
-    /// Verifies the partitions, asking the coordinator where necessary.
+    /// Verifies that each partition is part of the producer's transaction, asking the transaction
+    /// coordinator where necessary.
     pub(crate) async fn verify(
         &self,
         writer: &TransactionalProducer,
@@ -188,7 +193,8 @@ impl Transactions {
     }
 }
 
-/// Whether a verification guard was invalidated since `begun`.
+/// Whether any partition's verification guard differs between `begun` and `now`, so that the
+/// transaction must be verified again.
 fn is_invalidated(begun: &[VerificationResult], now: &[VerificationResult]) -> bool {
     let guard = |verified: &VerificationResult| match verified {
         Ok(Verification::Known(guard)) => *guard,
@@ -197,7 +203,8 @@ fn is_invalidated(begun: &[VerificationResult], now: &[VerificationResult]) -> b
     begun.iter().zip(now).any(|(begun, now)| guard(now).is_some() && guard(begun) != guard(now))
 }
 
-/// Combines the local results with the coordinator's.
+/// Combines each partition's local verification result with the transaction coordinator's verdict
+/// on it.
 fn merge_results(
     begun: Vec<VerificationResult>,
     partitions: &[(Arc<Partition>, i32)],

@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// Maximum assignments per request, as in Kafka.
 const ASSIGNMENTS_MAX: usize = 2250;
 
-/// Keeps the controller's directory assignments in sync with the disks.
+/// Reports to the controller which log directory holds each local replica (KIP-858).
 #[derive(Debug)]
 pub(crate) struct Assignments {
     pub(crate) node_context: Arc<NodeContext>,
@@ -31,7 +31,8 @@ pub(crate) struct Assignments {
 }
 
 impl Assignments {
-    /// Checks the directories of the partitions that a metadata update changed.
+    /// For the partitions that a metadata update changed, reports to the controller any replica
+    /// that is not in its assigned log directory.
     pub(crate) fn follow(self: &Arc<Self>, loaded: &LoadedDelta) {
         let changed: Vec<_> = loaded.delta.changed_partitions.iter().copied().collect();
         if !changed.is_empty() {
@@ -45,7 +46,8 @@ impl Assignments {
         self.node_context.env.spawn.spawn("assign directories", Box::pin(task));
     }
 
-    /// Checks the directories of all partitions. Called once the broker is registered.
+    /// Reports to the controller every local replica that is not in its assigned log directory.
+    /// Called once the broker is registered.
     pub(crate) fn compare_all(self: &Arc<Self>) {
         self.compare(self.partitions.partitions().iter().map(|partition| partition.id()).collect());
     }
@@ -68,7 +70,8 @@ impl Assignments {
         }
     }
 
-    /// A replica's actual directory, if it differs from the metadata and can be reported.
+    /// The log directory that actually holds a replica, if the metadata names another one. Always
+    /// `None` before registration, or if the metadata version has no directory assignments.
     fn misplaced(&self, replica: TopicIdPartition) -> Option<DirectoryId> {
         let image = self.node_context.image_now();
         let local = self.node_context.config().node_id;

@@ -28,9 +28,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// Maximum bytes read and written per step when unthrottled.
+/// The maximum bytes that one step of a log compaction reads and writes when it is not throttled.
 const STEP_BYTES: u64 = 8 << 20;
-/// Minimum bytes per step, which bounds the overhead at low rate limits.
+/// The minimum bytes per step of a log compaction, which bounds the overhead at low I/O rate
+/// limits.
 const STEP_BYTES_MIN: u64 = 64 << 10;
 
 /// A node's log cleaner.
@@ -40,7 +41,7 @@ pub(crate) struct Cleaner {
     partitions: Arc<PartitionTable>,
     metrics: Arc<CleanerMetrics>,
     state: Mutex<State>,
-    /// A compaction ended.
+    /// Notified when a compaction ends.
     ended: Notify,
     /// The number of tasks that may still access log directories.
     tasks: watch::Sender<usize>,
@@ -49,15 +50,17 @@ pub(crate) struct Cleaner {
 #[derive(Debug, Default)]
 struct State {
     in_progress: BTreeSet<TopicPartition>,
-    /// Logs that are skipped until restart.
+    /// Partitions whose logs cannot be compacted. The cleaner skips them until the broker restarts.
     uncleanable: BTreeSet<TopicIdPartition>,
     /// Logs that failed temporarily, with their retry time.
     paused: BTreeMap<TopicPartition, Monotonic>,
-    /// The time at which the I/O so far fits within the rate limit.
+    /// The time until which compactions must pause so that their I/O so far stays within the rate
+    /// limit.
     paid_until: Monotonic,
 }
 
-/// Counts a task for as long as it lives.
+/// A guard that counts one running log cleaner task until it is dropped, so that shutdown can wait
+/// for the task.
 struct Task(Arc<Cleaner>);
 
 impl Task {
@@ -99,7 +102,7 @@ impl Cleaner {
         self.tasks.subscribe().wait_for(|tasks| *tasks == 0).await.map(|_| ()).ok();
     }
 
-    /// Runs until the node stops.
+    /// Repeatedly picks the dirtiest logs and compacts them, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let _task = Task::begin(&self);
         loop {
@@ -124,7 +127,8 @@ impl Cleaner {
         }
     }
 
-    /// The dirtiest log that is due, marked as being compacted. Blocks.
+    /// Picks the log with the highest dirty ratio among those due for compaction, and marks it as
+    /// being compacted. Blocks.
     fn dirtiest_log(&self) -> Option<Arc<Partition>> {
         let (now_ms, now) =
             (self.node_context.env.clock.wall_ms(), self.node_context.env.clock.monotonic());
@@ -319,8 +323,8 @@ impl Cleaner {
         }
     }
 
-    /// Runs one step and any segment swaps before it. Returns the bytes processed, or `None` when
-    /// the compaction is done. Blocks.
+    /// Runs one step of a compaction, after swapping in any compacted segments that are ready.
+    /// Returns the bytes processed, or `None` when the compaction is done. Blocks.
     fn compact_step(
         &self,
         partition: &Partition,
@@ -410,7 +414,8 @@ impl Cleaner {
     }
 }
 
-/// The partitions of a topic, if it is a compacted one: all of them have its settings.
+/// A topic's local partitions if the topic is compacted, otherwise none. Only the first partition's
+/// settings are checked, because all share them.
 fn compacted(topic: &TopicEntry) -> impl Iterator<Item = &Arc<Partition>> {
     let mut partitions = topic.partitions.values().peekable();
     let is_compacted = partitions.peek().is_some_and(|first| first.settings().log.compact);

@@ -27,11 +27,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// Maximum bytes left to copy under the partition's lock.
+/// The maximum bytes that the final step of a replica move copies while it holds the partition's
+/// lock.
 const REST_BYTES_MAX: usize = 1 << 20;
 
-/// Swap attempts before the rest is copied under the lock regardless of its size, because appends
-/// outpace the copy.
+/// The number of attempts to finish a replica move with little left to copy. After that, appends
+/// evidently outpace the copy, so the remainder is copied under the partition's lock regardless of
+/// its size.
 const ATTEMPTS_MAX: u32 = 50;
 
 /// A node's replica moves between log directories.
@@ -43,7 +45,7 @@ pub(crate) struct DirectoryMoves {
     turns: Semaphore,
 }
 
-/// The components that moves depend on.
+/// The components needed to move replicas between log directories.
 #[derive(Debug)]
 pub(crate) struct MoveParts {
     pub(crate) node_context: Arc<NodeContext>,
@@ -96,7 +98,8 @@ impl DirectoryMoves {
         Some(CopyStatus { log_dir: found.target.path.clone(), size_bytes, log_end })
     }
 
-    /// Cancels the partition's move unless its destination is `target`.
+    /// Cancels the move of the partition's replica to another log directory, unless its destination
+    /// is `target`.
     pub(crate) fn cancel_elsewhere(&self, partition: &TopicPartition, target: &PathBuf) {
         let mut moves = self.moves();
         if moves.get(partition).is_some_and(|found| found.target.path != *target)
@@ -122,7 +125,8 @@ impl Move {
 }
 
 impl DirectoryMoves {
-    /// Starts moving a replica, unless it is already moving or already there.
+    /// Starts moving a replica to the log directory `target`, unless it is already moving or
+    /// already there.
     pub(crate) fn move_replica(
         self: &Arc<Self>,
         partition: &Arc<Partition>,
@@ -241,8 +245,9 @@ impl DirectoryMoves {
         .await?
     }
 
-    /// Copies until the logs are swapped or the move fails. Returns the log that is not being
-    /// served. The outer error means that this log was lost.
+    /// Copies a replica to its new log directory until the copy replaces it or the move fails.
+    /// Returns whichever log is not being served (the old log on success, the copy on failure) with
+    /// the move's result. The outer error means that a task failed and lost that log.
     async fn copy(
         self: &Arc<Self>,
         copying: &Copying,
@@ -302,7 +307,8 @@ impl DirectoryMoves {
         }
     }
 
-    /// The controller knows the new directory before the replica is served from it.
+    /// Reports a moving replica's new log directory to the controller, which must know it before
+    /// the replica is served from there.
     async fn assign_target(&self, partition: &Partition, begun: &Move) -> Result<(), MoveError> {
         if !self.parts.node_context.image_now().features.metadata_version().has_directories() {
             return Ok(());
@@ -314,7 +320,8 @@ impl DirectoryMoves {
         Ok(())
     }
 
-    /// Waits for `replica.alter.log.dirs.io.max.bytes.per.second` and returns the bytes allowed.
+    /// Waits until the throttle `replica.alter.log.dirs.io.max.bytes.per.second` allows copying,
+    /// and returns the number of bytes allowed.
     async fn may_copy(&self, begun: &Move) -> usize {
         let throttle = &self.parts.throttles.directories;
         loop {
@@ -337,7 +344,7 @@ impl DirectoryMoves {
     }
 }
 
-/// Removes an abandoned copy. Blocks.
+/// Deletes the partial copy of a replica whose move was abandoned. Blocks.
 fn remove(directory: &LogDirectory, copy: PartitionLog) {
     let doomed = PartitionDirectory {
         partition: copy.partition().clone(),

@@ -61,7 +61,8 @@ impl Fetchers {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The replication context that partitions use.
+    /// The interface through which partitions read broker state, check the leader lease and propose
+    /// ISR changes.
     pub(crate) fn brokers(&self) -> Arc<dyn ReplicationContext> {
         Arc::clone(&self.brokers) as Arc<dyn ReplicationContext>
     }
@@ -111,7 +112,8 @@ impl Fetchers {
         self.shared.unclean_truncations.load(Ordering::Relaxed)
     }
 
-    /// The largest lag of a local follower at its last fetch, in committed records.
+    /// The largest number of committed records that any follower replica on this node lacked at its
+    /// last fetch.
     pub(crate) fn lag_max(&self) -> i64 {
         self.state().fetchers.values().map(|fetcher| fetcher.lag_max()).max().unwrap_or(0)
     }

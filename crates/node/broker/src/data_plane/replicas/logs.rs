@@ -20,21 +20,24 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Maximum remembered directory preferences for future replicas. Further ones are ignored.
+/// The maximum number of AlterReplicaLogDirs requests remembered for replicas that do not exist
+/// yet. Further ones are ignored.
 const PREFERRED_MAX: usize = 10_000;
 
 /// One log directory.
 #[derive(Debug)]
 pub(crate) struct LogDir {
     pub(crate) path: PathBuf,
-    /// Absent when it could not even be opened.
+    /// The opened log directory. `None` if opening it failed at startup.
     pub(crate) directory: Option<Arc<LogDirectory>>,
     pub(crate) id: DirectoryId,
-    /// Part of `log.dirs`: takes partitions.
+    /// Whether the directory is listed in `log.dirs` and so stores partitions, rather than only the
+    /// metadata log.
     pub(crate) holds_partitions: bool,
-    /// Whether `cordoned.log.dirs` names it, which can change at runtime.
+    /// Whether the directory is listed in `cordoned.log.dirs` and so takes no new replicas. This
+    /// can change at runtime.
     pub(crate) cordoned: AtomicBool,
-    /// Whether this process is the first to use it.
+    /// Whether this process is the first to use the log directory.
     pub(crate) is_new: bool,
 }
 
@@ -57,24 +60,25 @@ struct State {
     counts: Vec<usize>,
     /// Replicas whose log directory is missing.
     away: BTreeSet<(TopicId, PartitionIndex)>,
-    /// Whether partitions may have been opened.
+    /// Whether startup has got far enough that partition logs may have been opened.
     is_settled: bool,
     /// Whether the previous registered process shut down cleanly, so the directories are up to
     /// date.
     was_clean: bool,
     /// Directories that AlterReplicaLogDirs requested for replicas that do not exist yet.
     preferred: BTreeMap<TopicPartition, PathBuf>,
-    /// Copies of replicas that were moving when the node stopped.
+    /// The partial copies of replicas that were moving between log directories when the node
+    /// stopped, each with its log directory's index.
     unfinished: Vec<(usize, PartitionDirectory)>,
-    /// Directories whose failure was noted.
+    /// The indexes of the log directories whose failure has already been reported.
     failed: BTreeSet<usize>,
     /// Partition directories awaiting deletion: due time, log directory index and directory.
     pending_deletion: BTreeSet<(i64, usize, PartitionDirectory)>,
 }
 
 impl LogDirectories {
-    /// Opens all directories. Blocks. All are validated first, so a rejected start changes nothing,
-    /// not even the clean-shutdown markers.
+    /// Opens all log directories. Blocks. All are validated first, so a startup that fails
+    /// validation changes nothing on disk, not even the clean-shutdown markers.
     pub(crate) fn open(config: &NodeConfig, env: &Env) -> Result<Self, LogsError> {
         let disk = env.disk.as_ref();
         let begins_alone = metadata_place::begins_alone(disk, config);
@@ -193,7 +197,8 @@ impl LogDirectories {
         }
     }
 
-    /// The broker epoch of the last clean shutdown, if all directories agree. New ones are ignored.
+    /// The broker epoch of the last clean shutdown, if all log directories record the same one.
+    /// Newly added directories are ignored.
     pub(crate) fn previous_broker_epoch(&self) -> Option<BrokerEpoch> {
         let used = self.dirs.iter().filter(|dir| dir.holds_partitions && !dir.is_new);
         let mut epochs = used.map(|dir| {
@@ -204,12 +209,12 @@ impl LogDirectories {
         epochs.all(|epoch| epoch == Some(first)).then_some(first)
     }
 
-    /// The directory of a path, as named in `log.dirs`.
+    /// The log directory with this path, spelled as in `log.dirs`.
     pub(crate) fn dir_of(&self, path: &Path) -> Option<&LogDir> {
         self.dirs.iter().find(|dir| dir.path == path)
     }
 
-    /// The id of the directory of a path.
+    /// The id of the log directory with this path.
     pub(crate) fn id_of(&self, path: &Path) -> Option<DirectoryId> {
         self.dir_of(path).map(|dir| dir.id)
     }
@@ -222,14 +227,15 @@ impl LogDirectories {
         }
     }
 
-    /// Takes the copies of the moves that a shutdown interrupted, each with its target directory.
+    /// Takes the partial replica copies left by log directory moves that a shutdown interrupted,
+    /// each with its target directory.
     pub(crate) fn take_unfinished(&self) -> Vec<(&LogDir, PartitionDirectory)> {
         let unfinished = std::mem::take(&mut self.state().unfinished);
         let with_dir = |(index, copy)| Some((self.dirs.get(index)?, copy));
         unfinished.into_iter().filter_map(with_dir).collect()
     }
 
-    /// Schedules an obsolete copy for deletion.
+    /// Schedules the obsolete copy of a replica in the log directory `dir` for deletion.
     pub(crate) fn discard(&self, dir: &Path, copy: PartitionDirectory) {
         let now_ms = self.env.clock.wall_ms();
         if let Some(index) = self.dirs.iter().position(|known| known.path == dir) {
@@ -237,7 +243,7 @@ impl LogDirectories {
         }
     }
 
-    /// Counts a replica that moved into a directory.
+    /// Increments the partition count of the log directory `path` after a replica moved into it.
     pub(crate) fn count_moved(&self, path: &Path) {
         let Some(index) = self.dirs.iter().position(|dir| dir.path == path) else { return };
         if let Some(count) = self.state().counts.get_mut(index) {
@@ -250,7 +256,8 @@ impl LogDirectories {
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// Renames the directories of deleted partitions, to be removed after the delay. Blocks.
+    /// Renames the directories of deleted partitions and schedules their removal after
+    /// `file.delete.delay.ms`. Blocks.
     pub(crate) fn delete(&self, logs: Vec<PartitionLog>) {
         let delay_ms = logs.iter().map(|log| log.config().file_delete_delay_ms).max().unwrap_or(0);
         for (index, directory, logs) in self.by_directory(logs) {
@@ -292,7 +299,7 @@ impl LogDirectories {
         is_clean
     }
 
-    /// The logs of each directory.
+    /// Groups partition logs by log directory, each group with the directory's index.
     fn by_directory(
         &self,
         logs: Vec<PartitionLog>,
@@ -339,7 +346,8 @@ impl LogDirectories {
         }
     }
 
-    /// Directories that failed since the last call, of those that were ever opened.
+    /// The log directories that went offline since the last call. Excludes those that could not be
+    /// opened at startup.
     pub(crate) fn newly_failed(&self) -> Vec<DirectoryId> {
         let mut state = self.state();
         let mut failed = Vec::new();
@@ -369,7 +377,8 @@ impl LogDirectories {
         Some(format!("Shutdown broker because all log dirs in {} have failed", dirs.join(", ")))
     }
 
-    /// Notes a log's offsets for its directory's checkpoints.
+    /// Records a partition log's offsets in memory, for the next write of its log directory's
+    /// checkpoint files.
     pub(crate) fn note_offsets(&self, log: &PartitionLog) {
         let dir = self.dirs.iter().find(|dir| dir.path == log.log_dir());
         if let Some(directory) = dir.and_then(|dir| dir.directory.as_ref()) {
@@ -377,7 +386,8 @@ impl LogDirectories {
         }
     }
 
-    /// Writes the checkpoints of all directories, as noted. Blocks.
+    /// Writes the offsets recorded by `note_offsets` to the checkpoint files of all online log
+    /// directories. Blocks.
     pub(crate) fn write_checkpoints(&self) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
             if let Some(Err(error)) = dir.directory.as_ref().map(|d| d.write_checkpoints()) {
@@ -386,8 +396,8 @@ impl LogDirectories {
         }
     }
 
-    /// Writes the clean-shutdown markers after all logs are closed. Without an epoch this process
-    /// never registered, so the previous markers are restored. Blocks.
+    /// Writes the clean-shutdown markers after all logs are closed. If `broker_epoch` is `None`,
+    /// this process never registered, so the markers keep the previous process's epoch. Blocks.
     pub(crate) fn close_cleanly(&self, broker_epoch: Option<BrokerEpoch>) {
         let is_settled = self.state().is_settled;
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
@@ -426,7 +436,7 @@ impl LogDir {
     }
 }
 
-/// The metadata log is the quorum's, not a partition of these directories.
+/// Whether `partition` is the metadata log, which the Raft quorum manages rather than the broker.
 fn is_metadata_log(partition: &TopicPartition) -> bool {
     partition.topic.as_str() == "__cluster_metadata"
 }

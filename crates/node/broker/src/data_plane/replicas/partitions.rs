@@ -8,7 +8,7 @@ use keld_types::{PartitionIndex, TopicId, TopicIdPartition, TopicName, TopicPart
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
-/// The partitions of one topic that have a replica here.
+/// The partitions of one topic that have a replica on this broker.
 #[derive(Debug)]
 pub(crate) struct TopicEntry {
     pub(crate) name: TopicName,
@@ -16,7 +16,7 @@ pub(crate) struct TopicEntry {
     pub(crate) partitions: BTreeMap<PartitionIndex, Arc<Partition>>,
 }
 
-/// All partitions that have a replica here.
+/// All partitions that have a replica on this broker, indexed by topic name and topic id.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionTable {
     maps: RwLock<Maps>,

@@ -52,14 +52,16 @@ impl Throttles {
         }
     }
 
-    /// Applies new limits. Changing the windows requires a restart.
+    /// Applies new replication rate limits. A change to the rate measurement windows takes effect
+    /// only after a restart.
     pub(crate) fn configure(&self, config: &ReplicationConfig) {
         self.leader.set_limit(config.leader_throttle.rate);
         self.follower.set_limit(config.follower_throttle.rate);
         self.directories.set_limit(config.directory_throttle.rate);
     }
 
-    /// Wakes the waiting callers after the set of throttled replicas changed.
+    /// Wakes the tasks that wait on the leader or follower throttle, after the set of throttled
+    /// replicas changed.
     pub(crate) fn wake(&self) {
         self.leader.changed.notify_waiters();
         self.follower.changed.notify_waiters();
@@ -98,7 +100,7 @@ impl Throttle {
         }
     }
 
-    /// The amount that may be copied now.
+    /// How many bytes the replication throttle allows to be copied at `now`, or how long to wait.
     pub(crate) fn allowance(&self, now: Monotonic) -> Allowance {
         let mut state = self.state();
         let limit = state.limit;

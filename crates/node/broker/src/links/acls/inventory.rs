@@ -17,7 +17,9 @@ use std::collections::BTreeSet;
 /// Groups in one OffsetFetch request.
 const GROUPS_PER_REQUEST: usize = 200;
 
-/// Takes the inventory. The error names a part that could not be listed and is `None` in it.
+/// Lists the mirror topics, groups and transactional ids to which a cluster link may apply ACLs. If
+/// the groups or transactional ids cannot be listed, that field of the inventory is `None` and the
+/// error says why.
 pub(super) async fn take(
     shared: &Shared,
     link: &Link,
@@ -80,7 +82,8 @@ async fn groups(shared: &Shared, source: &Source) -> Result<Names, String> {
     Ok(names)
 }
 
-/// Adds the groups of one coordinator, except those that the link itself may have created.
+/// Adds to `names` the groups that `broker` coordinates, except those that the cluster link's
+/// offset sync may have created.
 async fn add_groups(shared: &Shared, broker: BrokerId, names: &mut Names) -> Result<(), ErrorCode> {
     let listed = shared.brokers.call(broker, ListGroupsRequest::default()).await?;
     check(listed.error_code)?;
@@ -111,7 +114,8 @@ async fn add_groups(shared: &Shared, broker: BrokerId, names: &mut Names) -> Res
     Ok(())
 }
 
-/// Whether a topic of an OffsetFetch response, named by id or by name, never was a mirror.
+/// Whether a topic of an OffsetFetch response, named by id or by name, has never been a mirror
+/// topic of a cluster link.
 fn is_local_topic(image: &ClusterImage, topic: &OffsetFetchResponseTopics) -> bool {
     let by_id = image.topic_by_id(keld_types::TopicId::new(topic.topic_id));
     let found = by_id.or_else(|| image.topic(&TopicName::new(&*topic.name)));

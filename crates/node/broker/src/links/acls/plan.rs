@@ -15,39 +15,44 @@ use keld_security::acl::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most ACLs of one link. Their fingerprints take 1.3 MB of metadata.
+/// The maximum number of ACLs that one cluster link copies. The fingerprints of that many take 1.3
+/// MB of metadata.
 pub(super) const ACLS_MAX: usize = 100_000;
 
-/// The resources that exist in both clusters.
+/// The topics, groups and transactional ids that determine which resources a cluster link's copied
+/// ACLs may cover.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
-    /// The link's mirrors.
+    /// The names of the cluster link's mirror topics.
     pub(super) mirrors: BTreeSet<String>,
     /// Topics that were mirrors and have been failed over.
     pub(super) former_mirrors: BTreeSet<String>,
-    /// `None` if the groups could not be listed.
+    /// The group ids in the source cluster and in this one. `None` if they could not be listed.
     pub(super) groups: Option<Names>,
-    /// `None` if the transactional ids could not be listed.
+    /// The transactional ids in the source cluster and in this one. `None` if they could not be
+    /// listed.
     pub(super) transactional_ids: Option<Names>,
 }
 
-/// The groups, or the transactional ids, of both clusters.
+/// The group ids, or the transactional ids, in a cluster link's source cluster and in this cluster.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     pub(super) at_source: BTreeSet<String>,
-    /// Those here that may belong to a local application.
+    /// The ids in this cluster that may belong to a local application rather than to the cluster
+    /// link.
     pub(super) here: BTreeSet<String>,
-    /// Those of `here` that certainly do: groups with offsets for a topic that never was a mirror.
+    /// The group ids that certainly belong to a local application, because they have offsets for a
+    /// topic that never was a mirror. A subset of `here`.
     pub(super) certainly_local: BTreeSet<String>,
 }
 
-/// Everything that a plan depends on.
+/// The inputs for computing which ACLs a cluster link should create in this cluster.
 pub(super) struct Inputs<'a> {
     pub(super) config: &'a LinkConfig,
     pub(super) at_source: &'a [Acl],
-    /// The ACLs here that the link created.
+    /// The ACLs in this cluster that the cluster link created.
     pub(super) carried: &'a BTreeSet<Acl>,
-    /// All other ACLs here.
+    /// The ACLs in this cluster that the cluster link did not create.
     pub(super) local: &'a BTreeSet<Acl>,
     pub(super) inventory: &'a Inventory,
 }
@@ -92,7 +97,8 @@ fn limit(acls: BTreeSet<Acl>, carried: &BTreeSet<Acl>, max: usize) -> Plan {
     Plan { acls: acls.into_iter().collect(), omitted }
 }
 
-/// The source's ACLs that the link copies, with roles resolved and patterns not yet restricted.
+/// Selects the source cluster's ACLs that the link copies. An ACL of a role is expanded to the
+/// role's members. Resource patterns are not yet restricted to the link's resources.
 fn select(inputs: &Inputs<'_>) -> Vec<Acl> {
     let principals = NameFilter::new(&inputs.config.acls, &[]);
     let roles = Roles::new(inputs.at_source);
@@ -119,7 +125,8 @@ fn select(inputs: &Inputs<'_>) -> Vec<Acl> {
     selected
 }
 
-/// A topic ACL of the source under the names that a link with `prefix` gives its mirrors.
+/// Rewrites a topic ACL of the source cluster to match the mirror topics, whose names have the
+/// link's `prefix`.
 fn with_prefix(acl: &Acl, prefix: &str) -> Acl {
     match prefix_of(acl) {
         Some(own) => {
@@ -129,11 +136,12 @@ fn with_prefix(acl: &Acl, prefix: &str) -> Acl {
     }
 }
 
-/// The groups or transactional ids that belong to the link.
+/// The group ids or transactional ids to which a cluster link may apply ACLs.
 ///
-/// A name belongs to it if the source has it or an ACL on it, and no local application uses it. A
-/// prefix of a grant belongs to it if no local name starts with it, so that applications can use new
-/// names after a failover. Without `listed` the scope does not grow.
+/// An id is included if the source cluster has it or has an ACL on it, and no local application
+/// uses it. The prefix of an allow ACL is included if no local id starts with it, so that
+/// applications can use new ids after a failover. If `listed` is `None`, because the ids could not
+/// be listed, nothing new is included.
 fn scope_of(
     inputs: &Inputs<'_>,
     selected: &[Acl],
@@ -193,7 +201,7 @@ fn is_of_type(principal: &str, principal_type: &str) -> bool {
     principal.split_once(':').is_some_and(|(found, _)| found == principal_type)
 }
 
-/// The source's role memberships.
+/// The role memberships that the ACLs of a cluster link's source cluster define.
 struct Roles<'a> {
     /// The membership ACLs by role principal, such as `Role:temps`.
     members: BTreeMap<&'a str, Vec<&'a Acl>>,
@@ -216,8 +224,9 @@ impl<'a> Roles<'a> {
         Self { members, exclusions: exclusions.collect() }
     }
 
-    /// `acl` for each member of its principal, if that is a role. Where one ACL cannot express the
-    /// membership exactly, a grant is dropped and a denial is widened.
+    /// If the principal of `acl` is a role, returns a copy of the ACL for each member of the role.
+    /// Where one ACL cannot express the membership exactly, an allow ACL is dropped and a deny ACL
+    /// is widened.
     fn for_members(&self, acl: &Acl) -> Vec<Acl> {
         let is_denial = acl.permission == Permission::Deny;
         let memberships = self.members.get(acl.principal.as_str()).into_iter().flatten();
@@ -237,7 +246,8 @@ impl<'a> Roles<'a> {
         memberships.filter_map(for_member).collect()
     }
 
-    /// Whether an exclusion can apply to a client to which `membership` gives the role.
+    /// Whether a deny ACL that revokes the role could apply to a client that gets the role through
+    /// the ACL `membership`.
     fn may_be_excluded(&self, membership: &Acl) -> bool {
         let is_collective = |principal: &str| principal == "User:*" || is_of_type(principal, GROUP);
         self.exclusions.iter().filter(|it| matches(it, &membership.name)).any(|exclusion| {

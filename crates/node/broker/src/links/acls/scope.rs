@@ -8,7 +8,8 @@ use std::ops::Bound;
 #[derive(Debug, Default)]
 pub(super) struct Scope {
     names: BTreeSet<String>,
-    /// No prefix starts with another, and no name starts with a prefix.
+    /// The name prefixes of the included resources. No prefix starts with another, and no entry of
+    /// `names` starts with one of them.
     prefixes: BTreeSet<String>,
 }
 
@@ -29,7 +30,8 @@ impl Scope {
         self.names.contains(name) || covering_prefix(&self.prefixes, name).is_some()
     }
 
-    /// ACLs that apply to exactly those resources that are both in this scope and matched by `acl`.
+    /// Narrows `acl` to this set of resources: returns ACLs that cover exactly the resources that
+    /// are both in the set and matched by `acl`.
     pub(super) fn restrict(&self, acl: &Acl) -> Vec<Acl> {
         let Some(prefix) = prefix_of(acl) else {
             return self.contains(&acl.name).then(|| acl.clone()).into_iter().collect();

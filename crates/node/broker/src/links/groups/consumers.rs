@@ -10,15 +10,18 @@ use keld_links::GroupProblem;
 use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The results of a group's requests, gathered before the coordinator's lock is taken.
+/// The offsets that a cluster link fetches to sync one group, gathered before it takes the group
+/// coordinator's lock.
 struct Inputs {
-    /// By mirror partition. `Err` if the whole request failed.
+    /// The group's committed offsets in the source cluster, by mirror partition. `Err` if the whole
+    /// request failed.
     source: Result<BTreeMap<TopicPartition, Result<GroupOffset, ApiError>>, String>,
     ends: BTreeMap<TopicPartition, Offset>,
     takeovers: BTreeMap<TopicPartition, Result<Option<Offset>, String>>,
 }
 
-/// `Err` has the group's problem.
+/// Copies one group's committed offsets from the source cluster. An error says why the group is not
+/// in sync.
 pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), GroupProblem> {
     let inputs = gather(pass, visit).await?;
     let group = &visit.group;
@@ -64,8 +67,9 @@ async fn gather(pass: &Pass<'_>, visit: &Visit) -> Result<Inputs, String> {
     Ok(inputs)
 }
 
-/// The offsets to write, and the group's problem. Runs under the coordinator's lock, so no commit can
-/// come between the decision and the write.
+/// Decides which offsets to store for a group, and returns them with any problem to report. Runs
+/// under the group coordinator's lock, so no offset commit can come between the decision and the
+/// write.
 fn decide(
     pass: &Pass<'_>,
     shard: &GroupShard,

@@ -19,21 +19,23 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The two ways in which groups store their position.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum GroupKind {
-    /// Committed offsets: classic, consumer and streams groups.
+    /// A group that stores committed offsets: a classic, consumer or streams group.
     Consumer,
-    /// Start offsets at the share coordinator.
+    /// A share group, which stores start offsets in the share coordinator.
     Share,
 }
 
-/// The groups that were found.
+/// The groups found in a cluster link's source cluster, and whether that list may be incomplete.
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     pub(super) groups: BTreeMap<GroupId, GroupKind>,
-    /// The reason why groups may be missing.
+    /// The reason why the list of the source cluster's groups may be incomplete. `None` if it is
+    /// complete.
     pub(super) gap: Option<String>,
 }
 
-/// One broker's groups, and the partitions of `__consumer_offsets` that they cover.
+/// The groups that one broker listed, and the partitions of `__consumer_offsets` that it led
+/// meanwhile.
 type BrokerListing = (Vec<ListedGroup>, BTreeSet<i32>);
 
 pub(super) async fn list(
@@ -48,7 +50,8 @@ pub(super) async fn list(
     combine(metadata, &replicas, brokers.zip(answers).collect())
 }
 
-/// `replicas` are the brokers that the mirrored topics are assigned to.
+/// Merges the group lists of the source cluster's brokers and checks that the result is complete.
+/// `replicas` are the brokers that hold replicas of the mirrored topics.
 fn combine(
     metadata: &ClusterMetadata,
     replicas: &BTreeSet<BrokerId>,
@@ -92,7 +95,8 @@ fn combine(
     Listing { groups, gap }
 }
 
-/// `None` for Connect workers and Schema Registry nodes, whose groups have no offsets.
+/// Classifies a group by how it stores its position. Returns `None` for the groups of Connect
+/// workers and Schema Registry nodes, which have no offsets.
 fn kind(group: &ListedGroup) -> Option<GroupKind> {
     match &*group.protocol_type {
         _ if group.group_type.eq_ignore_ascii_case("share") => Some(GroupKind::Share),
@@ -150,7 +154,9 @@ mod tests {
         ClusterMetadata { topics: [(name, topic)].into(), ..ClusterMetadata::default() }
     }
 
-    /// Broker 1 lists one group and covers partition 0. Both brokers have replicas of a mirror.
+    /// Returns why a combined group list is incomplete, given broker 2's answer `second`. Broker 1
+    /// lists one group and leads partition 0 of `__consumer_offsets`. Both brokers hold replicas of
+    /// a mirrored topic.
     fn gap(metadata: &ClusterMetadata, second: Option<Result<BrokerListing, String>>) -> String {
         let group = ListedGroup { group_id: "billing".into(), ..ListedGroup::default() };
         let mut answers = BTreeMap::from([(BrokerId::new(1), Ok((vec![group], [0].into())))]);

@@ -10,7 +10,7 @@ use keld_types::{ErrorCode, LeaderEpoch, TopicId, TopicName, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Each generation of mirrors has its own block of so many leader epochs.
+/// The size of the range of leader epochs reserved for each generation of mirror topics.
 const EPOCH_BLOCK: i32 = 1_000_000;
 
 /// Whether clients could write to a topic before it became a mirror.
@@ -18,12 +18,13 @@ const EPOCH_BLOCK: i32 = 1_000_000;
 pub(super) enum MirrorOrigin {
     /// The link created the topic.
     AlwaysMirror,
-    /// The source is a former mirror, as after a failback to the former primary. The source wrote its
-    /// own records in epochs from `takeover` on.
+    /// The source topic is itself a former mirror, as after a failback to the former primary
+    /// cluster. The source cluster wrote its own records in the leader epochs from `takeover` on.
     Reversed { takeover: LeaderEpoch },
     /// The topic was failed over and then made to follow its old source again.
     Resumed,
-    /// `failback` has marked the topic, and the link has not yet matched it with the source.
+    /// A failback has marked the topic as a mirror, but the cluster link has not yet matched it
+    /// with its source topic.
     Pending,
 }
 
@@ -33,7 +34,7 @@ pub(super) struct Mirror {
     pub(super) id: TopicId,
     pub(super) marks: Marks,
     pub(super) history: MirrorOrigin,
-    /// The source's topic when the pass began.
+    /// The source cluster's metadata for the topic at the start of this offset sync.
     pub(super) source: TopicMetadata,
 }
 
@@ -45,8 +46,9 @@ pub(super) struct Mirrors {
 }
 
 impl Mirrors {
-    /// Compares the link's mirrors with the source's metadata, which is returned too. Offsets of
-    /// another cluster at the same address, or of a recreated topic, refer to other records.
+    /// Loads the link's mirror topics that still match their source topics, and returns the source
+    /// cluster's metadata too. Fails if another cluster answers at the source's address, and skips
+    /// recreated topics, because their offsets refer to other records.
     pub(super) async fn load(
         shared: &Shared,
         link: &Link,
@@ -97,13 +99,14 @@ impl Mirrors {
         self.topics.contains_key(topic)
     }
 
-    /// The mirror of a source partition.
+    /// Maps a partition of the source cluster to its mirror partition in this cluster.
     pub(super) fn of_source(&self, at: &TopicPartition) -> Option<TopicPartition> {
         let name = TopicName::new(format!("{}{}", self.prefix, at.topic));
         self.has(&name).then(|| TopicPartition::new(name, at.partition))
     }
 
-    /// The mirror, unless it was failed over, failed back or recreated since the pass began.
+    /// Returns the mirror topic `name`, unless it was failed over, failed back or recreated since
+    /// this offset sync began.
     pub(super) fn unchanged(&self, shared: &Shared, name: &TopicName) -> Option<&Mirror> {
         let image = shared.node_context.image();
         self.topics.get(name).filter(|mirror| {
@@ -113,8 +116,9 @@ impl Mirrors {
     }
 }
 
-/// A new mirror starts at the first epoch of this cluster above the source's. A topic that follows
-/// its old source again starts above its own last epoch instead.
+/// Infers from leader epochs how a topic became a mirror. A newly created mirror starts at this
+/// cluster's first epoch above the source topic's. A topic that mirrors its old source again after
+/// a failover starts above its own last epoch instead.
 fn history(mirror_epoch: LeaderEpoch, source_epoch: LeaderEpoch, cluster: &str) -> MirrorOrigin {
     if mirror_epoch <= source_epoch || mirror_epoch.get() <= 0 {
         MirrorOrigin::Pending

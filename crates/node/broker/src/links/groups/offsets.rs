@@ -78,8 +78,8 @@ async fn ends_at(
         .collect()
 }
 
-/// The offset from which the source has its own records, which replaced this cluster's in a failback.
-/// `Ok(None)` if the source does not know one.
+/// After a failback, the offset from which the source cluster's own records replaced those of this
+/// cluster in partition `at`. `Ok(None)` if the source cluster knows no such offset.
 pub(super) async fn takeover_offset(
     pass: &Pass<'_>,
     at: &TopicPartition,

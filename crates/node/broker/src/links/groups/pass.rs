@@ -8,11 +8,11 @@ use crate::links::source::Source;
 use keld_client::ClientError;
 use keld_types::{ErrorCode, GroupId};
 
-/// The problem of a group on a topic whose failback has only just begun.
+/// The problem reported for a group with offsets on a topic whose failback has only just begun.
 pub(super) const PENDING: &str =
     "the link has not matched the topic with its source yet; see `keld link describe`";
 
-/// The inputs that all groups of one pass share.
+/// The inputs shared by all groups in one run of a cluster link's offset sync.
 pub(super) struct Pass<'a> {
     pub(super) shared: &'a Shared,
     pub(super) link: &'a Link,
@@ -20,15 +20,17 @@ pub(super) struct Pass<'a> {
     pub(super) mirrors: Mirrors,
 }
 
-/// A group to visit.
+/// A group whose offsets a cluster link's offset sync examines.
 pub(super) struct Visit {
     pub(super) group: GroupId,
     pub(super) kind: GroupKind,
-    /// False for a group that exists only here. Its offsets may still point into a truncated log.
+    /// Whether to fetch the group's offsets from the source cluster. False for a group that exists
+    /// only in this cluster, which is still examined because its offsets may point into a truncated
+    /// log.
     pub(super) ask_source: bool,
 }
 
-/// The problem of a group whose offsets the source did not return.
+/// Builds the problem message for a group whose offsets the source cluster did not return.
 pub(super) fn source_problem(error: &ClientError) -> String {
     match error {
         ClientError::Api { error, .. } if error.code == ErrorCode::GROUP_AUTHORIZATION_FAILED => {
@@ -40,7 +42,7 @@ pub(super) fn source_problem(error: &ClientError) -> String {
     }
 }
 
-/// The problem of a group whose offsets this cluster did not accept.
+/// Builds the problem message for a group whose copied offsets this cluster did not accept.
 pub(super) fn write_problem(code: ErrorCode) -> String {
     let next = match code {
         ErrorCode::GROUP_ID_NOT_FOUND => {

@@ -9,21 +9,25 @@ use keld_links::GroupProblem;
 use keld_types::{InjectedBug, LeaderEpoch, Offset, TopicPartition};
 use std::collections::BTreeMap;
 
-/// The owner of a position that is stored here.
+/// The origin of a group's offset on a mirror topic, which decides whether the cluster link may
+/// overwrite it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Owner {
-    /// The link wrote it. It follows the source in both directions.
+    /// The cluster link wrote the offset, and keeps it equal to the source cluster's, forwards or
+    /// backwards.
     Link,
-    /// A client committed it on this mirror. It never changes.
+    /// A client committed the offset on this mirror topic, so the cluster link never changes it.
     Client,
-    /// A client may have committed it on a mirror. It only moves forwards.
+    /// A client may have committed the offset on a mirror topic, so the cluster link only moves it
+    /// forwards.
     Unknown,
-    /// It predates a failback, and may refer to records that were truncated since.
+    /// The offset predates a failback, and may refer to records that have been truncated since.
     Stale,
 }
 
 impl Owner {
-    /// The owner of a committed offset on a mirror with this `keld.mirror.epoch`.
+    /// Determines the origin of a committed offset on a mirror topic whose `keld.mirror.epoch` is
+    /// `mirror_epoch`.
     pub(super) fn of(
         stored: &StoredOffset,
         mirror_epoch: LeaderEpoch,
@@ -45,27 +49,31 @@ impl Owner {
     }
 }
 
-/// The facts about one partition of one group.
+/// The inputs for deciding whether a cluster link updates one group's offset on one mirror
+/// partition.
 #[derive(Clone, Debug)]
 pub(super) struct Position {
     pub(super) here: Option<(Offset, Owner)>,
-    /// The source's position; `Err` has the problem if it could not be read.
+    /// The group's offset in the source cluster, if it has one. `Err` says why it could not be
+    /// read.
     pub(super) source: Result<Option<Offset>, String>,
     /// The mirror's high watermark, if its leader responded.
     pub(super) end: Option<Offset>,
-    /// For a stale position: the offset from which the source's records replaced this cluster's.
+    /// For an offset that predates a failback: the offset from which the source cluster's records
+    /// replaced this cluster's.
     pub(super) takeover: Option<Offset>,
-    /// Consumers in this cluster use the topic now.
+    /// Whether members of the group in this cluster are currently consuming the topic.
     pub(super) is_active: bool,
 }
 
-/// The result for one group.
+/// The offsets that a cluster link should store for one group, and any problem to report.
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(super) struct Plan {
-    /// The positions that the link owns, whether or not they differ from the stored ones.
+    /// The offset to store for each partition that the cluster link may overwrite, even if it
+    /// equals the stored one.
     pub(super) targets: BTreeMap<TopicPartition, Offset>,
-    /// The first reason why the group will not have the source's positions, and every topic on which
-    /// it will not.
+    /// The first reason why the group's offsets will not match the source cluster's, and every
+    /// topic on which they will not.
     pub(super) problem: Option<GroupProblem>,
 }
 
@@ -88,7 +96,8 @@ pub(super) fn plan(positions: &BTreeMap<TopicPartition, Position>) -> Plan {
     plan
 }
 
-/// Whether the group's position in this cluster is its own.
+/// Whether the group has moved to this cluster, meaning that its clients have committed offsets on
+/// a mirror topic here.
 fn has_moved(positions: &BTreeMap<TopicPartition, Position>) -> bool {
     positions.values().any(|position| match (position.here, &position.source) {
         (Some((_, Owner::Client)), _) => true,
@@ -135,7 +144,7 @@ mod tests {
     use super::*;
     use keld_types::{PartitionIndex, TopicName};
 
-    /// A partition whose mirror ends at 100.
+    /// Builds a group's test offsets for a mirror partition that ends at offset 100.
     fn position(here: Option<(i64, Owner)>, source: Option<i64>) -> Position {
         Position {
             here: here.map(|(offset, owner)| (Offset::new(offset), owner)),
@@ -146,7 +155,8 @@ mod tests {
         }
     }
 
-    /// The target of each partition, and whether the group has a problem.
+    /// Plans an offset sync. Returns the offset chosen for each partition, and whether a problem is
+    /// reported.
     fn outcome<const N: usize>(positions: [Position; N]) -> (Vec<Option<i64>>, bool) {
         let at = |index| TopicPartition::new(TopicName::new("orders"), PartitionIndex::new(index));
         let positions: BTreeMap<_, _> = (0..).map(at).zip(positions).collect();

@@ -25,12 +25,14 @@ use keld_wire::messages::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Start offsets by mirror partition; `None` where the group has not started reading.
+/// A share group's start offsets in the source cluster, by mirror partition. `None` where the group
+/// has not started reading.
 type SourceOffsets = BTreeMap<TopicPartition, Result<Option<Offset>, ApiError>>;
 /// The state of the mirror partitions that the group has initialized here.
 type States = BTreeMap<TopicPartition, ShareStateResult>;
 
-/// `Err` has the group's problem.
+/// Copies one share group's start offsets from the source cluster. An error says why the group is
+/// not in sync.
 pub(super) async fn sync(pass: &Pass<'_>, visit: &Visit) -> Result<(), GroupProblem> {
     let group = &visit.group;
     let source = source_offsets(pass, visit).await;
@@ -97,7 +99,8 @@ async fn source_offsets(pass: &Pass<'_>, visit: &Visit) -> Result<SourceOffsets,
     Ok(offsets.collect())
 }
 
-/// The group's epoch, and its state on the link's mirrors as of that epoch or later.
+/// Returns a share group's epoch in this cluster, and its state on the link's mirror partitions,
+/// read after that epoch.
 async fn local_states(pass: &Pass<'_>, group: &GroupId) -> Result<(Option<i32>, States), String> {
     let found = pass.shared.groups.read_shard(group.as_str(), |shard| {
         (shard.share_group_epoch(group), shard.shared_topics(group.as_str()).unwrap_or_default())
@@ -206,8 +209,8 @@ async fn advance(
     failed.map_or(Ok(()), Err)
 }
 
-/// Creates or replaces the state of partitions, unless the group has members or has had any since it
-/// was in `group_epoch`.
+/// Creates or resets a share group's state with the start offsets `starts`. Changes nothing if the
+/// group has members or its epoch is no longer `group_epoch`.
 async fn initialize(
     pass: &Pass<'_>,
     group: &GroupId,
@@ -252,7 +255,8 @@ async fn initialize(
     confirmed(asked.reply().await).and(result)
 }
 
-/// A request for those of `starts` whose topics are still mirrors.
+/// Builds an AlterShareGroupOffsets request for the partitions in `starts` whose topics are still
+/// mirrors.
 fn alter_request(
     pass: &Pass<'_>,
     group: &GroupId,

@@ -14,13 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Maximum distinct (client, API, topic) entries per sampler.
+/// The maximum number of distinct (client, API, topic) combinations that one diagnostics request
+/// sampler tracks.
 const SEEN_MAX: usize = 500;
 
-/// Table size from which expired throttle entries are evicted.
+/// The minimum size of the table of throttled connections at which expired entries are evicted.
 const SWEEP_MIN: usize = 256;
 
-/// A completed request.
+/// A completed client request, as recorded for diagnostics sampling.
 #[derive(Clone, Debug)]
 pub(crate) struct SampledRequest {
     pub(crate) connection_id: u64,
@@ -30,7 +31,7 @@ pub(crate) struct SampledRequest {
     pub(crate) api: &'static str,
     /// Each topic with the record bytes written or read.
     pub(crate) topics: Vec<(TopicName, u64)>,
-    /// From the last byte of the request to its response.
+    /// The time from receiving the request's last byte until its response was ready.
     pub(crate) took: Duration,
     /// The throttle time.
     pub(crate) pause: QuotaDelay,
@@ -46,14 +47,15 @@ pub(crate) struct SampleKey {
     pub(crate) topic: Option<TopicName>,
 }
 
-/// The totals of the requests with one key.
+/// The request count, bytes, latency and throttle time, summed over the sampled requests with the
+/// same client, API and topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SampleTotals {
     pub(crate) requests: u64,
     pub(crate) bytes: u64,
     pub(crate) took: Duration,
     pub(crate) longest: Duration,
-    /// The total throttle time, and the longest one.
+    /// The total throttle time of the sampled requests. The longest single throttle is in `pause`.
     pub(crate) paused: Duration,
     pub(crate) pause: QuotaDelay,
 }
@@ -65,7 +67,8 @@ pub(crate) struct Sampler {
     seen: Mutex<BTreeMap<SampleKey, SampleTotals>>,
 }
 
-/// The reasons to meter requests (limits and samplers), and the throttled connections.
+/// Tracks whether requests must be metered, because of quotas or diagnostics samplers, and which
+/// connections are currently throttled.
 #[derive(Debug, Default)]
 pub(super) struct MeteringState {
     all: Mutex<MeteringInner>,
@@ -115,7 +118,7 @@ impl Sampler {
         }
     }
 
-    /// The totals so far.
+    /// The totals of the requests sampled so far, by client, API and topic.
     pub(crate) fn seen(&self) -> BTreeMap<SampleKey, SampleTotals> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -126,7 +129,8 @@ impl MeteringState {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Updates the flags that requests read. Called under the lock, so that the last change wins.
+    /// Recomputes the atomic flags that tell request handlers whether to meter and to sample
+    /// requests. Called under the lock, so that the last change wins.
     fn settle(&self, held: &MeteringInner, must_meter: &AtomicBool) {
         self.is_sampling.store(!held.samplers.is_empty(), Ordering::Relaxed);
         must_meter.store(held.has_limits || !held.samplers.is_empty(), Ordering::Release);

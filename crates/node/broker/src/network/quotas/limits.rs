@@ -11,7 +11,7 @@ pub(crate) enum QuotaKind {
     Produce,
     /// Fetched record bytes per second.
     Consume,
-    /// Percent of one thread's time.
+    /// The quota on request handling time, in percent of one thread's time.
     Time,
     /// Partitions created or deleted per second.
     Mutations,
@@ -46,12 +46,12 @@ pub(super) struct Limits {
     any_ip: Option<f64>,
 }
 
-/// Limits of one kind, by user.
+/// The client quota limits of one kind, such as the produce rate, by user.
 #[derive(Debug, Default)]
 struct OfKind {
     named: BTreeMap<Box<str>, OfUser>,
     any: OfUser,
-    /// Limits by client id for any user.
+    /// The quota limits that name only a client id and no user.
     without: OfUser,
 }
 
@@ -124,7 +124,7 @@ impl Limits {
         }
     }
 
-    /// The limit of a client.
+    /// The most specific quota limit of this kind that applies to a client's user and client id.
     pub(super) fn of<'a>(&self, kind: QuotaKind, who: ClientIdentity<'a>) -> Option<Limit<'a>> {
         let kind = &self.kinds[kind as usize];
         let ClientIdentity { user, client } = who;

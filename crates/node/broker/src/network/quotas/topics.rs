@@ -7,11 +7,11 @@ use keld_metadata::{ConfigResourceType, LoadedDelta};
 use keld_types::TopicName;
 use std::collections::BTreeMap;
 
-/// The limits of the topics that have any.
+/// The produce and consume rate limits of each topic that has any.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct TopicLimits(BTreeMap<TopicName, TopicLimit>);
 
-/// Limits in bytes per second.
+/// A topic's produce and consume rate limits, in bytes per second.
 #[derive(Clone, Copy, PartialEq, Debug)]
 struct TopicLimit {
     produce: Option<f64>,
@@ -28,7 +28,7 @@ impl TopicLimit {
 }
 
 impl TopicLimits {
-    /// The option that sets a limit.
+    /// The name of the topic config that sets a quota of this kind.
     pub(super) const fn option(kind: QuotaKind) -> &'static str {
         match kind {
             QuotaKind::Consume => "keld.consumer.byte.rate",

@@ -8,7 +8,8 @@ use keld_config::QuotaWindow;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Debt is forgotten after this many idle windows.
+/// The number of idle quota windows after which a token bucket with a negative balance is evicted,
+/// which forgives its debt.
 const DEBT_WINDOWS_MAX: i64 = 100;
 
 /// A throttle time and the limit that caused it.
@@ -24,7 +25,7 @@ pub(crate) struct QuotaDelay {
 /// A rate over a sliding window of samples.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Rate {
-    /// Oldest first.
+    /// The samples of quota usage in the sliding window, oldest first.
     samples: VecDeque<Sample>,
 }
 
@@ -63,7 +64,8 @@ impl Rate {
         }
     }
 
-    /// The rate per second with `more` added, and the measured time in milliseconds.
+    /// The usage rate per second if the amount `more` were added, and the time span in milliseconds
+    /// over which it is measured.
     fn over(&mut self, more: f64, window: QuotaWindow, now_ms: i64) -> (f64, f64) {
         self.is_empty(window, now_ms);
         let began_ms = self.samples.front().map_or(now_ms, |oldest| oldest.began_ms);
@@ -80,7 +82,8 @@ impl Rate {
         self.over(0.0, window, now_ms).0 / limit
     }
 
-    /// The time until the rate, with `more` added, falls back to the limit.
+    /// The throttle time: how long until the usage rate, with the amount `more` added, falls back
+    /// to `limit`.
     pub(super) fn excess(
         &mut self,
         more: f64,
@@ -97,7 +100,8 @@ impl Rate {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct TokenBucket {
     left: f64,
-    /// The last refill. `None` means unused, and therefore full.
+    /// The time of the token bucket's last refill, in milliseconds. `None` if the bucket has never
+    /// been used and is therefore full.
     filled_ms: Option<i64>,
 }
 
@@ -112,14 +116,15 @@ impl TokenBucket {
         self.left = (self.left + came).min(most);
     }
 
-    /// Whether the bucket can be evicted. Even a debt expires eventually.
+    /// Whether the token bucket has been unused long enough to be evicted. A negative balance
+    /// delays eviction but does not prevent it.
     pub(super) fn is_idle(&self, window: QuotaWindow, now_ms: i64) -> bool {
         let Some(filled_ms) = self.filled_ms else { return true };
         let windows = (now_ms - filled_ms) / (i64::from(window.samples) * sample_ms(window));
         windows >= if self.left < 0.0 { DEBT_WINDOWS_MAX } else { 1 }
     }
 
-    /// The used fraction of the capacity. Above 1 while in debt.
+    /// The used fraction of the token bucket's capacity. Above 1 while its balance is negative.
     pub(super) fn ratio(&mut self, limit: f64, window: QuotaWindow, now_ms: i64) -> f64 {
         self.fill(limit, window, now_ms);
         let most = limit * f64::from(window.samples) * f64::from(window.sample_seconds);
@@ -131,7 +136,7 @@ impl TokenBucket {
         self.left -= count;
     }
 
-    /// The time until the debt is repaid.
+    /// The time until the token bucket's negative balance has been refilled to zero.
     pub(super) fn debt(&mut self, limit: f64, window: QuotaWindow, now_ms: i64) -> Duration {
         self.fill(limit, window, now_ms);
         wait(-self.left / limit * 1000.0)

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The upper bound of the first bucket; each next one is twice as wide.
+/// The upper bound of the latency histogram's first bucket, in nanoseconds. Each further bucket
+/// doubles the bound.
 const FIRST_NS: u64 = 25_000;
-/// Bounds from 25 µs, doubled 19 times (13 s), plus an overflow bucket.
+/// The number of latency histogram buckets: 20 with upper bounds that double from 25 µs to 13 s,
+/// plus an overflow bucket.
 pub(crate) const BUCKETS: usize = 21;
 
 /// A latency histogram. Clones share their state.

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::Notify;
 
-/// Maximum buffered spans. Further spans are dropped and counted.
+/// The maximum number of trace spans buffered for export. Further spans are dropped and counted.
 const WAITING_MAX: usize = 2_048;
 
-/// Buffer size at which the exporter is woken.
+/// The number of buffered trace spans at which the exporter is woken.
 const DRAIN_THRESHOLD: usize = WAITING_MAX / 4;
 
 /// Position of a request's first batch: topic name or id, partition and offset.
@@ -25,7 +25,7 @@ pub(crate) type FirstRange<'a> = (&'a dyn File, u64);
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
     is_on: AtomicBool,
-    /// A request is sampled if its random number is at most this threshold.
+    /// A request is traced if a random `u64` drawn for it is at most this threshold.
     sample_threshold: AtomicU64,
     waiting: Mutex<Vec<(Request, Option<TracedBatch>)>>,
     dropped: AtomicU64,
@@ -33,7 +33,7 @@ pub(crate) struct Traces {
 }
 
 impl Traces {
-    /// Starts tracing this fraction of all requests, and all slow requests.
+    /// Starts tracing the fraction `ratio` of all requests, and all slow requests.
     pub(super) fn begin(&self, ratio: f64) {
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "saturates")]
         let sample_threshold = (ratio * u64::MAX as f64) as u64;
@@ -66,12 +66,13 @@ impl Traces {
         }
     }
 
-    /// Completes when the buffer should be drained.
+    /// Completes when enough trace spans are buffered that the exporter should drain them.
     pub(crate) async fn many(&self) {
         self.many.notified().await;
     }
 
-    /// Removes up to `most` of the oldest spans.
+    /// Removes and returns up to `most` of the oldest requests that are buffered for export as
+    /// trace spans.
     pub(crate) fn take(&self, most: usize) -> Vec<(Request, Option<TracedBatch>)> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let count = most.min(waiting.len());

@@ -19,7 +19,8 @@ pub(crate) enum WaitKind {
     Commit { since: Monotonic, last: Option<Committed> },
 }
 
-/// Whether the client chooses how long the API waits, for records or for group members.
+/// Whether requests of this API wait by design, for as long as the client chooses, for records or
+/// for other group members.
 fn is_long_poll(api: ApiKey) -> bool {
     matches!(
         api,

@@ -7,31 +7,34 @@
 use keld_types::TopicIdPartition;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The periodic checks to run in a visit. Each has its own interval.
+/// Selects the periodic maintenance checks to run on a partition. Each check has its own interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Checks {
     /// Records offsets for the checkpoints and closes the files of idle logs.
     pub(crate) checkpoint: bool,
-    /// Old segments are deleted.
+    /// Whether to apply retention, which deletes old segments.
     pub(crate) retention: bool,
     /// Expires idle producers.
     pub(crate) expiry: bool,
 }
 
-/// The time of the next visit if the partition does not change.
+/// When one kind of maintenance is next due for a partition, provided that the partition does not
+/// change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Next {
     Never,
-    /// At the next round, or the next check of the kind.
+    /// The maintenance is due the next time that this kind of maintenance runs.
     Soon,
-    /// At the first round, or the first check of the kind, at or after a time of the wall clock.
+    /// The maintenance is due at its first run at or after this wall-clock time, in milliseconds.
     At(i64),
 }
 
-/// The next due times after a visit. Those of checks that did not run are ignored.
+/// When each kind of maintenance is next due for a partition that was just processed. The times of
+/// checks that did not run are ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct DueTimes {
-    /// For flushes and the removal of files, which every round does.
+    /// When the partition next needs a flush or a removal of files. Every maintenance round handles
+    /// these.
     pub(crate) chore: Next,
     pub(crate) checkpoint: Next,
     pub(crate) retention: Next,
@@ -47,11 +50,12 @@ pub(crate) struct Schedule {
     expiry: DueQueue,
 }
 
-/// The partitions waiting for one kind of work.
+/// The partitions that are waiting for one kind of maintenance, such as retention.
 #[derive(Debug, Default)]
 struct DueQueue {
     soon: BTreeSet<TopicIdPartition>,
-    /// The timed entries, ordered by due time and indexed by partition.
+    /// The partitions with a due time in wall-clock milliseconds, earliest first. `times` indexes
+    /// the same entries by partition.
     order: BTreeSet<(i64, TopicIdPartition)>,
     times: BTreeMap<TopicIdPartition, i64>,
 }
@@ -98,13 +102,13 @@ impl Schedule {
         looks
     }
 
-    /// Whether a round without periodic checks would visit only changed partitions.
+    /// Whether no partition is scheduled for a flush or a removal of files at `now_ms`.
     pub(crate) fn is_idle(&self, now_ms: i64) -> bool {
         self.chores.soon.is_empty()
             && self.chores.order.first().is_none_or(|(due_ms, _)| *due_ms > now_ms)
     }
 
-    /// Reschedules a partition after a visit.
+    /// Schedules a partition's next maintenance after the checks in `made` have run on it.
     pub(crate) fn settle(
         &mut self,
         partition: TopicIdPartition,

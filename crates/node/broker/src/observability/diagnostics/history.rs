@@ -23,7 +23,8 @@ use std::time::Duration;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A sample younger than this is reused.
+/// The minimum time between samples for the metric history. A query within this time reuses the
+/// last sample.
 const SAMPLE_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The ListOffsets timestamp that requests the latest offset.
@@ -35,7 +36,7 @@ type PartitionKey = (TopicName, PartitionIndex);
 type Committed = Vec<(GroupId, PartitionKey, i64)>;
 
 impl Diagnostics {
-    /// Samples once a minute until the node stops.
+    /// Records the node's metrics in the 24-hour history once a minute, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         let clock = Arc::clone(&self.parts.node_context.env.clock);
         loop {
@@ -48,7 +49,8 @@ impl Diagnostics {
         }
     }
 
-    /// Takes a sample unless a recent one exists.
+    /// Records the node's current metrics in the 24-hour history, unless that was done less than a
+    /// second ago.
     pub(super) async fn sample(self: &Arc<Self>) {
         let now = self.parts.node_context.env.clock.monotonic();
         {

@@ -14,16 +14,17 @@ use std::time::Duration;
 
 const PROFILE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Maximum duration of a profile.
+/// The maximum time for which a diagnostics query profiles client waits, in milliseconds.
 const PROFILE_MS_MAX: u32 = 10_000;
 
 /// Maximum partitions sampled per topic. The rest are assumed to be similar.
 const PARTITIONS_MAX: usize = 1_000;
 
-/// Quotas used at least this much are reported.
+/// The fraction of its limit that a quota must have used to be included in a diagnostics profile.
 const QUOTA_RATIO_MIN: f64 = 0.5;
 
-/// The samples of one partition.
+/// The profiler's counts for one partition: how many samples found a request waiting, and whether
+/// for the disk or for replicas.
 #[derive(Debug)]
 struct PartitionSamples {
     partition: Arc<Partition>,
@@ -75,7 +76,8 @@ impl PartitionSamples {
 }
 
 impl Diagnostics {
-    /// Samples for `ms` milliseconds.
+    /// Profiles the requests of `about`, such as a topic or a client, and their waits for `ms`
+    /// milliseconds.
     pub(super) async fn watch(&self, about: Subject, ms: u32) -> Profile {
         let clock = &self.parts.node_context.env.clock;
         let mut profiles: Vec<PartitionSamples> = match &about {

@@ -42,7 +42,7 @@ pub(crate) struct RaftStats {
     pub(crate) tally: QuorumMetrics,
 }
 
-/// The input of one scrape.
+/// The node state from which one scrape of the Kafka-compatible metrics is rendered.
 #[derive(Clone, Debug)]
 pub(crate) struct KafkaSnapshot {
     pub(crate) now: Monotonic,
@@ -57,14 +57,15 @@ pub(crate) struct KafkaSnapshot {
     pub(crate) controller: Option<bool>,
     pub(crate) raft: Option<RaftStats>,
     pub(crate) replicas: Vec<ReplicaStats>,
-    /// Groups by state.
+    /// The number of groups that this node coordinates, by group state.
     pub(crate) groups: BTreeMap<&'static str, usize>,
     pub(crate) connections: usize,
     /// Whether to export per-partition metrics.
     pub(crate) has_partitions: bool,
 }
 
-/// The values at the previous scrape, and the totals since the first.
+/// The metric values at the previous Prometheus scrape, and the counter totals accumulated since
+/// the first scrape.
 #[derive(Debug, Default)]
 pub(super) struct PreviousScrape {
     image: Option<Arc<ClusterImage>>,
@@ -86,7 +87,8 @@ struct Written {
 }
 
 impl PreviousScrape {
-    /// Adds the changes since the previous scrape.
+    /// Adds the records written, ISR changes and unclean elections since the previous scrape to the
+    /// counter totals.
     fn look(&mut self, snapshot: &KafkaSnapshot) {
         let mut logs = BTreeMap::new();
         for replica in &snapshot.replicas {
@@ -165,7 +167,7 @@ impl PreviousScrape {
     }
 }
 
-/// Series with their labels.
+/// The samples of one Prometheus metric: each a formatted label set and a value.
 type Series = Vec<(String, f64)>;
 
 /// A writer for the Prometheus text format.
@@ -173,7 +175,8 @@ type Series = Vec<(String, f64)>;
 struct TextWriter(String);
 
 impl TextWriter {
-    /// Writes the series under each name, prefixed with `kafka_`.
+    /// Writes `series` as a Prometheus metric family once under each of `names`, prefixed with
+    /// `kafka_`.
     fn family(&mut self, names: &[&str], kind: &str, help: &str, series: &Series) {
         for name in names.iter().filter(|_| !series.is_empty()) {
             // Writing to a string does not fail.

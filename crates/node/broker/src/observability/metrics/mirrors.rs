@@ -14,7 +14,8 @@ struct MirrorLabel {
     topic: String,
 }
 
-/// Labelled by link and topic, over the partitions that this broker leads.
+/// The Prometheus metrics of mirror topics, labelled by cluster link and topic. They cover the
+/// partitions that this broker leads.
 #[derive(Debug, Default)]
 pub(super) struct MirrorMetrics {
     records: Family<MirrorLabel, Gauge>,

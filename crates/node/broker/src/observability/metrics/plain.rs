@@ -6,7 +6,7 @@
 
 use std::fmt::Write as _;
 
-/// The same metrics in the older format.
+/// Converts OpenMetrics text to the older Prometheus text format, version 0.0.4.
 pub(super) fn plain(open_metrics: &str) -> String {
     let mut out = String::with_capacity(open_metrics.len());
     let mut help = "";

@@ -7,7 +7,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use std::sync::atomic::AtomicU64;
 
-/// The quota entity. Labels that do not apply are empty.
+/// The Prometheus labels that identify a quota and the user, client id, topic or IP address it
+/// applies to. Labels that do not apply are empty.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, EncodeLabelSet)]
 struct QuotaLabel {
     quota: &'static str,

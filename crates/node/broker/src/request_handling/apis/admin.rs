@@ -42,7 +42,8 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct AdminApi {
     pub(crate) node_context: Arc<NodeContext>,
-    /// Mutations are forwarded to the active controller before they reach this handle.
+    /// Submits commands to the controller on this node. If another node is the active controller,
+    /// requests are forwarded there before they get this far.
     pub(crate) quorum: QuorumHandle,
     pub(crate) logs: Arc<LogDirectories>,
     pub(crate) partitions: Arc<PartitionTable>,

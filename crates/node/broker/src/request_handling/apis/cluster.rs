@@ -28,11 +28,12 @@ pub(crate) struct ClusterApi {
     pub(crate) node_context: Arc<NodeContext>,
     pub(crate) quorum: QuorumHandle,
     pub(crate) topics: Arc<TopicCreator>,
-    /// Recently fenced brokers.
+    /// The recently fenced brokers, which Metadata responses still list for a short time.
     pub(crate) recently_fenced: Arc<RecentlyFenced>,
-    /// Used to find unreachable leaders.
+    /// The replica fetchers, which know the partition leaders that currently refuse connections.
     pub(crate) fetchers: Arc<Fetchers>,
-    /// Client metrics.
+    /// The metrics that clients push to this broker (KIP-714), and the state of each client
+    /// instance.
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) served: Vec<ApiKey>,
     /// Cache of encoded topics for Metadata responses.

@@ -21,7 +21,8 @@ use produce::ordering_queue::OrderingQueues;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Maximum filtered fetches that are running or queued. Further ones are served unfiltered.
+/// The maximum number of fetches with a server-side record filter that are running or queued.
+/// Further ones are served unfiltered.
 const FILTERED_FETCHES_MAX: usize = 16;
 
 /// State shared by the record handlers.
@@ -36,7 +37,7 @@ pub(crate) struct RecordsApi {
     schemas: Arc<SchemaRules>,
     fetch_sessions: FetchSessions,
     cold_reads: Arc<ColdReads>,
-    /// Permits for filtered fetches.
+    /// Limits how many fetches with a server-side record filter run or are queued at once.
     filter_permits: Arc<Semaphore>,
 }
 

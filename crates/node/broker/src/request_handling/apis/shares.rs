@@ -49,8 +49,9 @@ impl SharesApi {
         }
     }
 
-    /// Whether the member may read a partition. Request authorization cannot check this, because a
-    /// session's partitions are not listed in each request. Unknown topics pass and fail later.
+    /// Whether the share group member may read a partition. This cannot be checked when the request
+    /// arrives, because a request does not list all partitions of its share session. Unknown topics
+    /// pass here and fail later.
     fn may_read(&self, context: &RequestContext, partition: TopicIdPartition) -> bool {
         if context.access.is_none() {
             return true;

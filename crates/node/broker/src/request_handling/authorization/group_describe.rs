@@ -4,8 +4,9 @@ use super::{Authorize, Decision, Permissions, amend, remove_denied};
 use keld_security::acl::ResourceType;
 use keld_types::ErrorCode;
 
-/// Denies groups that the principal may not describe. If a group uses a topic that it may not
-/// describe, hides the members and the `$hidden` fields.
+/// Implements authorization for an API that describes groups. Groups that the principal may not
+/// describe are denied. If a group uses a topic that the principal may not describe, its members
+/// and the `$hidden` fields are removed from the response.
 macro_rules! described {
     ($request:ident => $api:ident, $response:ident, $error_text:literal, [$($hidden:ident),*],
      |$group:ident| $topics:expr) => {

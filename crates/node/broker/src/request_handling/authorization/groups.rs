@@ -14,15 +14,15 @@ use keld_wire::messages::{
     SyncGroupResponse, describe_groups_response,
 };
 
-/// The key types of FindCoordinator.
+/// The FindCoordinator key type for a group id.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
-/// From this version on FindCoordinator has several keys.
+/// The first FindCoordinator version in which a request can name several keys.
 const KEYS_SINCE: i16 = 4;
-/// From this version on an answer to JoinGroup may have no protocol.
+/// The first JoinGroup version whose response may have a null protocol name.
 const NO_PROTOCOL_SINCE: i16 = 7;
-/// From this version on SyncGroup names the protocol.
+/// The first SyncGroup version whose request names the group protocol.
 const PROTOCOL_SINCE: i16 = 5;
 impl Authorize for FindCoordinatorRequest {
     fn authorize(&mut self, permissions: &Permissions<'_>) -> Decision {

@@ -20,7 +20,7 @@ use keld_wire::messages::{
 use keld_wire::{ApiKey, Decode as _, Decoder};
 use std::collections::BTreeMap;
 
-/// The error code of every refusal here.
+/// The error code for a denied change to a cluster link or a mirror topic.
 pub(super) const DENIED: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 /// The DELETE operation of IncrementalAlterConfigs.
 const DELETE: i8 = 1;
@@ -28,7 +28,8 @@ const DELETE: i8 = 1;
 /// The change that a request makes to the options of one resource.
 pub(super) struct ConfigChange<'a> {
     resource: ConfigResource,
-    /// The options that the request names; `None` deletes one.
+    /// The config values that the request sets, by config name. A value of `None` deletes the
+    /// config.
     options: BTreeMap<&'a str, Option<&'a str>>,
     /// Whether the options that the request omits are removed, as in AlterConfigs.
     replaces_all: bool,
@@ -73,17 +74,19 @@ impl ConfigChange<'_> {
     }
 }
 
-/// Whether the sender may create, change and remove links and mirrors. Logs nothing.
+/// Whether the request's principal may create, change and remove cluster links and mirror topics.
+/// Logs no denial.
 ///
-/// Brokers maintain mirrors through the controller listener, where CLUSTER_ACTION is enough: there it
-/// already allows forwarding a request in the name of any principal.
+/// Brokers maintain mirror topics through the controller listener, where CLUSTER_ACTION is enough,
+/// because on that listener it already allows forwarding a request in the name of any principal.
 pub(crate) fn may_manage_links(context: &RequestContext) -> bool {
     let has = |operation| context.permits(operation, ResourceType::Cluster, CLUSTER_NAME);
     let is_from_node = context.is_controller_listener && !context.is_forwarded();
     has(AclOperation::Alter) || (is_from_node && has(AclOperation::ClusterAction))
 }
 
-/// The reason why the sender may not make `change`, as far as links are concerned.
+/// The reason why the principal may not make a config `change` that affects a cluster link or a
+/// mirror topic. `None` if it may, or if the change affects neither.
 pub(super) fn refusal(permissions: &Permissions<'_>, change: &ConfigChange<'_>) -> Option<String> {
     let stored = permissions.image().config(&change.resource).cloned().unwrap_or_default();
     let option = change.link_option(&stored)?;
@@ -106,7 +109,8 @@ pub(super) fn refusal(permissions: &Permissions<'_>, change: &ConfigChange<'_>) 
     ))
 }
 
-/// The reason why the sender may not create `topic` with its mirror options, if it has any.
+/// The reason why the principal may not create `topic` as a cluster link mirror. `None` if it may,
+/// or if the topic has no mirror configs.
 pub(super) fn creation_refusal(
     permissions: &Permissions<'_>,
     topic: &CreatableTopic,
@@ -123,9 +127,9 @@ fn missing_permission(permissions: &Permissions<'_>, option: &str) -> Option<Str
     (!is_allowed).then(|| format!("Changing {option} requires ALTER on the cluster."))
 }
 
-/// Whether a broker must answer a config change itself instead of forwarding it, because the sender
-/// may not change links. Apache Kafka's controllers would store `keld.link.*` without that check.
-/// Leaves the request body in `input`.
+/// Whether a broker must reject a config change itself instead of forwarding it, because the
+/// principal may not change cluster links. An Apache Kafka controller would store `keld.link.*`
+/// configs without that check. Leaves the request body in `input`.
 pub(crate) fn is_refused(context: &RequestContext, input: &mut Decoder) -> bool {
     let Some(access) = &context.access else { return false };
     let body = input.rest();

@@ -23,7 +23,7 @@ use keld_wire::messages::{
 };
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-/// From this version on OffsetFetch asks for several groups.
+/// The first OffsetFetch version in which a request can name several groups.
 const GROUPS_SINCE: i16 = 8;
 /// First OffsetFetch version with a top-level error code.
 const CODE_SINCE: i16 = 2;
@@ -83,7 +83,7 @@ impl Authorize for OffsetFetchRequest {
     }
 }
 
-/// A request about one group.
+/// Authorizes an OffsetFetch request of a version that names a single group.
 fn one(request: &mut OffsetFetchRequest, permissions: &Permissions<'_>) -> Decision {
     if !permissions.has(&request.group_id) {
         let mut response = OffsetFetchResponse::default();
@@ -132,7 +132,7 @@ fn not_fetched(
     topics.collect()
 }
 
-/// A request about several groups, each with its topics.
+/// Authorizes an OffsetFetch request of a version that names several groups, each with its topics.
 fn several(request: &mut OffsetFetchRequest, permissions: &Permissions<'_>) -> Decision {
     let image = permissions.image();
     let refused = remove_denied(&mut request.groups, |group| permissions.has(&group.group_id));

@@ -26,7 +26,8 @@ use keld_wire::messages::{
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 /// The first version of Fetch that names topics by id.
 const TOPIC_IDS_SINCE: i16 = 13;
-/// The positions of a batch's magic byte and of the low byte of its attributes.
+/// The position of the magic byte in a record batch. `ATTRIBUTES_AT` is that of the low byte of its
+/// attributes.
 const MAGIC_AT: usize = 16;
 const ATTRIBUTES_AT: usize = 22;
 const IS_TRANSACTIONAL: u8 = 0x10;
@@ -103,8 +104,9 @@ impl Authorize for ProduceRequest {
     }
 }
 
-/// The handler authorizes each partition, including those of the session. On a controller listener,
-/// Fetch requires CLUSTER_ACTION.
+/// Requires CLUSTER_ACTION for a Fetch on a controller listener. Any other Fetch passes here,
+/// because its handler authorizes each partition, including those that only the fetch session
+/// lists.
 impl Authorize for FetchRequest {
     fn authorize(&mut self, permissions: &Permissions<'_>) -> Decision {
         if !permissions.context.is_controller_listener

@@ -59,7 +59,8 @@ state! {
     ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse, read_share_group_state_summary_response, ReadStateSummaryResult;
 }
 
-/// The handler authorizes each partition, including those of the share session.
+/// Authorizes only the group. The ShareFetch handler authorizes each partition, including those
+/// that only the share session lists.
 impl Authorize for ShareFetchRequest {
     fn authorize(&mut self, permissions: &Permissions<'_>) -> Decision {
         let group = self.group_id.as_deref().unwrap_or_default();

@@ -18,10 +18,10 @@ use keld_wire::messages::ProduceRequest;
 /// Produce requests of a connection that are to be appended together.
 struct PendingProduces {
     requests: Vec<(RequestContext, ProduceRequest)>,
-    /// One per request if quotas are set, otherwise empty.
+    /// The quota accounting of each pending Produce request. Empty if no quotas are set.
     meters: Vec<Metered>,
     began: Monotonic,
-    /// The time up to which request time has been charged.
+    /// The instant up to which handling time has already been charged to the request time quota.
     since: Monotonic,
 }
 

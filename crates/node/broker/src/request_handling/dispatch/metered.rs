@@ -48,7 +48,7 @@ pub(super) struct Metered {
     quota_cache: Arc<QuotaCache>,
     request_metrics: Arc<RequestMetrics>,
     what: MeteredKind,
-    /// Batches for topics that have quotas.
+    /// The batches of a Produce request whose topics have a produce quota.
     batches: Vec<Batch>,
     /// The body of a Produce request, kept for diagnostics.
     body: Bytes,
@@ -100,7 +100,8 @@ impl Dispatch {
         self.answer_metered(metered, (context, reply), began, &mut { began })
     }
 
-    /// Responds to a request and charges it the time elapsed since `since`, which is then advanced.
+    /// Converts a handler's reply for the network layer, with quota accounting. The time since
+    /// `since` is charged to the client's request time quota, and `since` is then set to now.
     pub(super) fn answer_metered(
         &self,
         metered: Option<Metered>,
@@ -132,7 +133,8 @@ impl Dispatch {
         })
     }
 
-    /// Starts accounting for a request. Returns `None` for inter-node requests.
+    /// Starts the quota accounting for a request. Returns `None` for requests between nodes, which
+    /// are exempt from quotas.
     pub(super) fn meter(
         &self,
         session: &mut Session,
@@ -269,7 +271,7 @@ impl Metered {
         waits.max().unwrap_or_default()
     }
 
-    /// The bytes of the topics that have a consume quota.
+    /// The fetched bytes of each topic in `topic_bytes` that has a consume quota.
     fn limited(&self, topic_bytes: &[TopicBytes]) -> Vec<(TopicName, f64)> {
         let limited = topic_bytes.iter().filter(|(_, _, length)| *length > 0);
         let limited = limited.filter_map(|(name, id, length)| {
@@ -278,7 +280,8 @@ impl Metered {
         limited.collect()
     }
 
-    /// Charges the bytes even if they exceed the quota. The consumer is throttled afterwards.
+    /// Charges fetched bytes to the client's and the topics' consume quotas, even if they exceed
+    /// them. Returns the time for which the consumer is throttled afterwards.
     fn charge_read(&self, topic_bytes: &[TopicBytes], now: Monotonic) -> QuotaDelay {
         let topics = self.limited(topic_bytes);
         let waits = topics.iter().map(|(name, length)| {
@@ -309,7 +312,8 @@ impl Metered {
         *self.read.lock().unwrap_or_else(PoisonError::into_inner) = read;
     }
 
-    /// Reports the request to the slow-request list and to client sampling.
+    /// Reports the request to the active diagnostics samplers and, if it was throttled, to the list
+    /// of slow requests.
     #[cold]
     fn report_sample(&self, pause: QuotaDelay) {
         let ClientIdentity { user, client } = self.quota_cache.who();
@@ -427,7 +431,8 @@ fn length_of(topic_bytes: &[TopicBytes]) -> usize {
     topic_bytes.iter().map(|(_, _, length)| length).sum()
 }
 
-/// Whether a batch was appended. An unauthorized client must not use up a topic's quota.
+/// Whether the Produce response shows that the batch for this partition was appended. Only such
+/// batches are charged, so that an unauthorized client cannot use up a topic's quota.
 fn is_written(answer: &ProduceResponse, (name, id, index): &(Str, Uuid, i32)) -> bool {
     let is_its = |topic: &&TopicProduceResponse| topic.name == *name && topic.topic_id == *id;
     let mut partitions =

@@ -10,7 +10,8 @@ use std::sync::{Arc, OnceLock};
 #[derive(Debug)]
 pub(super) struct QuotaCache {
     pub(super) quotas: Arc<Quotas>,
-    /// The version of the limits at creation.
+    /// The value of the quota limits' change counter when this cache was created. The cache is
+    /// stale once the counter differs.
     changes: u64,
     user: Box<str>,
     client: Box<str>,

@@ -14,7 +14,8 @@ use serde_json::Value;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// A client's mutation, to be logged by the node that received it.
+/// A client request that changes cluster state, held until its result is written to the audit log
+/// by the node that received it.
 #[derive(Debug)]
 pub(crate) struct AuditedRequest {
     log: Arc<AuditLog>,
@@ -27,7 +28,8 @@ pub(crate) struct AuditedRequest {
 }
 
 impl AuditedRequest {
-    /// Inspects a request body. Returns `None` if it changes nothing.
+    /// Decodes a request body and records the changes that it asks for, for the audit log. Returns
+    /// `None` if it changes nothing.
     pub(crate) fn of(
         log: &Arc<AuditLog>,
         who: &Caller<'_>,
@@ -54,8 +56,9 @@ impl AuditedRequest {
         log.changed(&caller, &client_id, changes.events(response));
     }
 
-    /// Logs the result of a forwarded request from the controller's report. Apache Kafka sends no
-    /// report, so the response is used instead.
+    /// Writes the result of a request that was forwarded to the controller to the audit log, using
+    /// the controller's audit report `account`. An Apache Kafka controller sends no report, so the
+    /// response is used instead.
     pub(crate) fn completed_remotely(self, answer: &Bytes, account: Option<&Bytes>) {
         let account: Option<Vec<Event>> =
             account.and_then(|account| serde_json::from_slice(account).ok());
@@ -78,14 +81,16 @@ pub(crate) struct AuditReport {
 }
 
 impl AuditReport {
-    /// Inspects a request, including its header. Returns `None` if it changes nothing.
+    /// Starts an audit report from an encoded request, including its header. Returns `None` if the
+    /// request changes nothing.
     pub(crate) fn begin(image: &ClusterImage, request: Bytes) -> Option<Self> {
         let (preamble, request, _) = parse_request(request).ok()?;
         let changes = Changes::of(image, &request)?;
         Some(Self { api: preamble.api_key, version: preamble.version(), changes })
     }
 
-    /// Encodes the report from the response.
+    /// Completes the audit report with the outcomes in the encoded response `answer`, and returns
+    /// it as JSON.
     pub(crate) fn end(self, answer: &Bytes) -> Option<Bytes> {
         let (_, response, _) = parse_response(answer.clone(), self.api, self.version).ok()?;
         Some(Value::Array(self.changes.events(&response)).to_string().into())

@@ -15,10 +15,11 @@ use keld_wire::{ApiKey, Request, Response, Str};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Replaces the value of a secret.
+/// The text that replaces a secret value in the audit log.
 const HIDDEN: &str = "[hidden]";
 
-/// Whether the API is an audited mutation. Inter-node and group membership requests are not.
+/// Whether requests of this API change cluster state and are audited as changes. Requests between
+/// nodes and group membership requests are not.
 pub(crate) const fn is_change(key: ApiKey) -> bool {
     matches!(
         key,
@@ -67,7 +68,7 @@ pub(crate) struct Changes(Vec<ChangedResource>);
 enum Outcomes {
     /// One code for all items.
     One(ErrorCode),
-    /// In the order of the request.
+    /// One error code per item, in the order of the request's items.
     InOrder(Vec<ErrorCode>),
     ByName(BTreeMap<String, ErrorCode>),
 }
@@ -109,8 +110,8 @@ fn result(item: ChangedResource, code: ErrorCode) -> Event {
 }
 
 impl Changes {
-    /// Compares a request with the current metadata. Returns `None` for read-only and validate-only
-    /// requests.
+    /// Lists the changes that a request asks for, with the old values taken from the current
+    /// metadata. Returns `None` for read-only and validate-only requests.
     pub(crate) fn of(image: &ClusterImage, request: &Request) -> Option<Self> {
         let mut items = Vec::new();
         let mut add =
@@ -313,7 +314,8 @@ impl Changes {
         events.collect()
     }
 
-    /// Only the response lists the ACLs that a filter matched.
+    /// Builds the audit events for DeleteAcls from its response, because only the response lists
+    /// the ACLs that each filter matched.
     fn deleted_acls(self, answer: &keld_wire::messages::DeleteAclsResponse) -> Vec<Event> {
         let mut events = Vec::new();
         for (item, found) in self.0.into_iter().zip(&answer.filter_results) {
@@ -343,7 +345,8 @@ fn default(scope: Scope, name: &str) -> Option<&'static str> {
     definition(scope, name).and_then(|row| row.default)
 }
 
-/// Appends the given items to a list, or removes them.
+/// Returns the comma-separated `list` with the items of `given` appended if `adds` is set, or
+/// removed otherwise.
 fn changed_list(list: Option<&str>, given: &str, adds: bool) -> String {
     let items = list.unwrap_or_default().split(',').filter(|item| !item.is_empty());
     let mut items: Vec<&str> = items.collect();

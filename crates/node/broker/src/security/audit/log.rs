@@ -18,7 +18,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Interval in which a repeated use or login is logged only once.
+/// The interval within which identical allowed operations or successful authentications are written
+/// to the audit log only once.
 const DEDUP_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum distinct events remembered for deduplication. The set is cleared when full.
 const SEEN_MAX: usize = 65_536;
@@ -36,7 +37,8 @@ pub struct AuditLog {
 #[derive(Debug, Default)]
 struct RecentEvents {
     hasher: RandomState,
-    /// The start of the interval, and the hashes of its events.
+    /// The start of the current deduplication interval, and the hashes of the audit events logged
+    /// in it.
     known: Mutex<(Monotonic, HashSet<u64>)>,
 }
 
@@ -54,7 +56,7 @@ impl RecentEvents {
 }
 
 impl AuditLog {
-    /// Returns `None` if auditing is not configured.
+    /// Creates the node's audit log. Returns `None` if auditing is not configured.
     pub(crate) fn new(node_context: &Arc<NodeContext>) -> Option<Arc<Self>> {
         let node = node_context.config();
         let config = node.audit.clone()?;
@@ -159,8 +161,9 @@ impl AuditLog {
         Value::Object(line).to_string().into_bytes()
     }
 
-    /// Waits for the next lines for a destination. Each is a JSON object without a newline. Calling
-    /// this again confirms that the previous batch was written or reported as lost.
+    /// Waits for the next batch of audit log lines to write to the destination `place`. Each line
+    /// is a JSON object without a newline. Calling this again confirms that the previous batch was
+    /// written or reported as lost.
     pub async fn next(&self, place: AuditDestination) -> AuditBatch {
         let Some(queue) = self.queues.iter().find(|queue| queue.place == place) else {
             return std::future::pending().await;

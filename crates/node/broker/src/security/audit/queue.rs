@@ -6,15 +6,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// Queue capacity, about 30,000 events. Further events are dropped.
+/// The maximum bytes of audit events queued for one destination, about 30,000 events. Further
+/// events are dropped.
 const BYTES_MAX: usize = 8 << 20;
 
 /// A destination of the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AuditDestination {
-    /// `keld.audit.file`.
+    /// The audit log file that `keld.audit.file` names.
     File,
-    /// `_keld_audit`.
+    /// The internal audit topic, `_keld_audit`.
     Topic,
 }
 
@@ -27,12 +28,13 @@ impl AuditDestination {
     }
 }
 
-/// Lines to be written together.
+/// A batch of audit log lines to be written to one destination together.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuditBatch {
-    /// Each a JSON object.
+    /// The audit log lines, each a JSON object.
     pub lines: Vec<Bytes>,
-    /// The number of dropped events reported in the first line, or 0 if there is no such line.
+    /// The number of dropped audit events that the batch's first line reports, or 0 if the batch
+    /// has no such line.
     dropped: u64,
 }
 
@@ -41,7 +43,7 @@ pub struct AuditBatch {
 pub(super) struct AuditQueue {
     pub(super) place: AuditDestination,
     waiting: Mutex<PendingLines>,
-    /// Wakes the writer.
+    /// Wakes the task that writes the audit events when new ones are queued.
     arrived: Notify,
     /// Notified when the queue has been written out.
     written: Notify,
@@ -53,7 +55,7 @@ pub(super) struct AuditQueue {
 struct PendingLines {
     lines: Vec<Bytes>,
     bytes: usize,
-    /// Dropped events that have not been reported yet.
+    /// The number of dropped audit events that have not yet been reported in the audit log.
     dropped: u64,
     /// Whether a batch is being written.
     is_writing: bool,

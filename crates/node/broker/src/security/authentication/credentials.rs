@@ -16,7 +16,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// Maximum cached SCRAM credentials of delegation tokens. They are expensive to derive.
 const DELEGATED_MAX: usize = 1024;
-/// The minimum, as in Kafka. A token's secret cannot be guessed like a password.
+/// The SCRAM iteration count for delegation token credentials. As in Kafka it is the minimum
+/// allowed, because a token's secret cannot be guessed like a password.
 const DELEGATED_ITERATIONS: NonZeroU32 = NonZeroU32::new(ITERATIONS_MIN).expect("above 0");
 
 /// The SASL mechanisms and credentials of one listener.
@@ -79,7 +80,8 @@ impl ListenerCredentials {
         })
     }
 
-    /// `connections.max.reauth.ms` of a mechanism, where it is set.
+    /// The maximum SASL session lifetime for a mechanism in milliseconds
+    /// (`connections.max.reauth.ms`), if it is set.
     pub(super) fn reauth_max_ms(&self, mechanism: Mechanism) -> Option<i64> {
         self.reauth_max_ms.get(mechanism.name()).copied().filter(|max| *max > 0)
     }

@@ -17,16 +17,16 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::DropGuard;
 
-/// Maximum size of a key set.
+/// The maximum size in bytes of a JSON Web Key Set (JWKS).
 const KEYS_BYTES_MAX: u64 = 1 << 20;
-/// Minimum interval between reads of a key file.
+/// The minimum interval between reads of a JSON Web Key Set (JWKS) from a file.
 const FILE_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of a request to the provider.
+/// The timeout for downloading the JSON Web Key Set (JWKS) from the OAuth identity provider.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const ALLOWED: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 
-/// Validates tokens against the provider's current keys.
+/// Validates OAuth bearer tokens against the identity provider's current public keys (JWKS).
 pub(super) struct JwksValidator {
     rules: JwtValidationConfig,
     source: KeySource,
@@ -35,14 +35,15 @@ pub(super) struct JwksValidator {
 
 enum KeySource {
     File(PathBuf),
-    /// `wanted` triggers a refresh. Dropping `_until` stops the refresh task.
+    /// The OAuth signing keys are downloaded by a background task. Notifying `wanted` triggers a
+    /// refresh, and dropping `_until` stops the task.
     Web {
         wanted: Arc<Notify>,
         _until: DropGuard,
     },
 }
 
-/// The most recently loaded keys.
+/// The most recently loaded public keys of the OAuth identity provider.
 #[derive(Default)]
 struct LoadedKeys {
     content: Vec<u8>,
@@ -50,7 +51,8 @@ struct LoadedKeys {
     loaded_at: Monotonic,
 }
 
-/// Refreshes the keys periodically.
+/// The background task that periodically downloads the OAuth identity provider's public keys
+/// (JWKS).
 struct JwksRefresher {
     env: Env,
     url: String,
@@ -63,8 +65,8 @@ struct JwksRefresher {
 }
 
 impl JwksValidator {
-    /// Builds the validator from a listener's options. `login` may contain `ssl.*` options for the
-    /// connection to the provider. Blocks.
+    /// Builds an OAuth token validator from a listener's options. The JAAS configuration `login`
+    /// may contain `ssl.*` options for the connection to the identity provider. Blocks.
     pub(super) fn new(
         node_context: &NodeContext,
         options: &TokenOptions,
@@ -115,7 +117,8 @@ impl JwksValidator {
         Ok(Self { rules, source: KeySource::Web { wanted, _until: until.drop_guard() }, known })
     }
 
-    /// Validates a token and returns its owner. The error is meant for the log only.
+    /// Validates an OAuth bearer token and returns its owner. An error message is meant for the
+    /// broker's log, not for the client.
     pub(super) fn check(&self, env: &Env, token: &str) -> Result<TokenOwner, String> {
         let now_ms = env.clock.wall_ms();
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
@@ -230,7 +233,8 @@ fn checked(options: &TokenOptions) -> Result<&str, InvalidSecurityConfig> {
     )))
 }
 
-/// The TLS options for the provider: from the JAAS configuration, or the system's CAs.
+/// The TLS options for connections to the OAuth identity provider: the `ssl.*` options of the JAAS
+/// configuration `login`, or else the system's CAs.
 fn protection(login: Option<&Login>) -> Result<SslOptions, InvalidSecurityConfig> {
     let mut properties = Properties::default();
     for (name, value) in login.into_iter().flat_map(Login::options) {
@@ -256,8 +260,9 @@ fn read(env: &Env, file: &Path) -> Result<LoadedKeys, String> {
 mod tests {
     use super::*;
 
-    /// CVE-2026-110985, CVE-2026-33557: unverified tokens or tokens for another audience.
-    /// CVE-2025-27817: URLs that are not allowed.
+    /// Guards against accepting unverified OAuth tokens or tokens for another audience
+    /// (CVE-2026-110985, CVE-2026-33557), and against using URLs that are not on the allow list
+    /// (CVE-2025-27817).
     #[test]
     fn without_keys_issuer_audience_and_an_allowed_url_there_are_no_tokens() {
         let good = TokenOptions {

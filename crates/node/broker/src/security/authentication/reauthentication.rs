@@ -25,7 +25,7 @@ pub(super) struct ReauthenticatingHandler {
 struct State {
     login: SaslSession,
     since: Monotonic,
-    /// Set during re-authentication.
+    /// The SASL exchange of a re-authentication in progress. `None` at other times.
     handshake: Option<SaslServer>,
     /// Re-authentication failed. The next request closes the connection.
     is_refused: bool,
@@ -43,7 +43,8 @@ impl ReauthenticatingHandler {
         Self { node_context, inner, credentials: Arc::clone(credentials), state }
     }
 
-    /// Whether ordinary requests may be served.
+    /// Whether the connection may serve ordinary requests: its SASL session has not expired and no
+    /// re-authentication is in progress.
     fn serves(&self) -> bool {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.node_context.env.clock.monotonic();

@@ -45,7 +45,7 @@ enum State {
 #[derive(Clone, Debug)]
 pub(super) struct SaslSession {
     pub(super) user: String,
-    /// The groups listed in the token.
+    /// The groups that the user's OAuth token lists the user in.
     pub(super) groups: Vec<String>,
     pub(super) mechanism: Mechanism,
     pub(super) proof: AuthMethod,
@@ -58,19 +58,23 @@ impl SaslSession {
     }
 }
 
-/// The bytes to send and, on success, the session with its lifetime in milliseconds.
+/// The result of one step of a SASL exchange: the bytes to send to the client and, once it is
+/// authenticated, its session and the session's lifetime in milliseconds.
 type Next = (Vec<u8>, Option<(SaslSession, i64)>);
 
-/// The next action after a frame. Responses include their length prefix.
+/// What the connection must do after a frame of the SASL exchange. The responses include their
+/// length prefix.
 #[derive(Debug)]
 pub(super) enum SaslAction {
     /// Pass this ApiVersions request to the request handler.
     Dispatch(Bytes),
-    /// Send this, and wait for more.
+    /// Send this response to the client and wait for its next SASL message.
     Answer(Bytes),
-    /// Send this. The client is authenticated.
+    /// Authentication succeeded: send `answer` to the client, which is now authenticated as
+    /// `login`.
     Authenticated { answer: Bytes, login: SaslSession },
-    /// Send this after the failure delay, then close the connection.
+    /// Authentication failed: wait for the failed-authentication delay, send `answer` if there is
+    /// one, then close the connection.
     Denied { answer: Option<Bytes>, reason: String },
 }
 
@@ -129,7 +133,8 @@ impl SaslServer {
         }
     }
 
-    /// Begins the exchange of the mechanism that the client wants.
+    /// Handles SaslHandshake: starts the exchange of the SASL mechanism `name`, if the listener
+    /// offers it.
     fn choose(&mut self, name: &str, version: i16, correlation: i32) -> SaslAction {
         let offered = &self.credentials.mechanisms;
         let chosen = Mechanism::named(name).filter(|mechanism| offered.contains(mechanism));
@@ -199,7 +204,8 @@ impl SaslServer {
         }
     }
 
-    /// Advances the mechanism by one message.
+    /// Passes one message from the client to the chosen SASL mechanism and returns the mechanism's
+    /// response.
     fn step(&mut self, message: &[u8]) -> Result<Next, (Denied, Mechanism)> {
         let State::Authenticating { mechanism, exchange, .. } = &mut self.state else {
             let reason = "no mechanism was chosen".to_owned();
@@ -272,7 +278,7 @@ fn encoded(correlation: i32, response: Response, version: i16) -> Option<Bytes> 
     Some(bytes.into())
 }
 
-/// Adds the length prefix.
+/// Prepends the 4-byte length prefix of a Kafka frame to `answer`.
 pub(super) fn framed(answer: &[u8]) -> Bytes {
     let mut frame = BytesMut::with_capacity(4 + answer.len());
     frame.extend_from_slice(&i32::try_from(answer.len()).unwrap_or(0).to_be_bytes());

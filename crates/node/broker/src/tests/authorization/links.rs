@@ -15,12 +15,13 @@ const BROKERS: i8 = 4;
 const REFUSED: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 const SERVERS: &str = "keld.link.w.bootstrap.servers";
 const JAAS: &str = "keld.link.w.sasl.jaas.config";
-/// A paused link, which connects nowhere.
+/// The configs of a paused cluster link, which makes no connections.
 const LINK: [(&str, Option<&str>); 2] =
     [(SERVERS, Some("source:9092")), ("keld.link.w.paused", Some("true"))];
 
 impl World {
-    /// Gives the client every permission on topics and groups, and these on the cluster.
+    /// Grants the client every permission on topics and groups, and the operations `on_cluster` on
+    /// the cluster.
     fn grant(&self, on_cluster: &[Op]) {
         let everything = [ResourceType::Topic, ResourceType::Group].map(|it| (it, Op::All));
         let rights = on_cluster.iter().map(|it| (ResourceType::Cluster, *it)).chain(everything);

@@ -17,7 +17,7 @@ pub(super) type RequiredAcl = (ResourceType, Op);
 pub(super) struct Of {
     pub(super) key: ApiKey,
     pub(super) version: i16,
-    /// The topic [`NAME`].
+    /// The id of the test topic, whose name is [`NAME`].
     pub(super) topic_id: Uuid,
     pub(super) is_controller: bool,
 }

@@ -11,7 +11,8 @@ use keld_log::{LogDirectory, MetaProperties};
 use keld_types::{ClusterId, DirectoryId, Uuid};
 use std::path::Path;
 
-/// Two disks per broker. The second takes all partitions.
+/// The config for a broker with two log directories. The first is cordoned, so the second takes all
+/// partitions.
 fn two_disks(_: i32) -> Vec<(&'static str, String)> {
     vec![("log.dirs", "/data,/more".into()), ("cordoned.log.dirs", "/data".into())]
 }
@@ -36,7 +37,8 @@ fn bring_back(disk: &SimDisk) {
     disk.rename(Path::new("/away"), Path::new("/more")).unwrap();
 }
 
-/// Two brokers with two disks each, with or without KIP-966.
+/// Starts two brokers with two log directories each. `elr` enables eligible leader replicas
+/// (KIP-966).
 fn pair(elr: bool) -> Cluster {
     let mut cluster = Cluster::with(0, two_disks);
     for id in [1, 2] {
@@ -165,7 +167,7 @@ fn a_partition_begins_anew_when_an_unclean_election_is_asked_for() {
 }
 
 /// A starting broker first replays old metadata, in which its partition had another topic id and
-/// was assigned elsewhere for a while.
+/// was assigned to another broker for a while. That must not change its data.
 #[test]
 fn the_past_changes_nothing_on_the_disk() {
     let mut cluster = Cluster::new(2);

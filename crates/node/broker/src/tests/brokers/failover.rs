@@ -36,7 +36,8 @@ impl Cluster {
         self.controller.1.image().broker(BrokerId::new(id)).unwrap().fenced
     }
 
-    /// The time until a condition holds.
+    /// Runs the simulation until `is_so` holds and returns how long that took. Panics after
+    /// `limit`.
     fn takes(&self, limit: Duration, is_so: impl Fn(&Self) -> bool) -> Duration {
         let began = self.now();
         while !is_so(self) {
@@ -206,7 +207,7 @@ impl Cluster {
         is_fenced
     }
 
-    /// Breaks its heartbeat connection.
+    /// Resets the scripted broker's heartbeat connection to the controller.
     fn break_connection(&self, scripted: &mut ScriptedBroker) {
         self.simulation.net().reset(&host(FAKE), &host(CONTROLLER));
         scripted.client = None;

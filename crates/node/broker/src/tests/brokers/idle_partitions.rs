@@ -6,7 +6,8 @@ use keld_types::PartitionIndex;
 
 const PARTITIONS: i32 = 80;
 
-/// Shorter than both a fetch's long poll and a sweep.
+/// The time within which a change must replicate. It is shorter than a fetch's long poll and than
+/// the leader's periodic read of idle partitions.
 const AT_ONCE: Duration = Duration::from_millis(100);
 
 impl Cluster {
@@ -21,7 +22,8 @@ impl Cluster {
         self.simulation.run_for(Duration::from_millis(7_100)).unwrap();
     }
 
-    /// The milliseconds since the leader last saw its followers caught up, in ascending order.
+    /// For each follower replica, the milliseconds since the leader last saw it caught up, in
+    /// ascending order.
     fn unseen(&self) -> Vec<i64> {
         let (process, node) = &self.brokers[&1];
         let now_ms = i64::try_from(process.env().clock.monotonic().as_millis()).unwrap();

@@ -32,7 +32,7 @@ pub(super) fn list_latest() -> wire::ListOffsetsRequest {
 }
 
 impl Cluster {
-    /// A connection that a broker has accepted.
+    /// Connects a client to a broker and waits until the broker has accepted the connection.
     pub(super) fn connect(&self, broker: i32) -> Client {
         let env = self.client.env().clone();
         let connecting = async move {

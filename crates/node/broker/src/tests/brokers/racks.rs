@@ -10,7 +10,8 @@ use wire::fetch_response::PartitionData;
 
 const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// Broker 1 is in rack 1, broker 2 in rack 2, and so on.
+/// Starts three brokers with rack-aware replica selection. Each broker's rack is named after its
+/// id.
 fn racks() -> Cluster {
     let cluster = Cluster::with(3, |id| {
         vec![("broker.rack", id.to_string()), ("replica.selector.class", BY_RACK.to_owned())]

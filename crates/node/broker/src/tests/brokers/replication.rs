@@ -109,7 +109,8 @@ fn a_leader_that_dies_is_replaced_and_comes_back_into_the_isr() {
     cluster.wait_equal(&[1, 2, 3], 3);
 }
 
-/// Some clients do not retry when the latest offset is not available yet.
+/// A new leader must delay its ListOffsets response until it knows the high watermark, because some
+/// clients do not retry.
 #[test]
 fn a_new_leader_answers_where_the_end_is_when_it_knows() {
     let mut cluster = Cluster::new(3);
@@ -141,7 +142,8 @@ fn a_new_leader_answers_where_the_end_is_when_it_knows() {
     assert_eq!((partition.error_code, partition.offset), (ErrorCode::NONE, 1));
 }
 
-/// It may have lost records, which the controller does not know yet.
+/// A restarted leader must not lead before it has registered again, because it may have lost
+/// records without the controller knowing.
 #[test]
 fn a_leader_that_comes_back_does_not_lead_before_it_is_registered() {
     let mut cluster = Cluster::new(3);

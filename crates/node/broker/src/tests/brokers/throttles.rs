@@ -102,7 +102,8 @@ fn assert_near(rates: &[u64], rate: u64) {
     assert!(near.contains(&mean), "{mean} bytes a second instead of {rate}: {rates:?}");
 }
 
-/// Replicates under these throttle options, then at a higher rate, then unthrottled.
+/// Checks that replication keeps to the throttle set by the broker configs `rates` and the topic
+/// configs `replicas`, follows changes of the rate, and then runs unthrottled.
 #[track_caller]
 fn copy(rates: &[&str], replicas: &[(&str, Option<&str>)]) {
     let cluster = Cluster::new(2);

@@ -18,7 +18,8 @@ use std::time::Duration;
 const REJECT: i8 = 3;
 const GROUP_RESOURCE: i8 = 32;
 
-/// Refuses the first writes that move the start offset, which are those that archive records.
+/// A share state persister that fails the first few writes that advance the start offset. Those are
+/// the writes that archive dead-lettered records.
 #[derive(Debug)]
 struct Failing {
     persister: Arc<MemoryPersister>,

@@ -29,13 +29,15 @@ use std::sync::Arc;
 /// `min.insync.replicas` of all topics.
 const MIN_ISR: usize = 2;
 
-/// The facts that no later state of the cluster may contradict.
+/// The simulation's invariant checker. It remembers the facts, such as committed batches and
+/// leaders, that no later state of the cluster may contradict.
 pub(super) struct Oracle {
     pub(super) plan: Plan,
     /// The newest state of the cluster that any node had.
     image: Arc<ClusterImage>,
     truths: BTreeMap<Key, Truth>,
-    /// Keyed by node id, process number and partition.
+    /// The last observed state of each replica, by node id, the node's process number (one per
+    /// restart) and partition.
     replicas: BTreeMap<(i32, u64, Key), Seen>,
     metadata: MetadataLogs,
     trace: u64,
@@ -48,7 +50,7 @@ struct Truth {
     end: i64,
     /// The highest high watermark of any replica, including one whose disk has just failed.
     told_end: i64,
-    /// The lowest log end offset in the ISR; 0 unless all its members run.
+    /// The lowest log end offset among the ISR's replicas. It is 0 unless all of them are running.
     in_sync_end: i64,
     leaders: BTreeMap<LeaderEpoch, BrokerId>,
 }
@@ -64,11 +66,12 @@ struct Committed {
 /// The last observed state of a replica.
 #[derive(Default)]
 struct Seen {
-    /// How many committed batches were found in it.
+    /// How many of the partition's committed batches have been verified in this replica.
     verified: usize,
     log_end: i64,
     led: Option<Led>,
-    /// Its log end offset at startup. The records below it are as durable as before the restart.
+    /// The replica's log end offset at startup. The records below it are as durable as they were
+    /// before the restart.
     found_end: Option<i64>,
 }
 
@@ -91,7 +94,7 @@ struct Replica {
     high_watermark: i64,
     durable: i64,
     log_start: i64,
-    /// Its directory has not failed.
+    /// Whether the replica's log directory has not failed.
     is_online: bool,
 }
 
@@ -117,7 +120,8 @@ impl Oracle {
         mix(self.trace, steps)
     }
 
-    /// Checks all nodes. A full check reads every log again.
+    /// Checks the replication invariants on all nodes. If `is_full` is set, every log is read again
+    /// from the start.
     pub(super) fn look(
         &mut self,
         slots: &[Slot],
@@ -159,7 +163,8 @@ impl Oracle {
         self.image.partition_of(&name, PartitionIndex::new(key.1))
     }
 
-    /// Keeps the newest image, and checks what the controllers decided.
+    /// Stores the node's metadata image if it is the newest seen so far, and checks the
+    /// controllers' changes in it.
     fn take_image(&mut self, node: &Arc<Node>) -> Result<(), String> {
         let image = node.image();
         if image.provenance.offset <= self.image.provenance.offset {
@@ -177,7 +182,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// Whether the process registered itself as the broker that the image knows.
+    /// Whether the newest metadata holds the broker registration of this node's current process.
     pub(super) fn is_registered(&self, node: &Node) -> bool {
         let known = self.image.broker(node.config().node_id);
         known.is_some_and(|known| known.incarnation_id == node.node_context.incarnation_id)
@@ -462,7 +467,8 @@ impl Oracle {
     }
 }
 
-/// Checks a partition's metadata (I8), by itself and against its previous state.
+/// Checks a partition's metadata, by itself and against its previous state (invariant I8 in
+/// `docs/design/simulation.md`).
 fn check_registration(
     image: &ClusterImage,
     known: &PartitionRegistration,
@@ -494,7 +500,7 @@ fn check_registration(
 }
 
 /// Checks that every electable replica is in the leader's maximal ISR, if the leader can commit
-/// (I1).
+/// (invariant I1 in `docs/design/simulation.md`).
 fn check_superset(
     replica: &Replica,
     leadership: &Leadership,
@@ -584,8 +590,8 @@ impl Replica {
         self.partition.with_log(read).unwrap_or_else(|| Err("the log is gone".to_owned()))
     }
 
-    /// The batches between two offsets. Each must have the epoch that the leader epoch cache gives
-    /// (I10).
+    /// Reads the log's batches between two offsets. Each must have the epoch that the leader epoch
+    /// cache gives (invariant I10 in `docs/design/simulation.md`).
     fn read(&self, from: i64, to: i64) -> Result<Vec<Committed>, String> {
         let bytes = self.bytes(from, to)?;
         let mut found = Vec::new();
@@ -610,7 +616,7 @@ impl Replica {
         Ok(found)
     }
 
-    /// All records of clients, by offset.
+    /// The values of all client records in the replica's log, by offset.
     fn values(&self) -> Result<BTreeMap<i64, Bytes>, String> {
         let mut values = BTreeMap::new();
         for batch in batches(self.bytes(self.log_start, self.log_end)?) {
@@ -624,7 +630,7 @@ impl Replica {
     }
 }
 
-/// Folds a number into a trace.
+/// Mixes `value` into the running hash `trace`, which tests that a simulation is deterministic.
 pub(super) fn mix(trace: u64, value: u64) -> u64 {
     (trace.rotate_left(5) ^ value).wrapping_mul(0x517c_c1b7_2722_0a95)
 }

@@ -15,11 +15,13 @@ use std::time::Duration;
 
 /// The clients' request timeout.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_millis(2500);
-/// Consecutive `OUT_OF_ORDER_SEQUENCE_NUMBER` errors that are tolerated. A replaced leader cannot
-/// stay reachable for that long, so more mean that records are lost.
+/// The number of consecutive `OUT_OF_ORDER_SEQUENCE_NUMBER` errors that a simulated producer
+/// tolerates. A deposed leader causes some, but cannot stay reachable for this many, so more mean
+/// that records were lost.
 const OUT_OF_ORDER_MAX: u32 = 500;
 
-/// A partition: the index of its topic in the plan, and its own index.
+/// Identifies a partition in the simulation: the index of its topic in the list of simulated
+/// topics, and its partition index.
 pub(super) type Key = (usize, i32);
 
 /// The responses that the clients received.
@@ -286,7 +288,8 @@ impl Clients {
         }
     }
 
-    /// Consumes a partition forever. Returns only with a violation.
+    /// Consumes a partition forever. Returns only if a guarantee is violated, with a description of
+    /// the violation.
     async fn follow(&self, key: Key) -> String {
         let mut position = 0;
         loop {

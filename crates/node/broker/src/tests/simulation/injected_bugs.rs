@@ -7,7 +7,8 @@ use keld_types::InjectedBug;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// The bugs, each with the seed at which the search begins: one that detected it before.
+/// The bugs to inject into the simulation, each with the first seed to try: one that has detected
+/// the bug before.
 const INJECTED_BUGS: [(InjectedBug, u64); 16] = [
     (InjectedBug::MinIsrIgnored, 11),
     (InjectedBug::AcknowledgedUncommitted, 1),
@@ -27,7 +28,7 @@ const INJECTED_BUGS: [(InjectedBug, u64); 16] = [
     (InjectedBug::MarkerGivenUp, 49),
 ];
 
-/// The same for the simulation of links.
+/// The bugs to inject into the cluster link simulation, each with the first seed to try.
 const INJECTED_LINK_BUGS: [(InjectedBug, u64); 5] = [
     (InjectedBug::SourceLeaderTrusted, 163),
     (InjectedBug::AddedPartitionsIgnored, 73),
@@ -49,7 +50,8 @@ fn planted_link_mistakes_are_noticed() {
     search(links::run, &INJECTED_LINK_BUGS);
 }
 
-/// Plants each of `mistakes` in turn, and panics unless a seed of `scenario` fails.
+/// Injects each bug in `mistakes` in turn, and panics unless `scenario` detects it by failing for
+/// some seed.
 fn search(scenario: Scenario, mistakes: &[(InjectedBug, u64)]) {
     let only = std::env::var("KELD_SIM_MISTAKE").ok();
     let next = AtomicU64::new(0);

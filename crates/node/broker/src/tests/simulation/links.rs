@@ -22,11 +22,12 @@ use oracle::{Oracle, Side};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The time between two checks of the reported lag.
+/// The simulated time between two checks of the mirror lag that the cluster link reports.
 const STEP: Duration = Duration::from_millis(100);
 /// The simulated time after which a seed counts as stuck.
 const DURATION_MAX: Duration = Duration::from_secs(600);
-/// The default of `KELD_SIM_LINK_SEEDS`.
+/// The number of seeds for the cluster link simulation, unless the environment variable
+/// `KELD_SIM_LINK_SEEDS` is set.
 const SEEDS: u64 = 20;
 
 fn slots() -> Vec<Slot> {
@@ -50,7 +51,7 @@ struct World {
     faults: Faults,
 }
 
-/// Runs one seed.
+/// Runs the two-cluster link simulation for one seed.
 pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
     let mut simulation = Simulation::new(seed);
     let client = simulation.process("client");

@@ -29,7 +29,8 @@ struct SlowSpawn {
 }
 
 impl Machine {
-    /// The environment of a process that runs on it.
+    /// The environment for a process on this simulated machine, with the machine's clock skew and
+    /// disk delay applied.
     pub(super) fn env(self: &Arc<Self>, process: &Process) -> Env {
         let mut env = process.env().clone();
         env.clock = Arc::new(ShiftedClock { clock: env.clock, machine: Arc::clone(self) });

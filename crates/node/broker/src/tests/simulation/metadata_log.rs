@@ -22,12 +22,14 @@ pub(super) struct MetadataLogs {
     states: BTreeMap<i32, Vec<u8>>,
     /// Committed batches: base offset and checksum.
     committed: Vec<(i64, u32)>,
-    /// The high watermark of a process.
+    /// The highest metadata log high watermark seen for each process, by node id and process
+    /// number.
     reached: BTreeMap<(i32, u64), i64>,
 }
 
 impl MetadataLogs {
-    /// Checks that a voter votes once per epoch, also across crashes (I17).
+    /// Checks that a voter votes once per epoch, also across crashes (invariant I17 in
+    /// `docs/design/simulation.md`).
     pub(super) fn look_at_votes(&mut self, slot: &Slot) -> Result<(), String> {
         let Ok(content) = slot.disk().content(Path::new(STATE)) else { return Ok(()) };
         let held = self.states.entry(slot.id).or_default();
@@ -54,7 +56,7 @@ impl MetadataLogs {
         Ok(())
     }
 
-    /// The quorum has one leader in an epoch.
+    /// Checks that the metadata quorum has at most one leader per epoch.
     pub(super) fn look_at_leader(&mut self, id: i32, node: &Arc<Node>) -> Result<(), String> {
         let Some(status) = node.quorum.status() else { return Ok(()) };
         let Some(leader) = status.leader else { return Ok(()) };
@@ -68,7 +70,8 @@ impl MetadataLogs {
         Ok(())
     }
 
-    /// Checks that committed batches are equal in every log and never change (I5).
+    /// Checks that committed batches are equal in every node's metadata log and never change
+    /// (invariant I5 in `docs/design/simulation.md`).
     pub(super) fn compare(&mut self, slots: &[Slot]) -> Result<(), String> {
         for slot in slots {
             let Some(status) = slot.node().and_then(|node| node.quorum.status()) else { continue };

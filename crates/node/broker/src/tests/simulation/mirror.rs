@@ -23,19 +23,21 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The reported lag is checked at every so many steps.
+/// The number of simulation steps between checks of the lag that the cluster link reports.
 const LOOK_EVERY: u32 = 10;
-/// The number of snapshots of acknowledged offsets to keep: more than a seed has faults for.
+/// The number of snapshots of acknowledged offsets to keep: enough to cover the whole period in
+/// which faults are injected.
 const REMEMBERED: usize = 2000;
-/// The request timeout for the second cluster.
+/// The timeout for requests to the simulated mirror cluster.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The second cluster, and the state of the checks on it.
+/// A simulated one-node cluster that mirrors the main cluster through a link, and the state of the
+/// checks on it.
 pub(super) struct Mirror {
     pub(super) slot: Slot,
     /// The task that creates the link has been started.
     has_link: bool,
-    /// How many batches of a partition were found equal.
+    /// How many batches of each mirror partition have been verified as equal to the source's.
     verified: BTreeMap<Key, usize>,
     /// Snapshots of the acknowledged end offsets, with their times.
     acknowledged: VecDeque<(Monotonic, BTreeMap<Key, i64>)>,
@@ -80,7 +82,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// Kills, powers off or pauses the second cluster's node.
+    /// Kills, powers off or pauses the node of the mirror cluster.
     pub(super) fn fault(
         &mut self,
         random: &mut SplitMix,

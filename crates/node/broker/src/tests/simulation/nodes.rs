@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The one node of the second cluster, where there is one.
+/// The id of the only node of the mirror cluster, in simulations that have one.
 pub(super) const SECOND: i32 = 9;
 
 /// How long a clean stop may take before the process is killed.
@@ -32,9 +32,9 @@ pub(super) struct Slot {
 
 /// Whether a node runs.
 pub(super) enum State {
-    /// No process; the next starts at a time.
+    /// The node has no process. The next one starts at the time `until`.
     Down { disk: SimDisk, until: Monotonic },
-    /// A process.
+    /// The node's process exists.
     Up(Life),
 }
 
@@ -154,7 +154,8 @@ impl Slot {
         }
     }
 
-    /// Starts a process, if that is due.
+    /// Starts the node's process if it is down and its restart time has come. Returns whether it
+    /// did.
     pub(super) fn start(&mut self, simulation: &mut Simulation) -> bool {
         let State::Down { disk, until } = &self.state else { return false };
         if *until > simulation.clock().monotonic() {
@@ -239,7 +240,8 @@ impl Slot {
         Some((reason.clone(), life.may_fail || gave_up))
     }
 
-    /// Lets the next operation of a kind fail, once.
+    /// Makes one disk operation of the kind `operation` fail, on a file whose path contains `path`,
+    /// after `skip` such operations have succeeded.
     pub(super) fn fail_disk(&mut self, operation: DiskOperation, path: &str, skip: u64) -> bool {
         let State::Up(life) = &mut self.state else { return false };
         life.may_fail = true;

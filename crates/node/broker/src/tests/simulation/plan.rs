@@ -53,13 +53,14 @@ pub(super) struct TopicPlan {
     pub(super) name: String,
     /// The replicas of each partition, the preferred leader first.
     pub(super) replicas: Vec<Vec<i32>>,
-    /// `keld.durability` is `fsync`, so that any number of machines may lose their power.
+    /// Whether the topic has `keld.durability=fsync`, so that it survives a power loss of any
+    /// number of machines.
     pub(super) is_fsync: bool,
-    /// Only transactional producers write to it.
+    /// Whether only transactional producers write to the topic.
     pub(super) is_transactional: bool,
 }
 
-/// The cluster and the faults of one seed.
+/// The cluster layout, topics and kinds of faults that one simulation seed selects.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) voters: i32,

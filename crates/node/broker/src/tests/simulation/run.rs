@@ -17,11 +17,11 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The time between two checks.
+/// The simulated time between two checks of the invariants.
 const STEP: Duration = Duration::from_millis(10);
-/// Every so many checks read all logs again.
+/// The number of invariant checks between full checks, which read all logs again.
 const FULL_EVERY: u32 = 300;
-/// One seed in this many has transactions, which cost a third more time.
+/// One simulation seed in this many includes transactions, which make a run a third slower.
 const TRANSACTIONS_EVERY: u64 = 5;
 /// One seed in this many has a second cluster that mirrors the first.
 const MIRROR_EVERY: u64 = 25;
@@ -67,7 +67,7 @@ struct World {
     journal: String,
 }
 
-/// Runs a seed.
+/// Runs the five-node simulation for one seed.
 pub(super) fn run(seed: u64) -> Result<Report, Box<Failure>> {
     let mut world = World::new(seed);
     let outcome = world.live();
@@ -357,7 +357,7 @@ impl World {
         Ok(())
     }
 
-    /// Makes the network match `cuts`.
+    /// Blocks exactly those connections of the simulated network that are listed in `cuts`.
     fn cut_links(&self) {
         let net = self.simulation.net();
         net.heal();
@@ -383,8 +383,8 @@ impl World {
         Duration::from_millis(least_ms + self.random.below(most_ms - least_ms))
     }
 
-    /// Whether a machine may lose unsynced data: always with `fsync` durability, otherwise only
-    /// while every replica is in sync.
+    /// Whether the simulation may inject a fault that loses a machine's unsynced data: always with
+    /// `fsync` durability, otherwise only while every replica is in sync.
     fn may_lose(&self) -> bool {
         if self.plan.topics.iter().all(|topic| topic.is_fsync) {
             return true;
@@ -398,7 +398,7 @@ impl World {
         !is_lossy_now && partitions.all(|known| known.isr.len() == known.replicas.len())
     }
 
-    /// Injects a fault into the second cluster, or disconnects the two.
+    /// Injects a fault into the mirror cluster, or disconnects it from the source cluster.
     fn fault_of_mirror(&mut self) {
         let until = self.now() + self.lasting(50, 5000);
         if self.random.below(2) == 0 {
@@ -503,7 +503,8 @@ impl World {
         }
     }
 
-    /// Picks one or two random nodes, and sometimes the clients.
+    /// Picks the hosts for one side of a network partition: one or two random nodes, and sometimes
+    /// the clients.
     fn group(&mut self) -> BTreeSet<String> {
         let count = 1 + self.random.below(2);
         let mut group: BTreeSet<String> =

@@ -27,7 +27,7 @@ const TIMEOUT_MS: i32 = 6000;
 /// The maximum number of polls of a partition's end while a transaction is still open.
 const CLOSED_TRIES_MAX: u32 = 300;
 
-/// The key types of FindCoordinator.
+/// The FindCoordinator key type for a group id.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
@@ -43,7 +43,7 @@ enum End {
 /// The outcomes and records that producers and consumers have seen.
 #[derive(Debug, Default)]
 struct Ledger {
-    /// By producer and number.
+    /// The outcome of each transaction, by producer number and transaction number.
     ends: BTreeMap<(u32, i32), End>,
     /// The records that the tailing consumer has read from each partition.
     followed: BTreeMap<i32, Vec<Written>>,
@@ -67,7 +67,7 @@ struct Producer {
     name: String,
     id: i64,
     epoch: i16,
-    /// The next sequence in every partition.
+    /// The sequence number of the producer's next record, which is the same in every partition.
     sequence: i32,
 }
 
@@ -98,7 +98,7 @@ impl TransactionalProducers {
         this
     }
 
-    /// How many transactions came to an end.
+    /// The number of transactions that have ended so far.
     pub(super) fn ended(&self) -> usize {
         self.ledger().ends.len()
     }
@@ -180,7 +180,8 @@ impl TransactionalProducers {
         Producer { number, name: name.to_owned(), id, epoch, sequence: 0 }
     }
 
-    /// Writes a record to each partition, and the offset.
+    /// Within the producer's transaction, writes a record to each partition and commits a group
+    /// offset.
     async fn write(&self, producer: &Producer, count: i32) -> Result<(), Fenced> {
         for index in 0..self.partitions {
             self.produce(producer, index, count).await?;
@@ -278,7 +279,8 @@ impl TransactionalProducers {
         Ok(())
     }
 
-    /// Consumes with `read_committed` forever. Returns only with a violation.
+    /// Consumes a partition with `read_committed` forever. Returns only if a guarantee is violated,
+    /// with a description of the violation.
     async fn follow(&self, index: i32) -> String {
         let key = (self.topic, index);
         let mut position = 0;
@@ -314,7 +316,7 @@ impl TransactionalProducers {
         Err(format!("{key:?}: a transaction stays open at {position}"))
     }
 
-    /// The offset of a producer's group; none where it never committed one.
+    /// The committed offset of the group of producer `number`, or `None` if it never committed one.
     async fn offset(&self, number: u32) -> Option<i64> {
         let group = group_of(number);
         let request = || {

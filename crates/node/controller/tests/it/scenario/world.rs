@@ -575,8 +575,8 @@ impl World {
         }
     }
 
-    /// Advances the clock and runs due ticks. Brokers listed in `beating` send a heartbeat every
-    /// second.
+    /// Advances the scenario's clock and runs the controller's periodic tasks when they are due.
+    /// The brokers that the command lists under `beating` send a heartbeat every second.
     fn advance(&mut self, given: &Given<'_>) {
         let text = given.words[0];
         let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap());
@@ -679,7 +679,8 @@ fn options_of(given: &Given<'_>) -> String {
     })
 }
 
-/// Checks the invariants that hold in every state (I8, I9 and those of `PartitionRegistration`).
+/// Checks the invariants that hold in every state of the cluster metadata: I8 and I9 in
+/// `docs/design/simulation.md`, and those of `PartitionRegistration`.
 fn check(image: &ClusterImage) {
     for topic in image.topics.values() {
         for (index, partition) in topic.partitions.iter() {

@@ -63,7 +63,8 @@ impl CleanerMetrics {
         metrics
     }
 
-    /// Records the result of a scan over all logs.
+    /// Records the highest dirty ratio and the longest compaction delay found in a scan of all
+    /// logs.
     pub(crate) fn looked(&self, max_ratio: f64, max_delay_ms: i64) {
         self.max_dirty_percent.set(percent(max_ratio));
         self.max_delay_seconds.set(max_delay_ms / 1000);

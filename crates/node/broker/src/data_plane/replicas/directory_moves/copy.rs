@@ -19,7 +19,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Why a replica did not move.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum MoveError {
-    /// Another directory was requested, or the node is shutting down.
+    /// The replica move was cancelled, because another log directory was requested or the node is
+    /// shutting down.
     #[error("the move was cancelled")]
     Cancelled,
     /// The partition was deleted, or its directory failed.
@@ -28,13 +29,13 @@ pub(crate) enum MoveError {
     /// The controller rejected the new directory.
     #[error("the controller refused the new directory: {0}")]
     NotAssigned(ErrorCode),
-    /// A step panicked.
+    /// A blocking task of the replica move panicked. Holds the task's name.
     #[error("a task of the move failed: {0}")]
     Failed(&'static str),
-    /// A log failed.
+    /// An operation on the replica's log or on its copy failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The copy rejected a batch.
+    /// Appending a batch to the replica's copy in the new log directory failed.
     #[error(transparent)]
     Append(#[from] AppendError),
     /// The replica cannot be read.
@@ -46,7 +47,7 @@ pub(crate) enum MoveError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Copied {
     pub(crate) bytes: usize,
-    /// The copy has caught up.
+    /// Whether the copy has caught up with the end of the replica's log.
     pub(crate) is_at_end: bool,
 }
 
@@ -59,7 +60,8 @@ pub(crate) struct Copying {
 }
 
 impl Copying {
-    /// Creates an empty copy and removes any left by an earlier move.
+    /// Creates an empty future log for the replica in the target directory, after removing any that
+    /// an earlier move left there.
     pub(crate) fn open(&self) -> Result<PartitionLog, MoveError> {
         let name = self.partition.topic_partition();
         let is_left = |kind| kind == DirectoryKind::Future;
@@ -145,8 +147,8 @@ impl Copying {
         Ok(appended?.bytes)
     }
 
-    /// Swaps the copy with the replica, leaving the old log in `copy`. Returns `false` if the copy
-    /// is too far behind to finish under the lock.
+    /// Copies the remaining records under the partition's lock and makes `copy` the replica's log,
+    /// leaving the old log in `copy`. Returns `false` if more than `rest_bytes_max` bytes remained.
     pub(crate) fn exchange(
         &self,
         copy: &mut PartitionLog,

@@ -25,10 +25,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// A partition's first backoff. It doubles up to `replica.fetch.backoff.ms`. It starts short
-/// because a leader soon learns of its leadership or of a returning replica.
+/// The backoff after a partition's first failed replica fetch. It doubles up to
+/// `replica.fetch.backoff.ms`. It starts short because the usual cause passes quickly: the leader
+/// has not yet learned that it leads, or that this replica is back.
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-/// Minimum interval between interruptions of a long poll.
+/// How long a replica fetcher waits, at least, before it again abandons a pending fetch to include
+/// newly added partitions.
 const INTERRUPT_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// The node's handle to a fetcher task.
@@ -37,7 +39,8 @@ pub(super) struct Fetcher {
     leader: BrokerId,
     inbox: Mutex<Vec<PartitionChange>>,
     has_moves: Notify,
-    /// The largest lag of its partitions at the last fetch, in committed records.
+    /// The largest number of committed records that any of this fetcher's partitions lacked at the
+    /// last fetch.
     lag_max: AtomicI64,
 }
 
@@ -82,22 +85,24 @@ impl Fetcher {
     }
 }
 
-/// A partition that is fetched.
+/// The state that a replica fetcher keeps for one partition that it replicates.
 struct Tracked {
     partition: Arc<Partition>,
     position: FollowerPosition,
-    /// The end of its backoff.
+    /// The time until which the partition is not fetched, because it is backing off after an error.
     until: Monotonic,
-    /// Whether it had all committed records at the last response, which exempts it from throttling.
+    /// Whether the follower had all committed records at the last fetch response, which exempts it
+    /// from throttling.
     is_in_sync: bool,
-    /// The committed records it lacked at the last response.
+    /// The number of committed records that the follower lacked at the last fetch response.
     lag: i64,
-    /// Consecutive failures.
+    /// The number of consecutive failed fetches of the partition.
     failures: u32,
 }
 
 impl Tracked {
-    /// Whether its fetch parameters stay the same regardless of time and throttle.
+    /// Whether the partition's entry in the fetch session can stay as it is: the partition is in
+    /// sync, not backing off and not waiting for a flush.
     fn is_settled(&self, now: Monotonic) -> bool {
         self.until <= now && self.is_in_sync && !self.position.awaits_durability
     }
@@ -106,15 +111,18 @@ impl Tracked {
 /// The plan for one fetch request.
 #[derive(Default)]
 struct FetchPlan {
-    /// The positions of the unsettled partitions. `None` omits a partition.
+    /// The fetch position of each partition whose entry in the fetch session may have changed.
+    /// `None` removes the partition from the session.
     positions: Vec<(Key, Option<FollowerPosition>)>,
-    /// Tracked partitions that this request omits.
+    /// The partitions that this fetch request omits because they are backing off or throttled.
     left_out: BTreeSet<Key>,
     /// The byte limits of the throttled partitions.
     throttled: BTreeMap<Key, i32>,
-    /// How long the throttle excludes partitions.
+    /// How long until the replication throttle lets the omitted partitions be fetched again. `None`
+    /// if it omits none.
     pause: Option<Duration>,
-    /// The largest lag, including omitted partitions.
+    /// The largest follower lag in committed records, including the partitions that this fetch
+    /// omits.
     lag_max: i64,
 }
 
@@ -133,7 +141,8 @@ struct Task {
     peer: Option<Peer>,
     session: Session<Key, FollowerPosition>,
     tracked: BTreeMap<Key, Tracked>,
-    /// Partitions added, changed or removed since the last request, or not yet settled.
+    /// The partitions to examine for the next fetch request: those added, changed or removed since
+    /// the last one, and those that are out of sync, backing off or waiting for a flush.
     unsettled: BTreeSet<Key>,
     interrupted_at: Monotonic,
     /// Whether the last connection attempt was refused.
@@ -149,7 +158,7 @@ enum Outcome {
     Stopping,
 }
 
-/// Runs until the node stops.
+/// Runs a replica fetcher, which replicates partitions from one leader, until the node stops.
 pub(super) async fn run(shared: Arc<Shared>, fetcher: Arc<Fetcher>) {
     let node_context = Arc::clone(&shared.node_context);
     let interrupted_at = node_context.env.clock.monotonic();
@@ -172,7 +181,8 @@ impl Task {
         self.node_context.env.clock.monotonic()
     }
 
-    /// `replica.socket.timeout.ms`: the timeout in addition to the fetch's maximum wait.
+    /// How long to wait for the leader's response on top of the fetch's maximum wait, from
+    /// `replica.socket.timeout.ms`.
     fn answer_timeout(&self) -> Duration {
         let timeout = self.node_context.config().replication.replica_socket_timeout_ms;
         Duration::from_millis(u64::try_from(timeout).unwrap_or(0))
@@ -184,7 +194,8 @@ impl Task {
         Backoff::new(BACKOFF_FIRST, longest).delay_after(failures)
     }
 
-    /// Sends one request or waits once. Returns `false` on shutdown.
+    /// Runs one iteration of the replica fetcher: sends one fetch request, or waits if no partition
+    /// can be fetched. Returns `false` on shutdown.
     async fn step(&mut self) -> bool {
         if self.node_context.is_stopping() {
             return false;
@@ -244,8 +255,9 @@ impl Task {
         }
     }
 
-    /// Plans the next request. To keep the ISR intact, only out-of-sync partitions are throttled.
-    /// They share the allowance or are omitted.
+    /// Plans the next replica fetch request. To keep the ISR intact, only out-of-sync partitions
+    /// are throttled. They share the bytes that the throttle allows, or are omitted if it allows
+    /// none.
     fn wanted(&self, now: Monotonic) -> FetchPlan {
         let mut wanted = FetchPlan::default();
         let allowance = self.shared.throttles.follower.allowance(now);
@@ -323,7 +335,8 @@ impl Task {
         }
     }
 
-    /// Reloads a partition's position.
+    /// Reads a partition's fetch position from the replica again, and backs the partition off until
+    /// `until`.
     fn refresh(&mut self, key: &Key, until: Monotonic) {
         if let Some(tracked) = self.tracked.get(key) {
             let partition = Arc::clone(&tracked.partition);
@@ -637,7 +650,8 @@ impl Task {
         }
     }
 
-    /// Stops fetching until the metadata brings the leader's newer epoch.
+    /// Stops fetching a partition after `FENCED_LEADER_EPOCH`, until a metadata update brings the
+    /// newer leader epoch.
     fn park(&mut self, key: &Key, asked: &FollowerPosition) {
         self.refresh(key, Duration::ZERO);
         if self

@@ -31,7 +31,8 @@ struct Queue {
     is_running: bool,
 }
 
-/// Whether the change is still pending. A metadata update may have superseded it.
+/// Whether the ISR change is still the partition's pending one. A metadata update may have
+/// superseded it.
 fn is_wanted((partition, change): &Item) -> bool {
     partition.pending_isr_change().is_some_and(|held| Arc::ptr_eq(&held, change))
 }
@@ -56,7 +57,7 @@ impl IsrChanges {
         self.node_context.env.spawn.spawn("isr changes", Box::pin(task));
     }
 
-    /// Sends changes until the queue is empty.
+    /// Sends the queued ISR changes to the controller until the queue is empty.
     async fn run(self: Arc<Self>) {
         loop {
             let items = {
@@ -83,7 +84,8 @@ impl IsrChanges {
         }
     }
 
-    /// Sends the changes and returns those to retry.
+    /// Sends ISR changes to the controller in one AlterPartition request and returns those to
+    /// retry.
     async fn send(&self, items: Vec<Item>) -> Vec<Item> {
         let request = self.request_for(&items);
         let version = AlterPartitionRequest::LATEST_STABLE_VERSION;

@@ -12,12 +12,13 @@ use keld_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffset
 use keld_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse};
 use std::collections::BTreeMap;
 
-/// From this version of Fetch on partitions are named by topic id.
+/// The first Fetch version that identifies topics by id. The replica fetcher requires it.
 pub(super) const FETCH_VERSION_MIN: i16 = 13;
 /// First version in which a follower sends its broker epoch.
 const REPLICA_STATE_SINCE: i16 = 15;
 
-/// The ListOffsets timestamps for the log end and the log start.
+/// The special ListOffsets timestamp that asks for the log end offset. `EARLIEST` asks for the log
+/// start offset.
 pub(super) const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
 

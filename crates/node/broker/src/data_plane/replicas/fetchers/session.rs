@@ -22,7 +22,7 @@ pub(crate) struct SessionUpdate<K, P> {
     pub(crate) epoch: i32,
     /// Partitions that are new or whose position changed.
     pub(crate) named: Vec<(K, P)>,
-    /// Partitions that are no longer wanted.
+    /// The partitions to remove from the fetch session.
     pub(crate) forgotten: Vec<K>,
 }
 
@@ -33,7 +33,8 @@ impl<K, P> Default for Session<K, P> {
 }
 
 impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
-    /// The next request, given the complete set of wanted partitions.
+    /// Returns the session fields and partition changes for the next fetch request, given all
+    /// partitions to fetch and their positions.
     pub(crate) fn next(&mut self, wanted: &BTreeMap<K, P>) -> SessionUpdate<K, P> {
         let gone = self.sent.keys().filter(|key| !wanted.contains_key(*key));
         let gone: Vec<_> = gone.map(|key| (key.clone(), None)).collect();
@@ -45,8 +46,9 @@ impl<K: Ord + Clone, P: PartialEq + Clone> Session<K, P> {
         self.epoch == INITIAL_EPOCH
     }
 
-    /// The next request, given only the changed partitions. `None` removes a partition. While the
-    /// session [`is_new`](Self::is_new), all partitions must be passed.
+    /// Returns the session fields and partition changes for the next fetch request, given only the
+    /// changed partitions. A position of `None` removes a partition. While the session
+    /// [`is_new`](Self::is_new), all partitions must be passed.
     pub(crate) fn next_of(
         &mut self,
         changes: impl IntoIterator<Item = (K, Option<P>)>,

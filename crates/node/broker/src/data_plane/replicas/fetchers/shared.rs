@@ -20,7 +20,7 @@ pub(super) struct Shared {
     pub(super) node_context: Arc<NodeContext>,
     pub(super) throttles: Arc<Throttles>,
     pub(super) unreachable: Unreachable,
-    /// Truncations below the high watermark.
+    /// The number of times that a follower truncated its log below its high watermark.
     pub(super) unclean_truncations: AtomicU64,
 }
 

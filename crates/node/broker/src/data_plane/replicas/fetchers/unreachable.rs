@@ -15,13 +15,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long one refusal counts. Fetchers retry within `replica.fetch.backoff.ms`, 1 s by default.
+/// How long a leader counts as unreachable after it refused a connection. Fetchers retry within
+/// `replica.fetch.backoff.ms`, 1 s by default.
 const REFUSAL_TTL: Duration = Duration::from_secs(2);
 
-/// How long a series of refusals counts. Slightly longer than the default broker session.
+/// The longest time for which a leader that keeps refusing connections counts as unreachable.
+/// Slightly longer than the default broker session timeout.
 const REFUSAL_SERIES_MAX: Duration = Duration::from_secs(10);
 
-/// Recent refusals, at most one entry per current or former broker.
+/// The leaders that recently refused a replica fetcher's connection, with at most one entry per
+/// current or former broker.
 #[derive(Debug, Default)]
 pub(super) struct Unreachable {
     refused: Mutex<BTreeMap<BrokerId, Refused>>,
@@ -50,12 +53,13 @@ impl Unreachable {
         }
     }
 
-    /// Clears a broker's refusals after a response.
+    /// Marks a broker as reachable again, because it has responded.
     pub(super) fn note_answered(&self, id: BrokerId) {
         self.refused().remove(&id);
     }
 
-    /// Brokers of the image that cannot be reached now.
+    /// The brokers in `image` that count as unreachable at `now`, because they recently refused a
+    /// connection.
     pub(super) fn among(&self, image: &ClusterImage, now: Monotonic) -> BTreeSet<BrokerId> {
         let mut refused = self.refused();
         if refused.is_empty() {

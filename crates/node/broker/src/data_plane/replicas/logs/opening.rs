@@ -17,7 +17,7 @@ pub enum LogsError {
         path.display()
     )]
     NotFormatted {
-        /// The directory.
+        /// The log directory that has no `meta.properties`.
         path: PathBuf,
     },
     /// A directory belongs to another cluster.
@@ -26,11 +26,11 @@ pub enum LogsError {
         path.display()
     )]
     OtherCluster {
-        /// The file.
+        /// The path of the `meta.properties` file that names another cluster.
         path: PathBuf,
-        /// The cluster of the other directories.
+        /// The cluster id that the node's other log directories record.
         expected: ClusterId,
-        /// The cluster id in the file.
+        /// The cluster id found in this log directory's `meta.properties`.
         found: ClusterId,
     },
     /// A directory belongs to another node.
@@ -41,36 +41,36 @@ pub enum LogsError {
         path.display()
     )]
     OtherNode {
-        /// The file.
+        /// The path of the `meta.properties` file that names another node.
         path: PathBuf,
-        /// `node.id`.
+        /// The `node.id` in this node's configuration.
         expected: BrokerId,
-        /// The node id in the file.
+        /// The node id found in the log directory's `meta.properties`.
         found: BrokerId,
     },
-    /// Two directories have one id, or one that is reserved.
+    /// A log directory has the same directory id as another one, or a reserved id.
     #[error("Duplicate or reserved directory ID {id} found in {}", path.display())]
     DirectoryId {
-        /// The directory.
+        /// The log directory with the duplicate or reserved id.
         path: PathBuf,
-        /// The id.
+        /// The duplicate or reserved directory id.
         id: DirectoryId,
     },
-    /// Another process holds a directory.
+    /// Another process holds the lock on a log directory.
     #[error(
         "Failed to acquire lock on file .lock in {}. A Keld or Kafka instance in another process or thread is using this directory.",
         path.display()
     )]
     Locked {
-        /// The directory.
+        /// The log directory that another process has locked.
         path: PathBuf,
     },
     /// The metadata log's directory cannot be read.
     #[error("Encountered I/O error in metadata log directory {}. Cannot continue: {error}", path.display())]
     MetadataDirectory {
-        /// The directory.
+        /// The metadata log directory that cannot be read.
         path: PathBuf,
-        /// The cause.
+        /// The error that occurred while opening the metadata log directory.
         error: LogError,
     },
     /// The metadata log is not where it belongs.
@@ -81,16 +81,16 @@ pub enum LogsError {
         "Shutdown broker because none of the specified log dirs from {dirs} can be created or validated"
     )]
     NoDirectory {
-        /// The configured directories.
+        /// The paths in `log.dirs`, separated by commas.
         dirs: String,
     },
 }
 
 /// A directory cannot be opened.
 pub(super) enum OpenError {
-    /// The node must not start.
+    /// The error is fatal for the whole node, which must not start.
     Refused(LogsError),
-    /// This directory is offline.
+    /// Only this log directory failed, so it is marked as offline.
     Failed(LogError),
 }
 
@@ -142,10 +142,11 @@ pub(super) fn check_all(
     Ok((cluster_id, checked))
 }
 
-/// Opens a directory. Also returns its id and whether this process is the first to use it.
+/// Opens a log directory. Also returns its id and whether this process is the first to use it.
 ///
-/// A new directory gets a new id, because operators copy `meta.properties` from a replaced disk,
-/// whose replicas are not here. If `is_voter`, the id is kept, because the quorum uses it.
+/// A directory that has never been used gets a new id. Operators copy `meta.properties` from a
+/// replaced disk, and the old id would claim replicas that are not here. If `is_voter` is set, the
+/// id is kept, because it identifies this node as a voter in the metadata quorum.
 pub(super) fn open_directory(
     env: &Env,
     path: &Path,

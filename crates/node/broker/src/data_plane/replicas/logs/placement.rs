@@ -22,7 +22,8 @@ use keld_types::{
 };
 use std::path::PathBuf;
 
-/// Maximum unclaimed partitions listed in the log message.
+/// The maximum number of paths listed in the warning about partition directories that are not
+/// assigned to this broker.
 const NAMED_MAX: usize = 10;
 
 /// A request to open a replica's log.
@@ -39,21 +40,23 @@ pub(crate) struct OpenRequest {
 /// Determines whether an empty log can safely replace a replica's missing log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ReplicaHistory {
-    /// Safe: the replica is new and never had records.
+    /// An empty log is safe, because the replica is new and never had records.
     New,
-    /// Safe: an out-of-sync follower fetches everything from another leader.
+    /// An empty log is safe, because the replica is an out-of-sync follower that fetches everything
+    /// from the leader.
     Follower,
-    /// Unsafe: other replicas may have fewer records, or none.
+    /// An empty log is unsafe, because this replica may have records that no other replica has.
     Complete,
 }
 
 /// A log cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlacementError {
-    /// Its log directory is missing.
+    /// The log directory assigned to the replica is missing.
     #[error("its log directory {0} is missing, or was replaced by an empty one")]
     DirectoryMissing(DirectoryId),
-    /// Its log directory is missing, and another directory has a copy of unknown age.
+    /// The log directory assigned to the replica is missing, and another log directory has a copy
+    /// of unknown age.
     #[error(
         "its log directory {directory} is missing; the copy in {} may be older, and is served only \
          after an unclean election", copy.display()
@@ -61,10 +64,10 @@ pub(crate) enum PlacementError {
     StaleCopy {
         /// The directory that is missing.
         directory: DirectoryId,
-        /// Where the copy is.
+        /// The log directory that holds the possibly outdated copy of the replica.
         copy: PathBuf,
     },
-    /// It has no assigned directory and may be in one that is offline.
+    /// The replica has no assigned log directory, and its log may be in one that is offline.
     #[error("it may be in an offline log directory")]
     Unknown,
     /// No directory accepts a new log.
@@ -76,14 +79,16 @@ pub(crate) enum PlacementError {
 }
 
 impl PlacementError {
-    /// Whether the replica waits for its directory.
+    /// Whether the error means that the replica must stay offline until a missing or offline log
+    /// directory is back.
     pub(crate) const fn is_dir_missing(&self) -> bool {
         matches!(self, Self::DirectoryMissing(_) | Self::StaleCopy { .. } | Self::Unknown)
     }
 }
 
 impl ReplicaHistory {
-    /// Classifies the replica on `local`. `is_older` means that it may predate this process.
+    /// Determines whether an empty log can safely replace the replica on broker `local`. `is_older`
+    /// means that the replica may have existed before this process started.
     pub(crate) fn of(
         registration: &PartitionRegistration,
         local: BrokerId,
@@ -147,7 +152,9 @@ impl LogDirectories {
         Ok(log)
     }
 
-    /// Records the previous process's broker epoch once this process is in the metadata.
+    /// Compares the previous process's broker epoch from the metadata with the clean-shutdown
+    /// markers, to learn whether that process shut down cleanly. Called once this process's
+    /// registration is in the metadata.
     pub(crate) fn note_previous(&self, epoch: Option<BrokerEpoch>) {
         let was_clean = epoch.is_some() && self.previous_broker_epoch() == epoch;
         let mut state = self.state();
@@ -216,10 +223,10 @@ impl LogDirectories {
         index.map(Placement::Create).ok_or(PlacementError::NoDirectory)
     }
 
-    /// Handles partition directories found at startup that no local replica claims. One that was
-    /// reassigned while this broker was down is renamed as stray. The others belong to deleted
-    /// topics or lost metadata. They are logged and kept but not served, until a new topic needs
-    /// the name.
+    /// Handles partition directories found at startup that belong to no replica assigned to this
+    /// broker. A partition that was reassigned while this broker was down has its directory renamed
+    /// as stray. The other directories belong to deleted topics or to lost metadata. They are
+    /// logged and kept but not served, until a new topic needs the name.
     pub(crate) fn settle_unclaimed(&self, is_elsewhere: impl Fn(TopicId, PartitionIndex) -> bool) {
         let mut gone = Vec::new();
         self.state().found.retain(|partition, places| {

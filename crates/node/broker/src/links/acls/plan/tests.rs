@@ -62,7 +62,7 @@ impl Setup {
         }
     }
 
-    /// Applies a plan, and checks that the next one changes nothing.
+    /// Runs one ACL sync, and checks that a second one would change nothing.
     fn sync(&mut self) {
         let next = |setup: &Self| {
             let Self { config, at_source, carried, local, inventory } = setup;

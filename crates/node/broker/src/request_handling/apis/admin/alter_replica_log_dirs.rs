@@ -17,7 +17,8 @@ use std::sync::Arc;
 
 /// Maximum length of a directory name.
 const DIRECTORY_NAME_MAX: usize = 255;
-/// `.`, 32 hexadecimal digits, `-future`.
+/// The length of the suffix of a future replica's directory name: `.`, 32 hexadecimal digits and
+/// `-future`.
 const FUTURE_SUFFIX_LENGTH: usize = 1 + 32 + 7;
 
 pub(crate) fn handle(

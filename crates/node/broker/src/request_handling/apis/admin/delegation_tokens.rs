@@ -23,14 +23,15 @@ use keld_wire::metadata_records::DelegationTokenRecord;
 use keld_wire::{ApiKey, Str};
 use std::sync::Arc;
 
-/// The timestamp reported when there is no token.
+/// The timestamp in a delegation token response that carries an error instead of a token.
 const NO_TIME: i64 = -1;
-/// First version whose responses include the token requester.
+/// The first version of the delegation token APIs whose responses include the token's requester.
 const REQUESTER_VERSION: i16 = 3;
 /// The only principal type that tokens support.
 const USER: &str = "User";
 
-/// Whether this is a token request that the client's authentication method does not allow.
+/// Whether this is a delegation token request from a client that may not make one, because it is
+/// unauthenticated or authenticated with a token.
 pub(crate) fn is_refused(context: &RequestContext) -> bool {
     let key = context.api_key;
     let is_about_tokens = matches!(
@@ -51,7 +52,7 @@ fn requester_in(version: i16, (kind, name): (&str, &str)) -> (Str, Str) {
     (kind.into(), name.into())
 }
 
-/// Splits `type:name`.
+/// Splits a principal of the form `type:name`. Without a colon, the type is `User`.
 fn parts(principal: &str) -> (&str, &str) {
     principal.split_once(':').unwrap_or((USER, principal))
 }
@@ -68,7 +69,7 @@ async fn changed(decided: impl Future<Output = ControllerReply>) -> Result<Box<T
     }
 }
 
-/// CreateDelegationToken.
+/// Handles CreateDelegationToken by submitting it to the controller.
 pub(crate) fn create(
     api: &Arc<AdminApi>,
     context: &RequestContext,
@@ -146,7 +147,7 @@ fn change_end(
     }
 }
 
-/// RenewDelegationToken.
+/// Handles RenewDelegationToken by asking the controller to extend the token's expiry time.
 pub(crate) fn renew(
     api: &Arc<AdminApi>,
     context: &RequestContext,
@@ -164,7 +165,7 @@ pub(crate) fn renew(
     })
 }
 
-/// ExpireDelegationToken.
+/// Handles ExpireDelegationToken by asking the controller to change the token's expiry time.
 pub(crate) fn expire(
     api: &Arc<AdminApi>,
     context: &RequestContext,

@@ -55,7 +55,8 @@ pub(crate) fn handle(
     DescribeConfigsResponse { results, ..DescribeConfigsResponse::default() }.into()
 }
 
-/// Runs a link query, which may read a log or call the link's source.
+/// Answers a cluster link query that is encoded as a config key in a DescribeConfigs request. The
+/// query may read a log or call the link's source cluster.
 fn link_query(api: Arc<AdminApi>, query: LinkQuery, request: DescribeConfigsRequest) -> Reply {
     Reply::later(async move {
         let name = query.to_string();
@@ -64,7 +65,8 @@ fn link_query(api: Arc<AdminApi>, query: LinkQuery, request: DescribeConfigsRequ
     })
 }
 
-/// Runs a diagnostics query, which may sample for a duration that the client chooses.
+/// Answers a diagnostics query that is encoded as a config key in a DescribeConfigs request. The
+/// query may sample for a duration that the client chooses.
 fn diagnostics_query(
     api: Arc<AdminApi>,
     query: DiagnosticsQuery,
@@ -141,7 +143,8 @@ fn describe_resource(
     }
 }
 
-/// The status of a cluster link, if it is the only key requested.
+/// A cluster link's status report as config entries, if the resource's only requested config key is
+/// a link status query.
 fn link_report(api: &AdminApi, resource: &DescribeConfigsResource) -> Option<Vec<ConfigEntry>> {
     let [name] = resource.configuration_keys.as_deref()? else { return None };
     let LinkQuery::Status { link } = LinkQuery::parse(name)? else { return None };
@@ -157,7 +160,8 @@ fn own_name<'a>(api: &AdminApi, request: &'a DescribeConfigsRequest) -> Option<&
     is_own.then_some(name.as_str())
 }
 
-/// Returns one config entry named `name` per line.
+/// Wraps each of the text `lines` in a read-only config entry named `name`, for a DescribeConfigs
+/// response.
 fn entries(name: &str, lines: impl Iterator<Item = String>) -> Vec<ConfigEntry> {
     let entry = |line: String| ConfigEntry {
         name: name.to_owned(),
@@ -187,7 +191,8 @@ fn check_own_id(api: &AdminApi, name: &str, or_else: &str) -> Result<(), Resourc
     }
 }
 
-/// The only logger. Its level is `keld.log.level`.
+/// The config entry for `root`, the only logger of the broker logger resource. Its level is the
+/// value of `keld.log.level`.
 fn root_logger(level: &str) -> ConfigEntry {
     ConfigEntry {
         name: "root".to_owned(),

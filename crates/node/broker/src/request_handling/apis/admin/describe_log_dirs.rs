@@ -164,7 +164,8 @@ fn describe_dir(
     }
 }
 
-/// The absolute path, as clients specify it.
+/// Makes a log directory's path absolute, because clients identify log directories by absolute
+/// path.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -10,7 +10,8 @@ use keld_wire::messages::list_config_resources_response::ConfigResource;
 use keld_wire::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use std::sync::Arc;
 
-/// In Kafka's order.
+/// All config resource types that ListConfigResources supports, in the order in which Kafka lists
+/// them.
 const ALL: [ConfigResourceType; 5] = [
     ConfigResourceType::Group,
     ConfigResourceType::ClientMetrics,

@@ -14,18 +14,21 @@ pub(super) struct ThrottledItems<T> {
 }
 
 impl<T> ThrottledItems<T> {
-    /// Whether the quota left the response unchanged.
+    /// Whether the controller mutation quota neither rejected any item of the request nor imposed a
+    /// throttle time.
     pub(super) fn is_unthrottled(&self) -> bool {
         self.items.is_empty() && self.throttle_ms == 0
     }
 }
 
 impl AdminApi {
-    /// Removes the items that exceed the quota. Before version `strict_since`, all items are
-    /// applied and the client is throttled afterwards.
+    /// Removes and returns the request's items that exceed the client's controller mutation quota.
+    /// In request versions before `strict_since`, no item is removed and the client is throttled
+    /// afterwards instead.
     ///
-    /// Items with a duplicate `key` are never removed. They skipped authorization because the
-    /// controller rejects duplicates, but it would accept one that was left alone.
+    /// Items with a duplicate `key` are never removed. They were not authorized, because the
+    /// controller rejects duplicates anyway. If all but one were removed, it would accept the
+    /// remaining, unauthorized one.
     pub(super) fn enforce_mutation_quota<T, K: Ord>(
         &self,
         context: &RequestContext,

@@ -15,7 +15,8 @@ use keld_wire::{ApiKey, Decode as _, Decoder, Str};
 /// The SET operation of IncrementalAlterConfigs.
 const SET: i8 = 0;
 
-/// The index of this node's resource in a request, and the reason why its change is invalid.
+/// The index of this broker's own config resource in a request that alters configs, and the reason
+/// why the change to it is invalid.
 pub(super) type InvalidChange = (usize, ApiError);
 
 pub(super) fn check_incremental(
@@ -44,8 +45,8 @@ pub(super) fn check_replacement(
     Some((index, validate(node_context, ConfigMap::new(), &changes).err()?))
 }
 
-/// Whether this broker must reject a request itself instead of forwarding it. Leaves the request
-/// body in `input`.
+/// Whether a request makes an invalid change to this broker's own configs, so that the broker must
+/// reject it instead of forwarding it to the controller. Leaves the request body in `input`.
 pub(crate) fn is_invalid(
     node_context: &NodeContext,
     context: &RequestContext,
@@ -69,7 +70,8 @@ pub(crate) fn is_invalid(
     }
 }
 
-/// The index of this node's resource, unless it is repeated. The controller rejects duplicates.
+/// The index of this broker's own config resource among a request's resources. `None` if it is
+/// absent, or listed twice, which the controller rejects.
 fn own_index<'a>(
     node_context: &NodeContext,
     keys: impl Iterator<Item = (i8, &'a Str)>,
@@ -82,8 +84,8 @@ fn own_index<'a>(
     own.next().is_none().then_some(index)
 }
 
-/// Reads the keystores and truststores of the listeners whose TLS options change. That blocks
-/// briefly, as applying the change does.
+/// Validates a change to this broker's dynamic configs. Blocks briefly, as applying the change
+/// does, to read the keystores and truststores of the listeners whose TLS options change.
 fn validate(
     node_context: &NodeContext,
     stored: ConfigMap,

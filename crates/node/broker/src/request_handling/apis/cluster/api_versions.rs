@@ -15,14 +15,14 @@ use keld_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use keld_wire::{ApiKey, Decode as _, DecodeError, Decoder, VersionRange};
 use std::sync::Arc;
 
-/// First version in which a client can name the cluster and node it expects (KIP-1242). On a
-/// mismatch the client bootstraps again.
+/// The first ApiVersions version in which a client can name the cluster and node that it expects
+/// (KIP-1242). On a mismatch the client bootstraps again.
 const CLUSTER_VERSION: i16 = 5;
 /// The node id sent by a client that expects no particular node.
 const NO_NODE: i32 = -1;
 
-/// Serves any version. An unknown version gets a version 0 response (KIP-511). Stores the client
-/// software name in the session.
+/// Handles an ApiVersions request of any version. An unknown version gets a version 0 response
+/// (KIP-511). Stores the client's software name in the connection's session.
 pub(crate) fn serve(
     api: &Arc<ClusterApi>,
     context: &mut RequestContext,
@@ -154,7 +154,8 @@ fn row(key: ApiKey, range: VersionRange) -> ApiVersion {
     }
 }
 
-/// KIP-511: `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`.
+/// Whether the client's software name and version both match the pattern of KIP-511:
+/// `[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?`.
 fn is_valid(request: &ApiVersionsRequest) -> bool {
     let fits = |text: &str| {
         let ends = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());

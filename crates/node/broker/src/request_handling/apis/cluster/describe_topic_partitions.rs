@@ -172,7 +172,8 @@ mod tests {
         }
     }
 
-    /// Name, code and partitions of each topic, and the cursor.
+    /// Summarizes the response to `request` as text: each topic's name, error code and partitions,
+    /// then the next cursor.
     fn shape(request: &DescribeTopicPartitionsRequest, limit: i32) -> String {
         let image = image();
         let response = respond(ClusterView { image: &image, listener: "A" }, request, limit);

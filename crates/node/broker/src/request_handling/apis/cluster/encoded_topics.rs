@@ -15,15 +15,16 @@ use keld_wire::{Encode as _, EncodeError, Encoder};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-/// Maximum number of cached (version, listener) pairs.
+/// The maximum number of (Metadata version, listener) pairs for which encoded topics are cached.
 const ENTRIES_MAX: usize = 4;
 
-/// First version with compact lengths and tagged fields.
+/// The first Metadata version with compact lengths and tagged fields.
 const FLEXIBLE_SINCE: i16 = 9;
 
-/// Size of the controller id, which precedes the topics from version 1 on.
+/// The size in bytes of the controller id field, which precedes the topics in a Metadata response
+/// from version 1 on.
 const CONTROLLER_ID: usize = 4;
-/// Maximum size of the encoded topic count.
+/// The maximum size in bytes of the encoded topic count in a Metadata response.
 const COUNT_MAX: usize = 5;
 
 /// The node's cache of encoded topic metadata.
@@ -32,14 +33,16 @@ pub(crate) struct EncodedTopics {
     kinds: Mutex<Vec<Arc<CacheEntry>>>,
 }
 
-/// Encoded topics of one image, version and listener.
+/// The cached, encoded topics of Metadata responses for one metadata image, API version and
+/// listener.
 #[derive(Debug)]
 struct CacheEntry {
     image: Arc<ClusterImage>,
     version: i16,
     listener: Arc<str>,
     topics: RwLock<HashMap<Box<str>, Encoded>>,
-    /// The rest of the response. The second entry includes the cluster's authorized operations.
+    /// The encoded Metadata response apart from its topics: at index 0 without the cluster's
+    /// authorized operations, at index 1 with them.
     frames: [OnceLock<ResponseTemplate>; 2],
 }
 
@@ -56,7 +59,8 @@ pub(super) struct CacheQuery<'a> {
 /// An encoded response without its topics.
 #[derive(Debug)]
 struct ResponseTemplate {
-    /// The bytes before the controller id, which the topics follow.
+    /// The encoded bytes of a Metadata response before its controller id. The topics follow that
+    /// id.
     before: Bytes,
     after: Bytes,
     /// The live brokers, one of which is reported as the controller.
@@ -65,7 +69,8 @@ struct ResponseTemplate {
 
 #[derive(Clone, Debug)]
 struct Encoded {
-    /// A dense index within the cache entry, used to skip duplicates.
+    /// The topic's sequence number within its cache entry, counted from 0. Used to skip topics that
+    /// a request lists twice.
     number: usize,
     bytes: Bytes,
 }
@@ -97,8 +102,9 @@ impl EncodedTopics {
         kind
     }
 
-    /// Builds a response body with each requested topic once. Returns `None` if a topic is unknown
-    /// or requested by id. `without_topics` builds the rest of the response, once per image.
+    /// Builds a Metadata response body from the cache, with each requested topic once. Returns
+    /// `None` if a topic is unknown or requested by id. `without_topics` builds the rest of the
+    /// response, which is cached per metadata image.
     pub(super) fn answer(
         &self,
         asking: &CacheQuery<'_>,
@@ -163,7 +169,7 @@ impl CacheEntry {
     }
 }
 
-/// Appends a topic unless it is a duplicate.
+/// Appends an encoded topic to `found`, unless `seen` shows that it was already appended.
 fn take(known: &Encoded, seen: &mut Vec<bool>, found: &mut Vec<Bytes>) {
     if seen.len() <= known.number {
         seen.resize(known.number + 1, false);
@@ -191,7 +197,8 @@ impl ResponseTemplate {
         Ok(Self { before, after, alive })
     }
 
-    /// Inserts the topics, and a random live broker as the controller.
+    /// Assembles a Metadata response body from this template, the encoded `topics`, and a random
+    /// live broker as the controller id.
     fn around(
         &self,
         topics: &[Bytes],

@@ -43,7 +43,8 @@ pub(crate) fn handle(
     .into()
 }
 
-/// The connection properties that a subscription can match.
+/// Collects the client's properties, such as its client id and address, against which client
+/// metrics subscriptions are matched.
 pub(crate) fn client(context: &RequestContext, instance: Uuid) -> Client<'_> {
     let software = context.software.as_ref();
     Client {

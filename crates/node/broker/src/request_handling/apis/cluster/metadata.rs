@@ -16,7 +16,7 @@ use keld_wire::messages::{MetadataRequest, MetadataResponse};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-/// The first version whose requests may name topics by id.
+/// The first Metadata version whose requests may name topics by id.
 const TOPIC_IDS_SINCE: i16 = 12;
 
 pub(crate) fn handle(
@@ -60,7 +60,8 @@ pub(crate) fn handle(
     MetadataResponse { topics, ..without_topics(api, view, &fenced_ids, &request) }.into()
 }
 
-/// Fast path for the common request, which lists existing topics by name.
+/// Builds a Metadata response from cached, encoded topics. Returns `None` unless the request is the
+/// common kind that lists existing topics by name.
 fn encoded_answer(
     api: &ClusterApi,
     context: &RequestContext,

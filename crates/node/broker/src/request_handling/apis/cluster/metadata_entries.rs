@@ -10,7 +10,8 @@ use keld_wire::messages::metadata_response::{
 use std::collections::BTreeSet;
 
 pub(super) const NO_CONTROLLER: i32 = -1;
-/// Earlier versions report a leader without the listener as `LEADER_NOT_AVAILABLE`.
+/// The first Metadata version that reports `LISTENER_NOT_FOUND` for a leader that lacks the
+/// client's listener. Earlier versions report `LEADER_NOT_AVAILABLE`.
 const LISTENER_NOT_FOUND_SINCE: i16 = 6;
 
 /// The unfenced brokers, plus the recently fenced ones in `fenced_ids`.

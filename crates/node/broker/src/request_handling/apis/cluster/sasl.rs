@@ -11,7 +11,8 @@ use keld_wire::messages::{
 };
 use std::sync::Arc;
 
-/// SaslHandshake.
+/// Rejects a SaslHandshake request with `ILLEGAL_SASL_STATE`, because the connection is already
+/// authenticated or does not use SASL.
 pub(crate) fn handshake(
     _api: &Arc<ClusterApi>,
     _context: &RequestContext,
@@ -21,7 +22,8 @@ pub(crate) fn handshake(
     SaslHandshakeResponse { error_code, ..SaslHandshakeResponse::default() }.into()
 }
 
-/// SaslAuthenticate.
+/// Rejects a SaslAuthenticate request with `ILLEGAL_SASL_STATE`, because the connection is already
+/// authenticated or does not use SASL.
 pub(crate) fn authenticate(
     _api: &Arc<ClusterApi>,
     _context: &RequestContext,

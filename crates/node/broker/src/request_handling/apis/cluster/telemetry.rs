@@ -14,13 +14,16 @@ use std::sync::{Mutex, PoisonError};
 
 /// Maximum number of tracked client instances, as in Kafka.
 const INSTANCES_MAX: usize = 16_384;
-/// Minimum retention of an idle instance, as in Kafka.
+/// The minimum time in milliseconds for which the telemetry state of an idle client instance is
+/// kept, as in Kafka.
 const EXPIRY_MS: i64 = 60_000;
-/// Maximum total size of stored pushes. Beyond it, pushes are only counted.
+/// The maximum total bytes of client metrics stored from PushTelemetry requests. Beyond it, pushes
+/// are counted but not stored.
 const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Maximum decompressed size of a push, as a multiple of `telemetry.max.bytes`.
+/// The maximum decompressed size of the metrics in a PushTelemetry request, as a multiple of
+/// `telemetry.max.bytes`.
 const EXPANSION_MAX: u64 = 16;
-/// The default push interval.
+/// The default interval at which clients push their metrics, in milliseconds.
 const INTERVAL_MS_DEFAULT: i32 = 300_000;
 
 /// Ids of the accepted compression codecs, in order of preference.
@@ -34,7 +37,7 @@ pub(crate) struct Subscription {
     pub(crate) interval_ms: i32,
 }
 
-/// The client properties that a subscription's `match` can select.
+/// The client properties that the `match` config of a client metrics subscription can select on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client<'a> {
     pub(crate) instance: Uuid,
@@ -52,18 +55,21 @@ pub(crate) struct TelemetryError {
     pub(crate) message: String,
 }
 
-/// Java clients check once and never push if telemetry was not offered (KIP-714). They are always
-/// offered it, so that subscriptions created later reach them.
+/// The software name of the Java client. It checks only once whether the broker offers telemetry
+/// (KIP-714), so it is always offered telemetry, in order that subscriptions created later reach
+/// it.
 const JAVA_CLIENT: &str = "apache-kafka-java";
 
-/// Whether ApiVersions advertises the telemetry APIs to a client. librdkafka then logs a line that
-/// users mistake for an error, so the APIs are offered only if a subscription may match.
+/// Whether ApiVersions advertises the telemetry APIs to a client. When they are advertised,
+/// librdkafka logs a line that users mistake for an error, so clients other than Java's get them
+/// only if a metrics subscription may match.
 pub(crate) fn is_offered(image: &ClusterImage, client: Client<'_>) -> bool {
     client.software_name == JAVA_CLIENT
         || subscriptions(image, client).any(|config| !config.metrics.is_empty())
 }
 
-/// Known client instances.
+/// The telemetry state (KIP-714) of each known client instance, including the metrics that it last
+/// pushed.
 #[derive(Debug, Default)]
 pub(crate) struct Telemetry {
     state: Mutex<State>,
@@ -168,14 +174,16 @@ impl Telemetry {
         }
     }
 
-    /// The latest push of every instance that has one: OTLP `MetricsData`.
+    /// The metrics that each client instance last pushed, as OTLP `MetricsData`, with its client
+    /// instance id.
     pub(crate) fn latest(&self) -> Vec<(Uuid, Bytes)> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let pushed = state.instances.iter().filter(|(_, instance)| !instance.latest.is_empty());
         pushed.map(|(id, instance)| (*id, instance.latest.clone())).collect()
     }
 
-    /// The number of accepted pushes and their size on the wire.
+    /// The number of accepted PushTelemetry requests, and the total bytes of their metrics as
+    /// received.
     pub(crate) fn counts(&self) -> (u64, u64) {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         (state.pushes, state.pushed_bytes)
@@ -183,7 +191,8 @@ impl Telemetry {
 }
 
 impl State {
-    /// Returns the instance, recreating it if it is unknown or its subscription changed.
+    /// Returns the telemetry state of a client instance. The state is created afresh if the
+    /// instance is unknown or its subscription changed.
     fn instance(&mut self, id: Uuid, subscription: &Subscription, now_ms: i64) -> &mut Instance {
         let known = self.instances.get(&id);
         if known.is_none_or(|instance| instance.subscription_id != subscription.id) {
@@ -205,7 +214,8 @@ impl State {
         instance
     }
 
-    /// Evicts expired instances, or the least recently seen one if none has expired.
+    /// Evicts the telemetry state of expired client instances, or of the least recently seen one if
+    /// none has expired.
     fn make_room(&mut self, now_ms: i64) {
         let overdue = |instance: &Instance| {
             let expiry_ms = EXPIRY_MS.max(i64::from(instance.interval_ms) * 3);
@@ -339,7 +349,8 @@ fn identify(metrics: &[String], interval_ms: i32, instance: Uuid) -> i32 {
 }
 
 impl Client<'_> {
-    /// Whether the pattern matches the whole property. An invalid pattern matches nothing.
+    /// Whether the regular expression `pattern` matches the whole value of the client property
+    /// named by `selector`. An invalid pattern matches nothing.
     fn matches(&self, selector: &str, pattern: &str) -> bool {
         let value = match selector {
             // The client has no instance id yet.
@@ -445,7 +456,7 @@ mod tests {
         assert_eq!(code(refused), Err(ErrorCode::INVALID_REQUEST));
     }
 
-    /// CVE-2026-111073.
+    /// Guards against a decompression bomb in PushTelemetry (CVE-2026-111073).
     #[test]
     fn a_push_that_unpacks_to_too_much_is_refused() {
         let image = image(&[("a", &[("metrics", "*"), ("interval.ms", "1000")])]);

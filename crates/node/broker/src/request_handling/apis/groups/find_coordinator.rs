@@ -13,9 +13,9 @@ use keld_wire::messages::find_coordinator_response::Coordinator;
 use keld_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use std::sync::Arc;
 
-/// From this version on a request names several keys.
+/// The first FindCoordinator version in which a request can name several keys.
 const BATCH_VERSION: i16 = 4;
-/// First version that supports share coordinators.
+/// The first FindCoordinator version that supports share coordinators.
 const SHARE_VERSION: i16 = 6;
 
 const GROUP: i8 = 0;

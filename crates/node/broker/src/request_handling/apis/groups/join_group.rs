@@ -10,7 +10,8 @@ use keld_wire::Str;
 use keld_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 use std::sync::Arc;
 
-/// First version in which a missing protocol is null instead of empty.
+/// The first JoinGroup version whose response has a null protocol name, instead of an empty one, if
+/// there is no protocol.
 const NULL_PROTOCOL_VERSION: i16 = 7;
 
 pub(crate) fn handle(

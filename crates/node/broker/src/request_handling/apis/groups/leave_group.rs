@@ -10,7 +10,7 @@ use keld_wire::messages::leave_group_request::MemberIdentity;
 use keld_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use std::sync::Arc;
 
-/// First version with several members per request and one error per member.
+/// The first LeaveGroup version with several members per request and one error code per member.
 const BATCH_VERSION: i16 = 3;
 
 pub(crate) fn handle(

@@ -14,7 +14,7 @@ use keld_wire::messages::offset_commit_response::{
 use keld_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use std::sync::Arc;
 
-/// From this version on topics are named by their ids.
+/// The first OffsetCommit version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
 
 pub(crate) fn handle(
@@ -48,7 +48,8 @@ pub(crate) fn handle(
     }
 }
 
-/// Fills in the topic name and id. Keeps existing partitions and rejects the others.
+/// Fills in a request topic's name and id, and keeps only its partitions that exist. The others get
+/// an error in `refused`.
 fn resolve(
     image: &ClusterImage,
     mut topic: OffsetCommitRequestTopic,

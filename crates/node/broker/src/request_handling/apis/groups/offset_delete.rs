@@ -69,7 +69,8 @@ fn put(topics: &mut Vec<OffsetDeleteResponseTopic>, topic: OffsetDeleteResponseT
     }
 }
 
-/// A group-level error replaces the partition results.
+/// Builds the OffsetDelete response from the coordinator's reply and the partitions already
+/// `refused`. A group-level error replaces all partition results.
 fn response(
     reply: GroupReply,
     mut refused: Vec<OffsetDeleteResponseTopic>,

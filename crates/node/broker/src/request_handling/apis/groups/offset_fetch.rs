@@ -17,11 +17,12 @@ use keld_wire::messages::offset_fetch_response::{
 use keld_wire::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use std::sync::Arc;
 
-/// First version with a group-level error, and in which null requests all topics.
+/// The first OffsetFetch version with a group-level error code, and in which a null topic list
+/// requests all topics.
 const GROUP_ERROR_VERSION: i16 = 2;
-/// From this version on a request names several groups.
+/// The first OffsetFetch version in which a request can name several groups.
 const BATCH_VERSION: i16 = 8;
-/// From this version on topics are named by their ids.
+/// The first OffsetFetch version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
 
 /// A pending offset fetch for one group.
@@ -61,7 +62,8 @@ pub(crate) fn handle(
     })
 }
 
-/// The groups of a request in the form of version 8 and later.
+/// Converts an OffsetFetch request of any version to the list of groups that version 8 and later
+/// use.
 fn groups_of(request: OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRequestGroup> {
     if version >= BATCH_VERSION {
         return request.groups;
@@ -146,7 +148,8 @@ fn answer(
     }
 }
 
-/// Adds topic ids. Deleted topics have no id and are omitted.
+/// Fills in the topic ids of a group's OffsetFetch response. Deleted topics have no id and are
+/// removed.
 fn add_topic_ids(api: &GroupsApi, group: &mut OffsetFetchResponseGroup) {
     let image = api.node_context.image();
     group.topics.retain_mut(|topic| match image.topic(&TopicName::new(&*topic.name)) {
@@ -158,7 +161,8 @@ fn add_topic_ids(api: &GroupsApi, group: &mut OffsetFetchResponseGroup) {
     });
 }
 
-/// A group-level error. Early versions report it on each partition instead.
+/// Builds a group's OffsetFetch response for a group-level error. Versions before 2 report the
+/// error on each partition instead.
 fn error(
     request: &OffsetFetchRequestGroup,
     error_code: ErrorCode,

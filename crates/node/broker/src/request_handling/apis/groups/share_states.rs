@@ -17,8 +17,9 @@ use tokio::sync::oneshot;
 /// The error code of each partition.
 pub(super) type Results = BTreeMap<TopicIdPartition, ErrorCode>;
 
-/// Runs a request on the group's shard. The result is valid only once the reply has arrived. Fails
-/// if no shard accepted the request.
+/// Runs a share group request on the group's coordinator shard. Returns the shard's pending reply
+/// and the computed response, which is valid only once that reply has arrived. Fails if no shard
+/// accepted the request.
 pub(super) fn decide<R, Q>(
     api: &GroupsApi,
     group: &str,
@@ -41,7 +42,8 @@ pub(super) fn decide<R, Q>(
     }
 }
 
-/// Checks that the shard committed the change.
+/// Converts the group coordinator's reply to `Ok` if it committed the change, or else to the error
+/// code.
 pub(super) fn confirmed(reply: &GroupReply) -> Result<(), ErrorCode> {
     match reply {
         GroupReply::Done => Ok(()),

@@ -8,7 +8,8 @@ use keld_wire::messages::streams_group_describe_response::DescribedGroup;
 use keld_wire::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use std::sync::Arc;
 
-/// The status for "no topology description is stored". Kafka stores them through plugins.
+/// The StreamsGroupDescribe status code for "no topology description is stored". Kafka stores such
+/// descriptions only through a plugin.
 const DESCRIPTION_NOT_STORED: i8 = 1;
 
 pub(crate) fn handle(

@@ -72,7 +72,8 @@ fn response(
     }
 }
 
-/// The topics that the member is not authorized to create, if any.
+/// The comma-separated names of the `topics` that the streams group member is not authorized to
+/// create. `None` if it may create all of them.
 fn not_allowed(context: &RequestContext, topics: &[CreatableTopic]) -> Option<String> {
     let create = AclOperation::Create;
     if topics.is_empty() || context.permits(create, ResourceType::Cluster, CLUSTER_NAME) {
@@ -88,8 +89,9 @@ fn error(error_code: ErrorCode) -> StreamsGroupHeartbeatResponse {
     StreamsGroupHeartbeatResponse { error_code, ..StreamsGroupHeartbeatResponse::default() }
 }
 
-/// Refuses a topology that would make an internal topic a mirror. The broker creates these topics
-/// under its own identity, so the CreateTopics guard never sees the client.
+/// Returns an error message if a Streams topology's configs would make one of its internal topics a
+/// cluster link mirror. The broker creates these topics under its own identity, so the
+/// authorization of CreateTopics would not check the client.
 fn mirror_option(topology: &Topology) -> Option<String> {
     let subtopologies = topology.subtopologies.iter();
     let mut internal = subtopologies

@@ -9,7 +9,8 @@ use keld_types::ErrorCode;
 use keld_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 use std::sync::Arc;
 
-/// First version in which a member states the protocol it expects (KIP-559).
+/// The first SyncGroup version in which a group member states the protocol that it expects
+/// (KIP-559).
 const PROTOCOL_VERSION: i16 = 5;
 
 pub(crate) fn handle(

@@ -8,13 +8,13 @@ use keld_wire::messages::{
 };
 use std::sync::Arc;
 
-/// Vote.
+/// Handles a Vote request by passing it to the Raft quorum.
 pub(crate) fn vote(api: &Arc<QuorumApi>, context: &RequestContext, request: VoteRequest) -> Reply {
     let (quorum, version) = (api.quorum.clone(), context.version);
     Reply::later(async move { quorum.vote(version, request).await })
 }
 
-/// BeginQuorumEpoch.
+/// Handles a BeginQuorumEpoch request by passing it to the Raft quorum.
 pub(crate) fn begin_epoch(
     api: &Arc<QuorumApi>,
     context: &RequestContext,
@@ -24,7 +24,7 @@ pub(crate) fn begin_epoch(
     Reply::later(async move { quorum.begin_quorum_epoch(version, request).await })
 }
 
-/// EndQuorumEpoch.
+/// Handles an EndQuorumEpoch request by passing it to the Raft quorum.
 pub(crate) fn end_epoch(
     api: &Arc<QuorumApi>,
     context: &RequestContext,
@@ -34,7 +34,7 @@ pub(crate) fn end_epoch(
     Reply::later(async move { quorum.end_quorum_epoch(version, request).await })
 }
 
-/// Fetch of the metadata log.
+/// Handles a Fetch request for the metadata log by passing it to the Raft quorum.
 pub(crate) fn fetch(
     api: &Arc<QuorumApi>,
     context: &RequestContext,
@@ -44,7 +44,7 @@ pub(crate) fn fetch(
     Reply::later(async move { quorum.fetch(version, request).await })
 }
 
-/// FetchSnapshot.
+/// Handles a FetchSnapshot request by passing it to the Raft quorum.
 pub(crate) fn fetch_snapshot(
     api: &Arc<QuorumApi>,
     context: &RequestContext,

@@ -31,7 +31,7 @@ fn has_listener<'a>(api: &QuorumApi, mut names: impl Iterator<Item = &'a str>) -
     listener.is_some_and(|listener| names.any(|name| name == listener.as_str()))
 }
 
-/// AddRaftVoter.
+/// Handles AddRaftVoter, which adds a controller to the voters of the metadata quorum.
 pub(crate) fn add(
     api: &Arc<QuorumApi>,
     _context: &RequestContext,
@@ -118,7 +118,7 @@ async fn supported_by(api: &QuorumApi, voter: &Voter) -> Result<KRaftVersionFeat
     })
 }
 
-/// RemoveRaftVoter.
+/// Handles RemoveRaftVoter, which removes a controller from the voters of the metadata quorum.
 pub(crate) fn remove(
     api: &Arc<QuorumApi>,
     _context: &RequestContext,
@@ -152,7 +152,8 @@ async fn remove_checked(
     api.quorum.change_voter(VoterEdit::Remove(gone), true).await
 }
 
-/// UpdateRaftVoter.
+/// Handles UpdateRaftVoter, with which a voter of the metadata quorum updates its endpoints and
+/// supported versions.
 pub(crate) fn update(
     api: &Arc<QuorumApi>,
     _context: &RequestContext,

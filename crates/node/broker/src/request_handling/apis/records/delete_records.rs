@@ -14,10 +14,11 @@ use keld_wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The offset that stands for the high watermark.
+/// The special offset in a DeleteRecords request that means "up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
 
-/// A partition whose replicas have not all deleted yet, and its position in the response.
+/// A partition of a DeleteRecords request whose replicas have not all deleted the records yet, and
+/// its position in the response.
 struct Waiting {
     topic: usize,
     partition: usize,
@@ -69,7 +70,8 @@ pub(crate) fn handle(
     Reply::later(wait(Arc::clone(api), response, waiting, timeout))
 }
 
-/// Waits for the replicas, up to the request timeout.
+/// Waits until the replicas have deleted the records, up to the request's timeout, and completes
+/// the DeleteRecords response.
 async fn wait(
     api: Arc<RecordsApi>,
     mut response: DeleteRecordsResponse,

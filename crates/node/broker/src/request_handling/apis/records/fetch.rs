@@ -35,15 +35,17 @@ use std::time::Duration;
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
-/// Maximum off-worker reads after cache misses before the lookup blocks on the disk.
+/// How many times a fetch that misses the page cache has the data loaded on another thread and
+/// retries, before it reads with a blocking call.
 const WARM_TRIES_MAX: usize = 64;
-/// First version that supports fetching from followers (KIP-392).
+/// The first Fetch version that lets consumers fetch from followers (KIP-392).
 const FOLLOWERS_SERVE_SINCE: i16 = 11;
 
-/// How often a follower's idle partitions are read per `replica.lag.time.max.ms`.
+/// How many times per `replica.lag.time.max.ms` the leader reads the idle partitions of a
+/// follower's fetch session, which other fetches skip.
 const SWEEPS: u32 = 10;
 
-/// A fetch whose session has been resolved.
+/// A Fetch request in progress, after its fetch session has been looked up.
 struct Fetch {
     api: Arc<RecordsApi>,
     context: RequestContext,
@@ -54,11 +56,12 @@ struct Fetch {
     rack: Option<Str>,
     /// Set if a follower is fetching.
     follower: Option<FollowerFetch>,
-    /// Notified when an idle partition of the session changes. `None` if none can be idle.
+    /// Notified when one of the fetch session's idle partitions, which fetches skip, changes.
+    /// `None` if the session does not track idle partitions.
     alarm: Option<Arc<SessionNotifier>>,
     bytes_min: usize,
     bytes_max: usize,
-    /// When reading began.
+    /// When the broker began reading for this fetch.
     since: Monotonic,
     deadline: Monotonic,
     may_wait: bool,
@@ -221,8 +224,8 @@ impl Fetch {
         self.session.take_fetch_params(name_of)
     }
 
-    /// Reads all partitions in order, until the bytes of the request are used up. Partitions that
-    /// do not exist come last, as in Kafka.
+    /// Reads the partitions of a fetch in order, until the request's byte limit is used up.
+    /// Partitions that do not exist come last in the result, as in Kafka.
     fn read(&self, fetch_params: Vec<FetchParams>) -> Round {
         let mut round = Round { allowance: self.allowance(), ..Round::default() };
         self.read_more(&mut round, fetch_params);
@@ -256,7 +259,8 @@ impl Fetch {
         round.results.extend(missing);
     }
 
-    /// Reads the partition at index `place`, within the byte budget that the others leave.
+    /// Reads the partition at index `place` of the fetch's results, within the bytes that the other
+    /// partitions leave of the request's limit.
     fn read_place(&self, round: &mut Round, place: usize, waiting: Waiting) {
         let room = round.room(place, self.bytes_max);
         let Some(outcome) = round.results.get(place) else { return };
@@ -299,7 +303,8 @@ impl Fetch {
         round
     }
 
-    /// The partition; `None` when it exists but has no replica here.
+    /// Looks up the local replica of a fetched partition. Returns `Ok(None)` if the partition
+    /// exists but has no replica on this broker.
     fn find(&self, params: &FetchParams) -> Result<Option<Arc<Partition>>, ErrorCode> {
         let Some(topic) = &params.topic else { return Err(ErrorCode::UNKNOWN_TOPIC_ID) };
         if self.context.access.is_some() && !self.may_read(topic) {
@@ -320,7 +325,8 @@ impl Fetch {
         }
     }
 
-    /// Authorizes each partition here, because incremental fetches do not list them.
+    /// Whether the fetching client may read `topic`. This is checked while reading, not when the
+    /// request arrives, because an incremental fetch does not list all its partitions.
     #[cold]
     fn may_read(&self, topic: &TopicName) -> bool {
         if self.follower.is_some() {
@@ -467,7 +473,8 @@ impl Fetch {
         }
     }
 
-    /// Marks the partitions on which the follower is fully caught up as idle.
+    /// Marks the partitions on which the follower is fully caught up as idle, so that later fetches
+    /// of the session skip them until they change.
     fn mark_idle(&self, round: &Round) {
         let Some(follower) = self.follower.filter(|_| self.alarm.is_some()) else { return };
         self.session.mark_idle(round.results.iter().filter_map(|outcome| {
@@ -482,7 +489,8 @@ impl Fetch {
         }));
     }
 
-    /// Waits until the throttle allows sending. Never completes if nothing is throttled.
+    /// Waits until the leader's replication throttle allows sending again. Never completes if
+    /// `held_back`, the list of throttled partitions, is empty.
     async fn until_allowed(&self, held_back: &[u32]) {
         let clock = self.api.node_context.env.clock.as_ref();
         let throttle = &self.api.throttles.leader;

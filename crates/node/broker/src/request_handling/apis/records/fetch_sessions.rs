@@ -20,7 +20,7 @@ use std::time::Duration;
 pub(crate) const NO_SESSION: i32 = 0;
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
-/// A session unused for this long may be evicted by any new session.
+/// The time in milliseconds after which an unused fetch session may be evicted by any new session.
 const EVICTION_MS: i64 = 120_000;
 
 /// The fetch parameters of one partition.
@@ -28,7 +28,7 @@ const EVICTION_MS: i64 = 120_000;
 pub(crate) struct FetchParams {
     /// The topic's name; `None` while its id is not known here.
     pub(crate) topic: Option<TopicName>,
-    /// The topic's id; zero before version 13.
+    /// The topic's id. Zero in Fetch versions before 13, which identify topics by name.
     pub(crate) topic_id: TopicId,
     pub(crate) partition: PartitionIndex,
     pub(crate) fetch_offset: Offset,
@@ -58,7 +58,7 @@ enum Key {
 pub(crate) struct SessionRequest {
     pub(crate) session_id: i32,
     pub(crate) epoch: i32,
-    /// Version 13 or later.
+    /// Whether the request identifies topics by id, which Fetch does from version 13 on.
     pub(crate) uses_topic_ids: bool,
     pub(crate) is_follower: bool,
     pub(crate) now_ms: i64,
@@ -95,7 +95,8 @@ pub(crate) struct FetchSessions {
 struct Cache {
     sessions: HashMap<i32, Entry>,
     last_used: BTreeSet<(i64, i32)>,
-    /// Eviction order: consumers before followers, then by size.
+    /// The fetch sessions in eviction order: consumer sessions before follower sessions, then by
+    /// partition count. Each entry ends with the session id.
     by_value: BTreeSet<(bool, usize, i32)>,
     evictions: u64,
 }
@@ -114,7 +115,7 @@ pub(crate) struct Session {
     id: i32,
     epoch: i32,
     uses_topic_ids: bool,
-    /// In the order they are served.
+    /// The fetch session's partitions, keyed by their position in the order in which they are read.
     partitions: BTreeMap<u64, Cached>,
     places: HashMap<Key, u64>,
     next_place: u64,
@@ -165,7 +166,8 @@ impl FetchSessions {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Resolves a request's session. An error applies to the whole response.
+    /// Looks up, updates or closes the fetch session that a request names. An error applies to the
+    /// whole Fetch response.
     pub(crate) fn open(
         &self,
         request: SessionRequest,
@@ -321,14 +323,16 @@ fn without_duplicates(fetch_params: Vec<FetchParams>) -> Vec<FetchParams> {
 }
 
 impl FetchContext {
-    /// The session, unless a newer request has superseded this one.
+    /// Locks and returns the fetch session of an incremental fetch, unless a newer request in that
+    /// session has superseded this one.
     fn session(&self) -> Option<MutexGuard<'_, Session>> {
         let Self::Incremental { request, session } = self else { return None };
         Some(lock(session)).filter(|session| session.epoch == next_epoch(request.epoch))
     }
 
-    /// Enables idle tracking for a large follower session. Wakes the partitions that changed or are
-    /// due in a sweep that takes `period`. Returns the notifier for the remaining idle partitions.
+    /// Prepares a large follower fetch session to skip its idle partitions. Marks for reading those
+    /// that changed, and those whose turn has come so that each is read once per `period`. Returns
+    /// the notifier that signals changes to the remaining idle partitions.
     pub(crate) fn sweep(&self, now: Monotonic, period: Duration) -> Option<Arc<SessionNotifier>> {
         let mut session = self.session()?;
         let Session { rest, partitions, .. } = &mut *session;
@@ -341,8 +345,8 @@ impl FetchContext {
         Some(Arc::clone(&rest.alarm))
     }
 
-    /// Wakes the partitions that changed while this request waited. Returns `None` if a newer
-    /// request has arrived.
+    /// Returns the fetch session's idle partitions that changed while this request waited, and
+    /// marks them as no longer idle. Returns `None` if a newer request has arrived in the session.
     pub(crate) fn take_woken(&self) -> Option<Vec<FetchParams>> {
         let mut session = self.session()?;
         let Session { rest, partitions, .. } = &mut *session;
@@ -350,7 +354,8 @@ impl FetchContext {
         Some(woken.map(|cached| cached.params.clone()).collect())
     }
 
-    /// Marks each partition as idle if its callback registers the notifier successfully.
+    /// Marks partitions of the fetch session as idle, so that fetches skip them. A partition is
+    /// marked only if its callback succeeds in subscribing the session's notifier to its changes.
     pub(crate) fn mark_idle<'a, L: FnOnce(&Arc<SessionNotifier>, u64) -> bool>(
         &self,
         calm: impl Iterator<Item = (&'a FetchParams, L)>,
@@ -366,8 +371,9 @@ impl FetchContext {
         }
     }
 
-    /// Returns the non-idle partitions in read order. A full or sessionless fetch yields them only
-    /// once. Topic names that were unknown earlier are resolved again.
+    /// Returns the fetch parameters of the partitions to read, in order, skipping idle ones. For a
+    /// full or sessionless fetch, only the first call returns them. Topic ids whose names were
+    /// unknown earlier are resolved again.
     pub(crate) fn take_fetch_params(
         &mut self,
         resolve: impl Fn(TopicId) -> Option<TopicName>,
@@ -398,8 +404,9 @@ fn is_diverging(data: &PartitionData) -> bool {
     data.diverging_epoch.epoch != -1
 }
 
-/// The high watermark that the fetcher knows after this response. A fetcher ignores it on an error
-/// or a divergence, so it must be sent again even if unchanged.
+/// The high watermark that the fetching client knows after this partition response. It is -1 on an
+/// error or a diverging epoch, because the client then ignores the value, so it must be sent again
+/// even if unchanged.
 fn reported_high_watermark(data: &PartitionData) -> i64 {
     if !data.error_code.is_none() || is_diverging(data) { -1 } else { data.high_watermark }
 }

@@ -16,7 +16,7 @@ use keld_wire::{FetchFilter, RecordsPart, Response, SkippedRecords};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes scanned per fetch.
+/// The maximum bytes of the log that one fetch with a server-side filter scans.
 const SCAN_BYTES: i32 = 32 << 20;
 
 /// Bytes per read, small enough to stay in the CPU cache during the scan.
@@ -25,10 +25,11 @@ const READ_BYTES: usize = 256 * 1024;
 /// Maximum file ranges per response.
 const RANGES_MAX: usize = 1024;
 
-/// Time slice of one scan. The fetch then returns its results so far, so that others can run.
+/// The longest time that a filtered fetch scans the log. It then returns its results so far, so
+/// that other fetches can run.
 const TIME_SLICE: Duration = Duration::from_millis(50);
 
-/// Time after which the fetch is served unfiltered.
+/// How long a fetch waits for its server-side filter before it is served unfiltered.
 const SCAN_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) fn handle(
@@ -102,8 +103,9 @@ async fn fetch_filtered(
     Some(answer)
 }
 
-/// Returns the ranges to send, about `bytes_max` at most, and a summary of the skipped records.
-/// Returns `None` if the first batch is unreadable.
+/// Scans a file range for batches that match the filter. Returns their file ranges, up to about
+/// `bytes_max` bytes, and a summary of the skipped records. Returns `None` if the first batch is
+/// unreadable.
 fn scan(
     mut sieve: BatchFilter,
     scanned: &FileRange,
@@ -151,7 +153,7 @@ fn scan(
 struct Window<'a> {
     scanned: &'a FileRange,
     bytes: Vec<u8>,
-    /// The offset of `bytes` in the range, and how many of them are filled.
+    /// The position in the scanned file range at which the buffer `bytes` begins.
     start: usize,
     filled: usize,
 }

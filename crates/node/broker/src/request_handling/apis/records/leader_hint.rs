@@ -46,7 +46,8 @@ impl LeaderEndpoints {
     }
 }
 
-/// Implements the conversions for each response, which has its own copy of the two structs.
+/// Implements the conversions to `LeaderIdAndEpoch` and `NodeEndpoint` for each listed response
+/// type, because each has its own copy of these two structs.
 macro_rules! impl_leader_hint {
     ($($response:ident),+) => {$(
         impl From<&LeaderHint> for $response::LeaderIdAndEpoch {
@@ -91,7 +92,8 @@ impl LeaderHint {
         Self::find(&api.node_context, &api.partitions, listener, (topic, partition))
     }
 
-    /// Like [`Self::of`], for handlers without a [`RecordsApi`].
+    /// Looks up a partition's current leader for a leader hint (KIP-951), like [`Self::of`], for
+    /// handlers that have no [`RecordsApi`].
     pub(crate) fn find(
         node_context: &NodeContext,
         partitions: &PartitionTable,

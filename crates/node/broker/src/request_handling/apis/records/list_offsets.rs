@@ -22,9 +22,11 @@ use std::time::Duration;
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
-/// The replica id of a debugging tool, which followers serve too.
+/// The special replica id of debugging tools in ListOffsets. Followers answer such requests too,
+/// not only the leader.
 const DEBUGGING: i32 = -2;
-/// Maximum off-worker reads after cache misses before the lookup blocks on the disk.
+/// How many times an offset lookup that misses the page cache has the data loaded on another thread
+/// and retries, before it reads with a blocking call.
 const WARM_TRIES_MAX: usize = 64;
 
 /// The meaning of a requested timestamp.
@@ -34,8 +36,9 @@ enum OffsetSpec {
     Tiered,
 }
 
-/// How long a lookup waits for a new leader to learn its high watermark. That takes one follower
-/// fetch, and some clients do not retry. The limit is below every client's request timeout.
+/// How long ListOffsets waits for a new leader to learn its high watermark, which takes one
+/// follower fetch. It waits because some clients do not retry. The limit is below every client's
+/// request timeout.
 const HIGH_WATERMARK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a lookup waits for a disk sync. A stalled disk must not make lookups time out.
@@ -74,7 +77,8 @@ pub(crate) fn handle(
     }
 }
 
-/// The commits that a consumer's request must wait for to see records acknowledged with `acks=1`.
+/// The pending disk syncs that a consumer's ListOffsets request must wait for, so that its result
+/// covers records acknowledged with `acks=1`.
 fn pending_syncs(api: &RecordsApi, request: &ListOffsetsRequest) -> Vec<Committed> {
     let topics = request.topics.iter().filter(|_| request.replica_id == CONSUMER);
     let partitions = topics.flat_map(|topic| {
@@ -134,7 +138,7 @@ async fn warmed(
     LookUp::of(api, version, request, Waiting::Allowed).unwrap_or_default()
 }
 
-/// The result of one lookup pass.
+/// The result of one attempt to look up all offsets of a ListOffsets request.
 #[derive(Default)]
 struct LookUpResult {
     response: ListOffsetsResponse,
@@ -142,7 +146,7 @@ struct LookUpResult {
     behind: Vec<Arc<Partition>>,
 }
 
-/// One pass over all partitions of a request.
+/// The state of one attempt to look up all offsets of a ListOffsets request.
 struct LookUp<'a> {
     api: &'a RecordsApi,
     version: i16,
@@ -153,7 +157,8 @@ struct LookUp<'a> {
 }
 
 impl<'a> LookUp<'a> {
-    /// Runs the pass. The error is a range that must first be read from disk.
+    /// Looks up the offset of every partition in a ListOffsets request. The error is a file range
+    /// that missed the page cache and must be read from disk first.
     fn of(
         api: &'a RecordsApi,
         version: i16,

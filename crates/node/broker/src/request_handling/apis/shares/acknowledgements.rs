@@ -43,7 +43,8 @@ pub(super) fn acknowledge(
     api.shares.acknowledge((group, member), partition, &acks, settings)
 }
 
-/// Decodes the types of each batch. Returns `None` for an invalid range or type.
+/// Decodes the acknowledge types (such as accept or reject) of each acknowledgement batch. Returns
+/// `None` if an offset range or a type is invalid.
 fn types(named: &[AckBatch<'_>], may_renew: bool) -> Option<Vec<Vec<AcknowledgeType>>> {
     let mut behind = 0;
     let mut all = Vec::with_capacity(named.len());

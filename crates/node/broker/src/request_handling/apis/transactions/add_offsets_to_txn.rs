@@ -11,7 +11,7 @@ use keld_types::{
 use keld_wire::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use std::sync::Arc;
 
-/// From this version on clients know PRODUCER_FENCED.
+/// The first AddOffsetsToTxn version whose clients understand `PRODUCER_FENCED`.
 const FENCED_VERSION: i16 = 2;
 
 pub(crate) fn handle(

@@ -22,11 +22,12 @@ use keld_wire::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse}
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// From this version on a request has several transactions.
+/// The first AddPartitionsToTxn version in which a request can carry several transactions.
 const BATCH_VERSION: i16 = 4;
-/// First version for producers that bump their epoch on each transaction (KIP-890).
+/// The first AddPartitionsToTxn version for producers whose epoch is bumped on each transaction
+/// (KIP-890).
 const OWN_EPOCH_VERSION: i16 = 5;
-/// From this version on clients know PRODUCER_FENCED.
+/// The first AddPartitionsToTxn version whose clients understand `PRODUCER_FENCED`.
 const FENCED_VERSION: i16 = 2;
 
 pub(crate) fn handle(

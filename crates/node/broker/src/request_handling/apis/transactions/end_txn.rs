@@ -8,9 +8,9 @@ use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};
 use keld_wire::messages::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;
 
-/// From this version on each transaction has an epoch of its own (KIP-890).
+/// The first EndTxn version with which the producer epoch is bumped on each transaction (KIP-890).
 const OWN_EPOCH_VERSION: i16 = 5;
-/// From this version on clients know PRODUCER_FENCED.
+/// The first EndTxn version whose clients understand `PRODUCER_FENCED`.
 const FENCED_VERSION: i16 = 2;
 
 pub(crate) fn handle(

@@ -8,7 +8,7 @@ use keld_types::{ErrorCode, ProducerEpoch, ProducerId, TransactionalId};
 use keld_wire::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use std::sync::Arc;
 
-/// From this version on clients know PRODUCER_FENCED.
+/// The first InitProducerId version whose clients understand `PRODUCER_FENCED`.
 const FENCED_VERSION: i16 = 4;
 
 pub(crate) fn handle(
@@ -48,7 +48,8 @@ pub(crate) fn handle(
     })
 }
 
-/// Kafka's checks, in Kafka's order; `two_phase` is `transaction.two.phase.commit.enable`.
+/// Validates an InitProducerId request with the same checks as Kafka, in the same order.
+/// `two_phase` is the value of `transaction.two.phase.commit.enable`.
 fn check(
     request: &InitProducerIdRequest,
     max_timeout_ms: i32,

@@ -20,15 +20,18 @@ use keld_wire::messages::txn_offset_commit_response::{
 use keld_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use std::sync::Arc;
 
-/// From this version on topics are named by their ids.
+/// The first TxnOffsetCommit version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 6;
-/// From this version on each transaction has an epoch of its own (KIP-890).
+/// The first TxnOffsetCommit version for producers whose epoch is bumped on each transaction
+/// (KIP-890).
 const OWN_EPOCH_VERSION: i16 = 5;
-/// From this version on clients know TRANSACTION_ABORTABLE.
+/// The first TxnOffsetCommit version whose clients understand `TRANSACTION_ABORTABLE`.
 const ABORTABLE_VERSION: i16 = 4;
-/// First version that accepts `COORDINATOR_LOAD_IN_PROGRESS` (KAFKA-7296).
+/// The first TxnOffsetCommit version whose clients can handle `COORDINATOR_LOAD_IN_PROGRESS`
+/// (KAFKA-7296).
 const LOADING_VERSION: i16 = 2;
-/// Sequence numbers are not checked in the offsets topic.
+/// The placeholder base sequence for transactional offset commits. Sequence numbers are not checked
+/// in `__consumer_offsets`.
 const NO_SEQUENCE: i32 = -1;
 
 pub(crate) fn handle(
@@ -122,7 +125,8 @@ struct ResponseBuilder {
 }
 
 impl ResponseBuilder {
-    /// Fills in the topic name and id. Keeps existing partitions and rejects the others.
+    /// Fills in a request topic's name and id, and keeps only its partitions that exist. The others
+    /// get an error in the response.
     fn resolve(
         &mut self,
         image: &ClusterImage,
@@ -157,7 +161,8 @@ impl ResponseBuilder {
         Some(topic).filter(|topic| !topic.partitions.is_empty())
     }
 
-    /// Keeps one entry per topic, because clients use only the last one.
+    /// Adds a topic's partition results to the response, merged into the topic's existing entry if
+    /// it has one, because clients use only a topic's last entry.
     fn add(&mut self, topic: TxnOffsetCommitResponseTopic) {
         let by_id = self.by_id;
         let is_same = |known: &&mut TxnOffsetCommitResponseTopic| {

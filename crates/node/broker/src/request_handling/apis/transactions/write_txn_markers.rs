@@ -14,7 +14,8 @@ use keld_wire::messages::write_txn_markers_response::{
 use keld_wire::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use std::sync::Arc;
 
-/// The version of transactions whose markers have a newer epoch than the records (KIP-890).
+/// The transaction protocol version in which a marker has a newer producer epoch than the
+/// transaction's records (KIP-890).
 const OWN_EPOCH: i8 = 2;
 
 pub(crate) fn handle(

@@ -16,7 +16,8 @@ impl Cluster {
         self.simulation.run_for(Duration::from_secs(2)).unwrap();
     }
 
-    /// Sets the marks that a link sets before it follows the source.
+    /// Sets the `keld.mirror.*` topic configs that a cluster link sets before it starts fetching
+    /// from its source cluster.
     fn mark_as_following(&self) {
         let cluster = self.controller.1.node_context.cluster_id.to_string();
         let current: LeaderEpoch = self.known(1, 0).leader_epoch;
@@ -49,7 +50,8 @@ impl Cluster {
     }
 }
 
-/// Three brokers, with a transaction that broker 1 coordinates open in a partition on brokers 2 and 3.
+/// Starts three brokers and opens a transaction that broker 1 coordinates, in a partition whose
+/// replicas are on brokers 2 and 3.
 fn with_open_transaction(is_former_mirror: bool) -> (Cluster, Producer) {
     let cluster = Cluster::with(3, super::options);
     cluster.create(1, &[&[2, 3]]);

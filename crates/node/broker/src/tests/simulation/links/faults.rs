@@ -6,8 +6,9 @@ use keld_env::sim::{Crash, Simulation, SplitMix};
 use keld_env::{Clock as _, Monotonic};
 use std::time::Duration;
 
-/// How long a split lasts that the operator asks for: enough for two rounds of confirmation that time
-/// out, after the leader has been replaced.
+/// How long a source leader stays cut off from its cluster when the test script asks for that. It
+/// is long enough for the leader to be replaced and for two of the link's end offset checks to time
+/// out after that.
 const SPLIT_DURATION: Duration = Duration::from_secs(18);
 
 pub(super) struct Faults {
@@ -71,8 +72,9 @@ impl Faults {
         Ok(())
     }
 
-    /// Cuts source broker `id` and the mirror cluster off from the rest of the source. The broker is
-    /// replaced without knowing it, and is the only one that the link reaches.
+    /// Partitions the network so that source broker `id` and the mirror cluster are cut off from
+    /// the rest of the source cluster. The broker is replaced as leader without knowing it, and is
+    /// the only source broker that the link reaches.
     fn split(&mut self, id: i32, until: Monotonic, oracle: &Oracle) {
         let source = Side::of(id);
         let minority: Vec<i32> = source.other().nodes().chain([id]).collect();

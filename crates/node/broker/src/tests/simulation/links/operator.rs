@@ -23,11 +23,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// The group that moves to the mirror before the producers do, and commits there once.
+/// The consumer group that moves to the mirror cluster before the producers do, and commits an
+/// offset there once.
 const MOVED_GROUP: &str = "shipping";
 /// The initial partition count. Each migration may add one.
 const PARTITIONS: usize = 2;
-/// How long one step may take. Faults end well before that.
+/// How long one step of the simulated migration may take. Injected faults end well before that.
 const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 const RETRY_INTERVAL: Duration = Duration::from_millis(400);
 /// How long faults are injected from the start of each migration.
@@ -65,7 +66,7 @@ pub(super) async fn run(env: Env, oracle: Arc<Oracle>) -> Result<(), String> {
 }
 
 impl Operator {
-    /// True once in `times`.
+    /// Returns `true` at random, with a probability of 1 in `times`.
     fn chance(&self, times: u64) -> bool {
         self.env.random.next_u64().is_multiple_of(times)
     }
@@ -226,8 +227,9 @@ impl Operator {
         Ok(moved)
     }
 
-    /// Has a source leader replaced while the link still reaches it, and waits a while for its
-    /// successor to acknowledge a record. Random faults rarely line up like this.
+    /// Causes a partition leader in the source cluster to be replaced while the link still reaches
+    /// it, then waits a while for its successor to acknowledge a record. Random faults rarely
+    /// produce this situation.
     async fn replace_leader(&self, source: &Cluster) {
         let controller = BrokerId::new(*source.side.nodes().start());
         let partitions = source.partitions().await.unwrap_or_default().into_iter();
@@ -247,7 +249,8 @@ impl Operator {
         }
     }
 
-    /// Asks every broker of `cluster` for the lines that it returns under `option`.
+    /// Sends the cluster link query `option` to every broker of `cluster`, and returns each
+    /// broker's response lines.
     async fn ask_brokers(
         cluster: &Cluster,
         option: &str,
@@ -292,7 +295,8 @@ impl Operator {
         }
     }
 
-    /// Returns the time before which, by the reported lag, no acknowledged record is lost.
+    /// Fails the mirror topic over. Returns the time before which, according to the link's reported
+    /// lag, no acknowledged record was lost.
     async fn fail_over(&self, mirror: &Cluster) -> Result<Duration, String> {
         let safe_until = self.retry("failing over", || async {
             let asked = self.oracle.now();
@@ -340,7 +344,8 @@ impl Operator {
         .await
     }
 
-    /// A commit that timed out may have been applied, so the offset may be above the acknowledged one.
+    /// Checks that `cluster` has the last acknowledged offset commit of the group that follows the
+    /// producer. The offset may be higher, because a commit that timed out may have been applied.
     async fn check_following_group(&self, cluster: &Cluster) -> Result<(), String> {
         let Some(expected) = self.oracle.state().committed else { return Ok(()) };
         self.retry(&format!("{:?} has the offset {expected}", cluster.side), || async {
@@ -359,7 +364,8 @@ impl Operator {
         .await
     }
 
-    /// After a failback, nothing remains that only the former primary had.
+    /// Checks that after a failback the `former` primary cluster has no record that the `other`
+    /// cluster lacks.
     async fn check_one_history(&self, former: &Cluster, other: &Cluster) -> Result<(), String> {
         self.retry("both clusters have one history", || async {
             let (own, other) = (former.records().await?, other.records().await?);

@@ -27,7 +27,7 @@ pub(super) enum Side {
 }
 
 impl Side {
-    /// Its node ids. The first node is also the controller.
+    /// The node ids of this cluster. The first node is also its controller.
     pub(super) fn nodes(self) -> RangeInclusive<i32> {
         match self {
             Self::West => 1..=3,
@@ -60,7 +60,8 @@ pub(super) struct Acknowledged {
     pub(super) at: Monotonic,
 }
 
-/// The clients' history, shared by the operator, the workload and the fault injector.
+/// The record of what the simulated clients had acknowledged, shared by the migration script, the
+/// workload and the fault injector.
 pub(super) struct Oracle {
     env: Env,
     state: Mutex<State>,
@@ -70,13 +71,15 @@ pub(super) struct Oracle {
 pub(super) struct State {
     /// The records that the current source must keep, in the order of acknowledgement.
     pub(super) acknowledged: Vec<Acknowledged>,
-    /// The last acknowledged offset commit of the group that follows the producers.
+    /// The last acknowledged offset commit of the consumer group that commits in whichever cluster
+    /// the producer writes to.
     pub(super) committed: Option<i64>,
     /// The cluster that currently mirrors the other.
     pub(super) mirror: Option<Side>,
-    /// Faults are injected until then; the side is the current source.
+    /// The current source cluster, and the time until which faults are injected.
     pub(super) faults: Option<(Side, Monotonic)>,
-    /// A source leader that the operator wants replaced without that leader knowing.
+    /// The id of a leader in the source cluster that the test script wants replaced without that
+    /// leader noticing.
     pub(super) leader_to_replace: Option<i32>,
     /// How many of `acknowledged` were found on the mirror.
     pub(super) checked: usize,
@@ -109,13 +112,14 @@ impl Oracle {
         self.state().acknowledged.len()
     }
 
-    /// The current source, if faults are to be injected now.
+    /// The current source cluster if faults are to be injected now, otherwise `None`.
     pub(super) fn faulty_source(&self) -> Option<Side> {
         self.state().faults.filter(|(_, until)| self.now() < *until).map(|(source, _)| source)
     }
 
-    /// Checks that every record acknowledged before the time that the link reports is committed on
-    /// the mirror. There is no exception for replaced leaders or for partitions without a report.
+    /// Checks that the link's reported lag is truthful: every record that the source acknowledged
+    /// longer ago than that lag is committed on the mirror. This must hold even for replaced
+    /// leaders and for partitions without a report.
     pub(super) fn check_reported_lag(&self, slots: &[Slot]) -> Result<(), String> {
         let mut state = self.state();
         let Some(mirror) = state.mirror else { return Ok(()) };

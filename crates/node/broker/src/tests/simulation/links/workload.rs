@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// The group that commits wherever the producer writes.
+/// The consumer group that commits offsets in whichever cluster the producer writes to.
 pub(super) const FOLLOWING_GROUP: &str = "billing";
 /// The timeout of one request. Short, so that clients soon leave a broker that is cut off.
 const TIMEOUT: Duration = Duration::from_millis(1200);
-/// The last Produce version that names topics.
+/// The last Produce version that identifies topics by name.
 const PRODUCE_VERSION: i16 = 12;
 
 /// A client of one cluster. Each method tries once and returns an error as text.
@@ -54,7 +54,8 @@ impl Cluster {
         Ok(metadata.topics.get(&name).ok_or("no such topic")?.partitions.clone())
     }
 
-    /// Produces to random partitions, and commits behind partition 0, until `stop` is cancelled.
+    /// Produces to random partitions and commits a group offset for the records in partition 0,
+    /// until `stop` is cancelled.
     pub(super) async fn produce(&self, oracle: &Oracle, stop: CancellationToken) {
         let env = self.admin.client().env();
         let mut partitions = Vec::new();

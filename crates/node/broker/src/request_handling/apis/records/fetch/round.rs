@@ -6,7 +6,7 @@ use keld_replication::{Allowance, Partition, Read, Throttled};
 use keld_types::{BrokerId, ErrorCode};
 use std::sync::Arc;
 
-/// The results of one pass over all partitions.
+/// The results of reading each partition of a fetch once.
 #[derive(Default)]
 pub(super) struct Round {
     pub(super) results: Vec<PartitionResult>,
@@ -15,9 +15,11 @@ pub(super) struct Round {
     pub(super) bytes: usize,
     /// The part of `bytes` that counts against the replication throttle.
     pub(super) throttled_bytes: usize,
-    /// The throttle budget at the start of the pass, if a follower is fetching.
+    /// The bytes that the replication throttle allowed when this read of the partitions began.
+    /// `None` unless a follower is fetching.
     pub(super) allowance: Option<Allowance>,
-    /// Set by an error, a divergence or a preferred read replica, which must not be delayed.
+    /// Whether the fetch must respond without waiting, because a partition has an error, a
+    /// diverging epoch or a preferred read replica.
     pub(super) must_answer: bool,
 }
 
@@ -36,11 +38,11 @@ pub(super) type ReadResult = (Result<Read, ErrorCode>, Option<BrokerId>);
 /// The limits for reading one partition.
 #[derive(Clone, Copy)]
 pub(super) struct ReadLimits {
-    /// Bytes left by the other partitions.
+    /// The bytes of the fetch's size limit that the other partitions have not used.
     pub(super) left: usize,
-    /// No other partition has returned data.
+    /// Whether no other partition of the fetch has returned data.
     pub(super) is_first: bool,
-    /// The remaining throttle budget.
+    /// The bytes that the replication throttle still allows.
     pub(super) allowance: Allowance,
 }
 
@@ -78,15 +80,15 @@ impl Round {
         }
     }
 
-    /// Whether waiting cannot enlarge the response, because a partition hit its byte limit or the
-    /// end of a segment. Otherwise a consumer with a larger `min_bytes` would always wait until its
-    /// deadline.
+    /// Whether a partition has more data than the fetch could return, because it hit its byte limit
+    /// or the end of a segment. Waiting cannot enlarge the response then. Without this check, a
+    /// consumer with a larger `min_bytes` would always wait until its deadline.
     pub(super) fn has_more(&self) -> bool {
         let has_more = |outcome: &PartitionResult| outcome.data().is_some_and(|data| data.has_more);
         self.bytes > 0 && self.results.iter().any(has_more)
     }
 
-    /// Indexes of the throttled partitions.
+    /// The indexes of the fetch's partitions whose records the replication throttle withheld.
     pub(super) fn held_back(&self) -> Vec<u32> {
         if self.allowance.is_none_or(|allowance| allowance == Allowance::Unlimited) {
             return Vec::new();
@@ -101,8 +103,8 @@ impl PartitionResult {
         self.read.as_ref().ok().and_then(|read| read.data.as_ref())
     }
 
-    /// Bytes charged to this partition, including omitted bytes, which other partitions need not
-    /// fill.
+    /// The bytes that this partition counts toward the fetch's size limits. Includes bytes left out
+    /// of the response, so that other partitions need not make up for them.
     fn bytes(&self) -> usize {
         self.data().map_or(0, |data| data.length + data.left_out)
     }

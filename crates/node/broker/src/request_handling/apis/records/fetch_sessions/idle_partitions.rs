@@ -13,22 +13,27 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The minimum number of partitions in a follower's fetch session for idle ones to be skipped.
 /// Smaller sessions read all partitions on every fetch.
 const PARTITIONS_MIN: usize = 64;
 
-/// Tracks the idle partitions of a session by their positions.
+/// Tracks which partitions of a follower's fetch session are idle and can be skipped. Partitions
+/// are identified by their position in the session.
 #[derive(Debug)]
 pub(super) struct IdlePartitions {
     pub(super) alarm: Arc<SessionNotifier>,
-    /// The partitions that are not idle.
+    /// The positions in the fetch session of the partitions that are not idle, which every fetch
+    /// reads.
     pub(super) awake: BTreeSet<u64>,
-    /// The positions left in the current sweep, and when it last advanced.
+    /// The positions in the fetch session that the current periodic pass over all partitions has
+    /// not reached yet. `swept` is when the pass last advanced.
     sweep: Range<u64>,
     swept: Monotonic,
 }
 
 impl IdlePartitions {
-    /// Starts with no idle partitions. Returns `None` if the session is too small.
+    /// Starts tracking a fetch session's idle partitions, with none idle yet. Returns `None` if the
+    /// session has too few partitions.
     pub(super) fn of<T>(partitions: &BTreeMap<u64, T>, now: Monotonic) -> Option<Self> {
         (partitions.len() >= PARTITIONS_MIN).then(|| {
             let awake = partitions.keys().copied().collect();
@@ -36,14 +41,16 @@ impl IdlePartitions {
         })
     }
 
-    /// Wakes the partitions that sent a notification and returns those that were idle.
+    /// Marks the partitions that have signalled a change as not idle, and returns those that were
+    /// idle until now.
     pub(super) fn wake_notified<'a, T>(&mut self, partitions: &'a BTreeMap<u64, T>) -> Vec<&'a T> {
         let rung = self.alarm.take().into_iter();
         rung.filter_map(|place| partitions.get(&place).filter(|_| self.awake.insert(place)))
             .collect()
     }
 
-    /// Wakes the partitions that are due in a sweep that takes `period`.
+    /// Marks the next few partitions as not idle, at a pace at which every partition of the fetch
+    /// session is read once per `period`.
     pub(super) fn sweep<T>(
         &mut self,
         partitions: &BTreeMap<u64, T>,

@@ -13,7 +13,8 @@ use keld_wire::messages::produce_request::{PartitionProduceData, TopicProduceDat
 use keld_wire::messages::produce_response::TopicProduceResponse;
 use std::sync::Arc;
 
-/// A single-batch request that is being coalesced.
+/// A Produce request with a single batch, to be appended together with other requests' batches for
+/// the same partition.
 struct CoalescedRequest<'a> {
     producer: Producer<'a>,
     timeout_ms: i32,
@@ -27,8 +28,9 @@ enum State {
     Done(Result<(Arc<Partition>, Appended), ProduceError>),
 }
 
-/// Whether a request can be coalesced: one batch, no transaction, no schema validation and not
-/// `acks=0`. Nothing may be appended after a failed `acks=0` request.
+/// Whether a Produce request can be appended together with others: it has one batch, no
+/// transaction, no schema validation and not `acks=0`. The last is excluded because nothing may be
+/// appended after a failed `acks=0` request.
 pub(crate) fn is_coalescable(api: &RecordsApi, request: &ProduceRequest) -> bool {
     let is_one = matches!(&*request.topic_data, [topic]
         if matches!(&*topic.partition_data, [data] if data.expected_offset().is_none()));
@@ -62,7 +64,8 @@ pub(crate) fn handle_coalescable(
     contexts.into_iter().zip(replies).for_each(|(context, answer)| reply(context, answer));
 }
 
-/// Appends the batch at `first`, if it is not yet done, and all later ones of its partition.
+/// Appends the batch of the request at index `first`, together with the batches of all later
+/// requests for the same partition. Does nothing if that request already has a result.
 fn append_from(singles: &mut [CoalescedRequest<'_>], first: usize) {
     let Some(CoalescedRequest { state: State::Prepared(ready), .. }) = singles.get(first) else {
         return;

@@ -24,12 +24,14 @@ use keld_wire::messages::produce_response::TopicProduceResponse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// From this version on partitions join a transaction with their first batch (KIP-890).
+/// The first Produce version in which a partition's first batch implicitly adds it to the
+/// transaction (KIP-890).
 const IMPLICIT_ADD_VERSION: i16 = 12;
-/// From this version on clients know TRANSACTION_ABORTABLE.
+/// The first Produce version whose clients understand `TRANSACTION_ABORTABLE`.
 const ABORTABLE_VERSION: i16 = 11;
 
-/// A request whose batches are ready to be appended.
+/// A Produce request whose batches have passed the basic checks, but may still wait for schema
+/// validation or transaction verification.
 struct Batches {
     api: Arc<RecordsApi>,
     context: RequestContext,
@@ -190,7 +192,8 @@ fn is_transactional_batch(ready: &Prepared) -> bool {
     ready.batch.header().is_transactional()
 }
 
-/// Runs the checks that precede verification and the append.
+/// Runs the basic checks on each batch of a Produce request, before transaction verification and
+/// the append.
 fn prepare(producer: &Producer<'_>, request: ProduceRequest) -> Vec<Topic> {
     let topics = request.topic_data.into_iter().map(|topic| {
         let batches = topic.partition_data.into_iter().map(|data| {

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// A request that may have to wait.
+/// A Produce request that may have to wait, for schema validation or transaction verification,
+/// before it is applied.
 pub(super) trait DeferredRequest: Send {
     /// Applies the request if it does not need to wait.
     fn now(&mut self) -> Option<Reply>;
@@ -19,13 +20,13 @@ pub(super) trait DeferredRequest: Send {
     fn later(self: Box<Self>) -> BoxFuture<Reply>;
 }
 
-/// The ordering queues, by connection id.
+/// The queues that keep each connection's waiting Produce requests in order, by connection id.
 #[derive(Debug, Default)]
 pub(crate) struct OrderingQueues {
     by_connection: Mutex<HashMap<u64, Arc<OrderingQueue>>>,
 }
 
-/// The ordering queue of one connection.
+/// Keeps one connection's Produce requests in order while one of them has to wait.
 #[derive(Default)]
 pub(super) struct OrderingQueue {
     places: Mutex<Slots>,
@@ -38,11 +39,11 @@ struct Slots {
 }
 
 enum Slot {
-    /// Not applied yet.
+    /// A queued request that has not been applied yet.
     DeferredRequest(Box<dyn DeferredRequest>),
-    /// Being applied. No later request may overtake it.
+    /// The request is being applied. No later request of the connection may overtake it.
     Begun,
-    /// Applied. The response is waiting to be sent.
+    /// The request has been applied, and its response is waiting to be sent.
     Done(Box<Reply>),
 }
 
@@ -106,7 +107,9 @@ impl OrderingQueue {
 }
 
 impl QueueTicket {
-    /// Polled when this response is next, so all earlier requests have been applied.
+    /// Applies the queued request, unless that is already done, and returns its reply. The
+    /// connection polls this only when the response is the next to send, so all earlier requests
+    /// have been applied.
     async fn answer(self) -> Reply {
         let place = {
             let mut places = self.line.places();

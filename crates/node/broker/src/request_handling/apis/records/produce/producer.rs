@@ -140,7 +140,8 @@ impl<'a> Producer<'a> {
         answer.response.responses.push(entry);
     }
 
-    /// Builds the result of the next partition in `entry`.
+    /// Builds the Produce response for partition `index`, the next one of the topic `entry`. An
+    /// append that must first be committed is registered in `answer`.
     pub(super) fn respond(
         &self,
         entry: &TopicProduceResponse,
@@ -184,7 +185,8 @@ impl<'a> Producer<'a> {
         topic_name(self.api, name, topic_id)
     }
 
-    /// Runs the checks that precede the append.
+    /// Looks up the local replica for one partition of a Produce request and validates its batch,
+    /// before the append.
     pub(super) fn prepare(
         &self,
         name: &str,
@@ -364,8 +366,9 @@ impl ResponseBuilder {
         self.response
     }
 
-    /// Waits for all appends until `timer` fires. Uncommitted ones then time out. Also returns the
-    /// last commit that caused a wait.
+    /// Waits until all appends of a Produce request are committed or `timer` fires, after which
+    /// uncommitted ones time out. Returns the response and, for latency metrics, the last commit
+    /// that had to be waited for.
     async fn wait(
         mut self,
         timer: impl Future<Output = ()> + Send,

@@ -15,13 +15,15 @@ use keld_types::{ErrorCode, TopicId};
 use keld_wire::messages::ProduceRequest;
 use std::time::Duration;
 
-/// How long a request waits for the registry. Shorter than client request timeouts.
+/// How long a Produce request waits for the schema registry to catch up. Shorter than client
+/// request timeouts.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum record errors per batch. Each one allocates a message.
 const ERRORS_MAX: usize = 1000;
 
-/// The headers in which serializers may name schemas.
+/// The record header in which a serializer may put the id of the key's schema. `VALUE_HEADER` is
+/// the one for the value.
 const KEY_HEADER: &[u8] = b"__key_schema_id";
 const VALUE_HEADER: &[u8] = b"__value_schema_id";
 
@@ -29,7 +31,7 @@ const VALUE_HEADER: &[u8] = b"__value_schema_id";
 #[derive(Default)]
 struct ValidationResult {
     errors: Vec<RecordIndexError>,
-    /// Whether an error may disappear once the registry has caught up.
+    /// Whether one of the validation errors may disappear once the schema registry has caught up.
     may_change: bool,
 }
 
@@ -46,8 +48,8 @@ pub(super) fn needs_validation(api: &RecordsApi, request: &ProduceRequest) -> bo
         })
 }
 
-/// Replaces an invalid batch with its error. Returns `false` if the result depends on a schema that
-/// is not known yet.
+/// Validates a batch against its topic's schemas without waiting, and replaces an invalid batch
+/// with its error. Returns `false` if the result depends on a schema that is not known yet.
 pub(super) fn check_now(api: &RecordsApi, batch: &mut Result<Prepared, ProduceError>) -> bool {
     let Ok(ready) = batch else { return true };
     let checked = validate_batch(api, ready).and_then(|found| match found.may_change {
@@ -63,7 +65,8 @@ pub(super) fn check_now(api: &RecordsApi, batch: &mut Result<Prepared, ProduceEr
     }
 }
 
-/// Like [`check_now`], but waits for the registry to catch up.
+/// Validates a batch against its topic's schemas like [`check_now`], but waits for the schema
+/// registry to catch up if a schema is unknown.
 pub(super) async fn check(api: &RecordsApi, batch: &mut Result<Prepared, ProduceError>) {
     if check_now(api, batch) {
         return;
@@ -91,7 +94,8 @@ impl ValidationResult {
     }
 }
 
-/// For some clients, this is the only code that causes a retry without a metadata refresh.
+/// The retriable Produce error for an unavailable schema registry. It uses `NOT_ENOUGH_REPLICAS`,
+/// because for some clients that is the only code that causes a retry without a metadata refresh.
 fn not_known_yet() -> ProduceError {
     ProduceError {
         message: Some(
@@ -102,8 +106,8 @@ fn not_known_yet() -> ProduceError {
     }
 }
 
-/// Validates every record if the topic requires it. A corrupt batch passes here, so that the log
-/// reports the corruption.
+/// Validates every record of a batch against its topic's schemas, if the topic requires that. A
+/// corrupt batch passes here, so that the append reports the corruption.
 fn validate_batch(api: &RecordsApi, ready: &Prepared) -> Result<ValidationResult, ProduceError> {
     let topic = ready.held.topic_partition().topic.as_str();
     let Some(asked) = api.schemas.of(topic) else { return Ok(ValidationResult::default()) };
