@@ -3,9 +3,8 @@
 
 use futures_util::future::join_all;
 use keld_client::{Admin, ClientError};
-use keld_diagnostics::DiagnosticsQuery;
+use keld_diagnostics::{DiagnosticsQuery, DiagnosticsResponse};
 use keld_types::BrokerId;
-use serde_json::Value;
 
 use crate::failure::Failure;
 
@@ -15,17 +14,15 @@ pub(crate) fn unauthorized() -> Failure {
         .with_hint("have a super user run `keld acl add NAME describe-configs --cluster`")
 }
 
-/// Sends the query to every broker. Apache Kafka brokers return no data.
-pub async fn ask(
+/// Sends the query to every broker. The response of an Apache Kafka broker is `None` or empty.
+pub(crate) async fn query_brokers(
     admin: &Admin,
-    question: &DiagnosticsQuery,
-) -> Vec<(BrokerId, Result<Vec<Value>, ClientError>)> {
+    query: &DiagnosticsQuery,
+) -> Vec<(BrokerId, Result<Option<DiagnosticsResponse>, ClientError>)> {
     let brokers: Vec<BrokerId> = admin.client().metadata().brokers.keys().copied().collect();
-    let name = question.to_string();
-    let asked = brokers.iter().map(|id| admin.describe_lines(*id, &name));
-    let read = |lines: Vec<String>| {
-        lines.iter().filter_map(|line| serde_json::from_str(line).ok()).collect()
-    };
-    let told = join_all(asked).await.into_iter().map(|lines| lines.map(read));
-    brokers.into_iter().zip(told).collect()
+    let name = query.to_string();
+    let requests = brokers.iter().map(|id| admin.describe_lines(*id, &name));
+    let parse = |lines: Vec<String>| DiagnosticsResponse::parse(query, &lines);
+    let responses = join_all(requests).await.into_iter().map(|lines| lines.map(parse));
+    brokers.into_iter().zip(responses).collect()
 }

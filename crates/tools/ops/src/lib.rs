@@ -7,7 +7,7 @@ pub mod arguments;
 pub mod backup;
 pub mod cluster;
 pub mod configs;
-pub mod diagnostics;
+mod diagnostics;
 pub mod failure;
 pub mod files;
 pub mod format;

@@ -1,75 +1,73 @@
 //! The slowest requests of the last hour, merged from all brokers.
 
 use keld_client::Admin;
-use keld_diagnostics::{DiagnosticsQuery, Subject};
+use keld_diagnostics::{
+    DiagnosticsQuery, DiagnosticsResponse, LatencyMillis, SlowRequest, Subject,
+};
 use keld_types::ErrorCode;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde::Serialize;
 
 use crate::diagnostics;
 use crate::failure::Failure;
 
-/// A slow request, as its broker reports it.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub struct SlowRequest {
-    /// When it was handled, in epoch milliseconds.
-    pub at_ms: i64,
-    /// The API name, such as `Produce`.
-    pub api: String,
-    /// The client ID.
-    pub client: String,
-    /// The authenticated user.
-    pub user: String,
-    /// The client's address.
-    pub host: String,
-    /// The topics that it names.
-    pub topics: Vec<String>,
-    /// The total latency.
-    pub took_ms: f64,
-    /// The milliseconds spent in each phase, in the order of the phases.
-    spent_ms: Map<String, Value>,
+/// A slow request and its broker.
+#[derive(Clone, PartialEq, Debug, Serialize)]
+pub struct SlowRequestReport {
+    /// The request, as the broker reports it.
+    #[serde(flatten)]
+    pub request: SlowRequest,
     /// The broker that handled it.
     pub broker: i32,
 }
 
 /// Returns the requests of all brokers, slowest first.
-pub async fn slowest(admin: &Admin) -> Result<Vec<SlowRequest>, Failure> {
+pub async fn slowest(admin: &Admin) -> Result<Vec<SlowRequestReport>, Failure> {
     admin.client().refresh_topics([], false).await?;
-    let mut requests = Vec::new();
-    for (broker, lines) in diagnostics::ask(admin, &DiagnosticsQuery::Slow).await {
-        match lines {
-            Ok(lines) => {
-                let parsed = lines.iter().filter_map(|line| SlowRequest::deserialize(line).ok());
-                requests.extend(parsed.map(|it| SlowRequest { broker: broker.get(), ..it }));
+    let mut reports: Vec<SlowRequestReport> = Vec::new();
+    for (id, response) in diagnostics::query_brokers(admin, &DiagnosticsQuery::Slow).await {
+        match response {
+            Ok(Some(DiagnosticsResponse::Slow(requests))) => {
+                let report = |request| SlowRequestReport { request, broker: id.get() };
+                reports.extend(requests.into_iter().map(report));
             }
             Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
                 return Err(diagnostics::unauthorized());
             }
             // `keld cluster health` reports unreachable nodes.
-            Err(_) => {}
+            _ => {}
         }
     }
-    requests.sort_by(|one, other| other.took_ms.total_cmp(&one.took_ms));
-    Ok(requests)
+    reports.sort_by(|one, other| other.request.took_ms.total_cmp(&one.request.took_ms));
+    Ok(reports)
 }
 
-impl SlowRequest {
+impl SlowRequestReport {
     /// Whether the request concerns the given topic, client or user.
     pub(crate) fn is_about(&self, subject: &Subject) -> bool {
         match subject {
             Subject::Cluster => true,
-            Subject::Topic(name) => self.topics.contains(name),
-            Subject::Client(name) => self.client == *name || self.user == *name,
+            Subject::Topic(name) => self.request.topics.contains(name),
+            Subject::Client(name) => self.request.client == *name || self.request.user == *name,
             Subject::Group(_) => false,
         }
     }
 
     /// Formats the latency breakdown, longest phase first.
     pub fn breakdown(&self) -> String {
-        let phases = self.spent_ms.iter();
+        let LatencyMillis { queue, handled, disk, replicas, others, data, quota, sent } =
+            self.request.spent_ms;
+        let phases = [
+            ("queue", queue),
+            ("handled", handled),
+            ("disk", disk),
+            ("replicas", replicas),
+            ("others", others),
+            ("data", data),
+            ("quota", quota),
+            ("sent", sent),
+        ];
         let mut phases: Vec<(&str, f64)> =
-            phases.map(|(name, ms)| (name.as_str(), ms.as_f64().unwrap_or_default())).collect();
+            phases.into_iter().filter_map(|(name, ms)| Some((name, ms?))).collect();
         phases.sort_by(|one, other| other.1.total_cmp(&one.1));
         let phases = phases.into_iter().filter(|(_, ms)| *ms >= 0.1);
         phases.map(|(name, ms)| format!("{name} {ms:.1} ms")).collect::<Vec<_>>().join(", ")
@@ -89,7 +87,8 @@ mod tests {
             "topics": ["orders"], "took_ms": 793.0,
             "spent_ms": { "handled": 0.02, "disk": 3.25, "replicas": 790.0 }, "broker": 0,
         });
-        let request = SlowRequest::deserialize(&line).expect("valid");
+        let request: SlowRequest = serde_json::from_str(&line.to_string()).expect("valid");
+        let request = SlowRequestReport { request, broker: 0 };
         assert_eq!(json!(request).to_string(), line.to_string());
         assert_eq!(request.breakdown(), "replicas 790.0 ms, disk 3.2 ms");
         let name = |name: &str| name.to_owned();

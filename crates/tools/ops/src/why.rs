@@ -27,10 +27,10 @@ use serde::Serialize;
 pub use self::cause::Cause;
 use self::history::Histories;
 pub use self::history::MetricHistory;
-use self::samples::Samples;
+use self::samples::{Samples, topic_partition};
 use crate::failure::Failure;
 use crate::groups::{self, LagOptions};
-use crate::slow_requests::{self, SlowRequest};
+use crate::slow_requests::{self, SlowRequestReport};
 use crate::text::plural;
 
 /// Maximum number of groups described concurrently.
@@ -105,7 +105,7 @@ pub struct Diagnosis {
     #[serde(rename = "day")]
     pub history: Vec<MetricHistory>,
     /// The slowest requests of the last hour.
-    pub slow: Vec<SlowRequest>,
+    pub slow: Vec<SlowRequestReport>,
 }
 
 /// Samples the cluster and diagnoses the resource.
@@ -205,7 +205,7 @@ async fn of_topic(
         false => groups::open_transactions(admin, &held).await?,
     };
     let key = match samples.hot() {
-        Some(hot) => keys::most(admin, &hot.of(&topic)).await?,
+        Some(hot) => keys::most(admin, &topic_partition(&topic, hot)).await?,
         None => None,
     };
     let evidence = diagnose::TopicEvidence {

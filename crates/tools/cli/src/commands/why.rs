@@ -63,14 +63,15 @@ fn print(terminal: &mut Terminal, diagnosis: &Diagnosis, wall_ms: i64) {
         terminal.line(format!("{}{}", cause.what, since.unwrap_or_default()));
         terminal.line(beside("  do:", &cause.next, columns));
     }
-    if let Some(request) = slow.first() {
+    if let Some(report) = slow.first() {
+        let request = &report.request;
         let text = format!(
             "{} of {} took {} ms at {}: {}",
             request.api,
             request.client,
             request.took_ms,
             time_spec::shown(request.at_ms, &now),
-            request.breakdown()
+            report.breakdown()
         );
         terminal.line(beside("slowest of the last hour:", &text, columns));
     }

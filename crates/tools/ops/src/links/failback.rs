@@ -1,11 +1,11 @@
 //! Turns local topics into mirrors, after checking that they share a history
 //! with the source.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use keld_client::{Admin, ConfigOperation};
-use keld_links::{History, MIRROR_LINK, MIRROR_SOURCE_ID, ProblemKind, history_option};
+use keld_links::{History, LinkQuery, LinkResponse, MIRROR_LINK, MIRROR_SOURCE_ID, ProblemKind};
 use keld_types::TopicName;
 
 use super::change::alter;
@@ -115,13 +115,16 @@ async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History
     let partitions = query::partition_count(admin, topic).ok_or_else(|| {
         Failure::failed(format!("topic {topic} does not exist")).with_hint("see `keld topic list`")
     })?;
-    let option = history_option(link, topic.as_str());
+    let request = LinkQuery::History { link: link.to_owned(), topic: topic.clone() };
     let clock = &admin.client().env().clock;
     let deadline = clock.monotonic() + RETRY_TIMEOUT;
     loop {
-        let responses = query::ask_brokers(admin, &option, COMPARE_TIMEOUT).await?;
-        let lines = responses.into_iter().filter_map(|(_, lines)| lines.ok()).flatten();
-        let verdicts = lines.filter_map(|line| History::parse(&line)).collect();
+        let mut verdicts: BTreeMap<i32, History> = BTreeMap::new();
+        for (_, response) in query::query_brokers(admin, &request, COMPARE_TIMEOUT).await? {
+            if let Ok(Some(LinkResponse::History(of_broker))) = response {
+                verdicts.extend(of_broker);
+            }
+        }
         match History::of_topic(partitions, &verdicts) {
             History::Unknown(_) if clock.monotonic() < deadline => {
                 clock.sleep_until(clock.monotonic() + RETRY_INTERVAL).await;

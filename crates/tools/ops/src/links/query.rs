@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use keld_client::{Admin, ConfigResource, ConfigResourceType};
 use keld_config::links_of;
-use keld_links::{LinkStatus, MIRROR_LINK, Report, status_option};
+use keld_links::{LinkQuery, LinkResponse, LinkStatus, MIRROR_LINK};
 use keld_types::{BrokerId, TopicName};
 
 use crate::failure::Failure;
@@ -66,21 +66,27 @@ pub(super) fn partition_count(admin: &Admin, topic: &TopicName) -> Option<i32> {
     i32::try_from(admin.client().metadata().topics.get(topic)?.partitions.len()).ok()
 }
 
-/// Asks every broker for the lines that it returns under `option`.
-pub(super) async fn ask_brokers(
+/// A broker's response, or the reason why it sent none.
+pub(super) type BrokerResponse = Result<Option<LinkResponse>, String>;
+
+/// Sends the query to every broker.
+pub(super) async fn query_brokers(
     admin: &Admin,
-    option: &str,
+    query: &LinkQuery,
     timeout: Duration,
-) -> Result<Vec<(BrokerId, Result<Vec<String>, String>)>, Failure> {
+) -> Result<Vec<(BrokerId, BrokerResponse)>, Failure> {
+    let name = query.to_string();
+    let name = name.as_str();
     let metadata = admin.client().refresh_topics([], false).await?;
     let clock = &*admin.client().env().clock;
     let deadline = clock.monotonic() + timeout;
     let requests = metadata.brokers.keys().map(|id| async move {
         tokio::select! {
             biased;
-            lines = admin.describe_lines(*id, option) => match lines {
-                Err(error) if !error.is_retriable() => Err(Failure::from(error)),
-                lines => Ok((*id, lines.map_err(|error| error.to_string()))),
+            lines = admin.describe_lines(*id, name) => match lines {
+                Ok(lines) => Ok((*id, Ok(LinkResponse::parse(query, &lines)))),
+                Err(error) if error.is_retriable() => Ok((*id, Err(error.to_string()))),
+                Err(error) => Err(Failure::from(error)),
             },
             () = clock.sleep_until(deadline) => {
                 Ok((*id, Err(format!("no response in {} s", timeout.as_secs()))))
@@ -100,7 +106,12 @@ pub(super) async fn status(
     let counts =
         own.filter_map(|(topic, _)| Some((topic.to_string(), partition_count(admin, topic)?)));
     let counts = counts.collect();
-    let parse = |lines: Vec<String>| lines.iter().filter_map(|line| Report::parse(line)).collect();
-    let responses = ask_brokers(admin, &status_option(link), REPORT_TIMEOUT).await?;
-    Ok(LinkStatus::merge(counts, responses.into_iter().map(|(id, lines)| (id, lines.map(parse)))))
+    let lines = |response: Option<LinkResponse>| match response {
+        Some(LinkResponse::Status(lines)) => lines,
+        _ => Vec::new(),
+    };
+    let query = LinkQuery::Status { link: link.to_owned() };
+    let responses = query_brokers(admin, &query, REPORT_TIMEOUT).await?;
+    let reports = responses.into_iter().map(|(id, response)| (id, response.map(lines)));
+    Ok(LinkStatus::merge(counts, reports))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use keld_client::{Admin, OffsetSpec};
-use keld_diagnostics::DiagnosticsQuery;
+use keld_diagnostics::{DiagnosticsQuery, DiagnosticsResponse};
 use keld_env::Monotonic;
 use keld_types::{BrokerId, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
@@ -157,18 +157,14 @@ impl Sample {
         let mut topics: BTreeMap<TopicName, Size> = listed
             .map(|topic| (topic.name, Size { partitions: topic.partitions, ..Size::default() }))
             .collect();
-        for (_, lines) in diagnostics::ask(admin, &DiagnosticsQuery::Sizes).await {
-            let lines = lines.unwrap_or_default();
-            // The first line is a count of the following lines.
-            let Some((_, rows)) = lines.split_first() else { return Ok(None) };
+        for (_, response) in diagnostics::query_brokers(admin, &DiagnosticsQuery::Sizes).await {
+            let Ok(Some(DiagnosticsResponse::Sizes(rows))) = response else { return Ok(None) };
             for row in rows {
-                let Some(size) = topics.get_mut(row["topic"].as_str().unwrap_or_default()) else {
-                    continue;
-                };
-                let number = |name: &str| row[name].as_i64().unwrap_or_default();
-                size.records += number("records");
-                size.written += number("written");
-                size.bytes = Some(size.bytes.unwrap_or_default() + number("bytes"));
+                let Some(size) = topics.get_mut(row.topic.as_str()) else { continue };
+                size.records += row.records;
+                size.written += row.written;
+                size.bytes =
+                    Some(size.bytes.unwrap_or_default().saturating_add_unsigned(row.bytes));
             }
         }
         let at = admin.client().env().clock.monotonic();

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use keld_client::TopicDescription;
+use keld_diagnostics::{ClientProfile, QuotaProfile};
 use keld_types::TopicPartition;
 
 use super::cause::Cause;
 use super::history::Histories;
 use super::keys::HotKey;
-use super::samples::{ClientSample, QuotaSample, Samples};
+use super::samples::{Samples, topic_partition};
 use crate::groups::OpenTransaction;
 use crate::text::{plural, shell_quote};
 
@@ -23,7 +24,7 @@ const REASON_PERCENT_MIN: i64 = 50;
 const SILENT_MS_MIN: i64 = 3_000;
 
 /// The usage percentage at which a quota counts as exhausted.
-const QUOTA_PERCENT_MIN: i64 = 100;
+const QUOTA_PERCENT_MIN: f64 = 100.0;
 
 /// The input of a topic's diagnosis.
 pub(super) struct TopicEvidence<'a> {
@@ -62,18 +63,18 @@ fn leaderless(topic: &TopicDescription) -> Option<Cause> {
 
 /// Reports the disks and followers that producers wait for.
 fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
-    let partitions = &evidence.samples.partitions;
-    let looks: i64 = partitions.iter().map(|partition| partition.looks).max().unwrap_or_default();
-    let busiest = partitions.iter().map(|partition| partition.awaited).max().unwrap_or_default();
-    let awaited: i64 = partitions.iter().map(|partition| partition.awaited).sum();
+    let samples = evidence.samples;
+    let looks = samples.profiles().map(|it| i64::from(it.samples)).max().unwrap_or_default();
+    let busiest = samples.profiles().map(|it| i64::from(it.awaited)).max().unwrap_or_default();
+    let awaited: i64 = samples.profiles().map(|it| i64::from(it.awaited)).sum();
     if busiest * 100 < looks * AWAITED_PERCENT_MIN || awaited == 0 {
         return Vec::new();
     }
     let (mut disks, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
-    for partition in partitions {
-        *disks.entry(partition.leader).or_default() += partition.disk;
+    for (leader, partition) in &samples.partitions {
+        *disks.entry(*leader).or_default() += i64::from(partition.disk);
         for (id, looks) in &partition.replicas {
-            *replicas.entry(*id).or_default() += looks;
+            *replicas.entry(*id).or_default() += i64::from(*looks);
         }
     }
     let part = |looks: i64| looks * 100 / awaited;
@@ -96,7 +97,7 @@ fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
         ));
     }
     for (id, looks) in disks.into_iter().filter(|(_, looks)| part(*looks) >= REASON_PERCENT_MIN) {
-        let round_us = evidence.samples.disks.get(&id).copied().unwrap_or_default();
+        let round_us = samples.disks.get(&id).copied().unwrap_or_default();
         let slow = evidence.cluster.last("sync_us");
         causes.push((looks, Cause {
             kind: "disk",
@@ -115,12 +116,12 @@ fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
 /// Reports throttled clients and exhausted topic quotas.
 pub(super) fn quotas(samples: &Samples, history: &Histories) -> Vec<Cause> {
     let since_ms = history.since("quota_percent", |percent| percent >= 100);
-    let mut paused: BTreeMap<(&str, &str, &str, i64), i64> = BTreeMap::new();
-    for ClientSample { client, user, paused_ms, quota, limit, .. } in &samples.clients {
-        *paused.entry((client, user, quota, *limit)).or_default() += paused_ms;
+    let mut throttled: BTreeMap<(&str, &str, &str, u64), u64> = BTreeMap::new();
+    for ClientProfile { client, user, throttled_ms, quota, limit, .. } in &samples.clients {
+        *throttled.entry((client, user, quota, *limit)).or_default() += throttled_ms;
     }
     let mut causes = Vec::new();
-    for ((client, user, quota, limit), ms) in paused.into_iter().filter(|(_, ms)| *ms > 0) {
+    for ((client, user, quota, limit), ms) in throttled.into_iter().filter(|(_, ms)| *ms > 0) {
         causes.push(Cause {
             kind: "quota",
             what: format!(
@@ -132,7 +133,7 @@ pub(super) fn quotas(samples: &Samples, history: &Histories) -> Vec<Cause> {
         });
     }
     let of_topics = samples.quotas.iter().filter_map(|quota| Some((quota, quota.topic.as_ref()?)));
-    for (QuotaSample { quota, limit, percent, .. }, topic) in of_topics {
+    for (QuotaProfile { quota, limit, percent, .. }, topic) in of_topics {
         if *percent >= QUOTA_PERCENT_MIN {
             causes.push(Cause {
                 kind: "quota",
@@ -151,7 +152,7 @@ fn hot(evidence: &TopicEvidence<'_>) -> Option<Cause> {
     let (samples, partitions) = (evidence.samples, evidence.topic.partitions.len());
     let hot = samples.hot()?;
     let percent = hot.written * 100 / samples.written().max(1);
-    let name = hot.of(&evidence.topic.name);
+    let name = topic_partition(&evidence.topic.name, hot);
     let (kind, by_key) = match evidence.key {
         Some(HotKey { key, percent }) => ("key", format!("; {percent} % have the key “{key}”")),
         None => ("partition", String::new()),
@@ -166,7 +167,7 @@ fn hot(evidence: &TopicEvidence<'_>) -> Option<Cause> {
             }
             None => format!(
                 "`keld consume {} -p {} --last 100 -f '%k\\n'` shows their keys",
-                name.topic, hot.index
+                name.topic, hot.partition
             ),
         },
         since_ms: None,
@@ -204,8 +205,7 @@ fn transactions(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
 
 fn out_of_sync(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
     let mut behind: BTreeMap<i32, (usize, Option<i64>)> = BTreeMap::new();
-    for (id, ms) in evidence.samples.partitions.iter().flat_map(|partition| &partition.out_of_sync)
-    {
+    for (id, ms) in evidence.samples.profiles().flat_map(|partition| &partition.out_of_sync) {
         let (count, longest) = behind.entry(*id).or_default();
         *count += 1;
         *longest = (*longest).max(*ms);
@@ -243,7 +243,7 @@ pub(super) fn cluster(samples: &Samples, history: &Histories) -> Vec<Cause> {
         });
     }
     for quota in samples.quotas.iter().filter(|quota| quota.percent >= QUOTA_PERCENT_MIN) {
-        let QuotaSample { quota: name, user, client, topic, limit, .. } = quota;
+        let QuotaProfile { quota: name, user, client, topic, limit, .. } = quota;
         let whose = match topic {
             Some(topic) => format!("topic {topic}"),
             None => format!("client {client} {user}").trim().to_owned(),
@@ -273,7 +273,7 @@ pub(super) fn traffic(history: &Histories) -> String {
 /// Summarizes produce throughput and latency, for when no cause is found.
 pub(super) fn writing(samples: &Samples) -> String {
     let writes = samples.clients.iter().filter(|client| client.api == "Produce");
-    let (requests, took) = writes.fold((0, 0), |(requests, took), client| {
+    let (requests, took) = writes.fold((0_u64, 0_u64), |(requests, took), client| {
         (requests + client.requests, took + client.took_ms)
     });
     match (requests, samples.watched_ms) {

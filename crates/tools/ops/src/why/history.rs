@@ -2,9 +2,10 @@
 
 use jiff::Zoned;
 use keld_client::Admin;
-use keld_diagnostics::{DiagnosticsQuery, MINUTE_MS, Merge, MetricSeries, Subject};
+use keld_diagnostics::{
+    DiagnosticsQuery, DiagnosticsResponse, MINUTE_MS, Merge, MetricSeries, Subject,
+};
 use serde::Serialize;
-use serde_json::Value;
 
 use crate::diagnostics;
 use crate::time_spec;
@@ -33,11 +34,11 @@ pub(super) struct Histories(pub(super) Vec<MetricSeries>);
 impl Histories {
     pub(super) async fn take(admin: &Admin, about: &Subject) -> Self {
         let mut days: Vec<MetricSeries> = Vec::new();
-        for (_, lines) in
-            diagnostics::ask(admin, &DiagnosticsQuery::MetricSeries(about.clone())).await
-        {
+        let query = DiagnosticsQuery::MetricSeries(about.clone());
+        for (_, response) in diagnostics::query_brokers(admin, &query).await {
             // The history of an unreachable node is omitted.
-            for day in lines.unwrap_or_default().iter().filter_map(read) {
+            let Ok(Some(DiagnosticsResponse::MetricSeries(series))) = response else { continue };
+            for day in series {
                 let how = METRICS.iter().find(|(name, ..)| *name == day.figure);
                 let how = how.map_or(Merge::Sum, |(_, how, _)| *how);
                 match days.iter_mut().find(|known| known.figure == day.figure) {
@@ -84,12 +85,6 @@ fn unit(figure: &str) -> &'static str {
     METRICS.iter().find(|(name, ..)| *name == figure).map_or("", |(.., unit)| *unit)
 }
 
-fn read(line: &Value) -> Option<MetricSeries> {
-    let values = line["values"].as_array()?.iter().filter_map(Value::as_u64);
-    let figure = line["figure"].as_str()?.to_owned();
-    Some(MetricSeries { figure, first: line["first"].as_i64()?, values: values.collect() })
-}
-
 /// One metric's values over the last 24 hours.
 #[derive(Clone, Debug, Serialize)]
 pub struct MetricHistory {
@@ -130,8 +125,6 @@ impl MetricHistory {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -139,9 +132,7 @@ mod tests {
         let day =
             MetricSeries { figure: "written".to_owned(), first: 0, values: vec![0, 7, 70, 35] };
         let now = time_spec::now(0);
-        let line = Histories(vec![day.clone()]).report()[0].sparkline(&now);
+        let line = Histories(vec![day]).report()[0].sparkline(&now);
         assert!(line.starts_with("▁▂█▅ records a minute: now 35, peak 70 at 1970"), "{line}");
-        let read = read(&json!({ "figure": "written", "first": 0, "values": [0, 7, 70, 35] }));
-        assert_eq!(read, Some(day));
     }
 }

@@ -1,6 +1,7 @@
 //! Tests that each cause is derived from the nodes' samples.
 
 use keld_client::PartitionDescription;
+use keld_diagnostics::{DiagnosticsQuery, DiagnosticsResponse};
 use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
 
 use serde_json::{Value, json};
@@ -30,8 +31,15 @@ fn described(partitions: i32) -> keld_client::TopicDescription {
 }
 
 fn samples(lines: &[Value]) -> Samples {
+    let mut response = vec![r#"{"watched_ms":2000}"#.to_owned()];
+    response.extend(lines.iter().map(Value::to_string));
+    let query = DiagnosticsQuery::Watch { subject: Subject::Cluster, ms: 2_000 };
+    let Some(DiagnosticsResponse::Watch(profile)) = DiagnosticsResponse::parse(&query, &response)
+    else {
+        panic!("not a profile: {response:?}")
+    };
     let mut samples = Samples::default();
-    lines.iter().for_each(|line| samples.add(BrokerId::new(1), line));
+    samples.add(BrokerId::new(1), profile);
     samples
 }
 
@@ -106,7 +114,8 @@ fn each_cause_is_derived_from_the_samples() {
         (
             vec![json!({
                 "client": "c", "user": "ANONYMOUS", "api": "Produce", "paused_ms": 800,
-                "quota": "producer_byte_rate", "limit": 1_000,
+                "quota": "producer_byte_rate", "limit": 1_000, "host": "10.0.0.1",
+                "topic": "t", "requests": 1, "bytes": 9, "took_ms": 1, "longest_ms": 1,
             })],
             None,
             "quota",

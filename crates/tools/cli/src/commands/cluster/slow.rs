@@ -23,17 +23,18 @@ pub(super) async fn run(terminal: &mut Terminal, admin: &Admin, form: OutputForm
     let mut rows = ReportTable::new(&[
         "took_ms", "api", "spent", "client", "user", "host", "topics", "at", "broker",
     ]);
-    for request in requests {
+    for report in &requests {
+        let request = &report.request;
         rows.push(vec![
             json!(request.took_ms),
             json!(request.api),
-            json!(request.breakdown()),
+            json!(report.breakdown()),
             json!(Some(&request.client).filter(|client| !client.is_empty())),
             json!(request.user),
             json!(request.host),
             json!(request.topics),
             json!(time_spec::shown(request.at_ms, &now)),
-            json!(request.broker),
+            json!(report.broker),
         ]);
     }
     rows.print(terminal, form);
