@@ -357,13 +357,24 @@ pub(super) fn csv(plans: &BTreeMap<GroupId, Plan>, single: bool) -> String {
     for (group, plan) in plans {
         for (partition, offset) in plan {
             if !single {
-                text.push_str(&format!("{group},"));
+                text.push_str(&format!("{},", csv_field(group.as_str())));
             }
             text.push_str(&format!("{},{},{offset}\n", partition.topic, partition.partition));
         }
     }
     text.push('\n');
     text
+}
+
+/// Quotes a field that contains a character for which Kafka's CSV writer adds quotes: a backslash,
+/// or any character up to the comma. Kafka also quotes every field of more than 24 characters, which
+/// a CSV reader does not need.
+fn csv_field(text: &str) -> String {
+    if text.chars().any(|letter| letter <= ',' || letter == '\\') {
+        format!("\"{}\"", text.replace('"', "\"\""))
+    } else {
+        text.to_owned()
+    }
 }
 
 /// Parses `YYYY-MM-DDThh:mm:ss.sss` into epoch milliseconds. The zone is optional and defaults to
@@ -405,6 +416,23 @@ mod tests {
         );
         assert_eq!(csv(&plans, true), "t,0,5\nt,1,7\n\n");
         assert_eq!(csv(&plans, false), "g,t,0,5\ng,t,1,7\n\n");
+    }
+
+    #[test]
+    fn exported_group_names_are_quoted_and_read_back() {
+        let plan = Plan::from([(partition("t", 0), 5)]);
+        for (name, field) in [
+            ("a,b", r#""a,b""#),
+            (r#"a"b"#, r#""a""b""#),
+            (" a b", r#"" a b""#),
+            (r"a\b", r#""a\b""#),
+            ("a;b", "a;b"),
+        ] {
+            let group = GroupId::new(name);
+            let text = csv(&BTreeMap::from([(group.clone(), plan.clone())]), false);
+            assert_eq!(text, format!("{field},t,0,5\n\n"));
+            assert_eq!(file::parse(&text, &group, false).expect("valid"), Some(plan.clone()));
+        }
     }
 
     #[test]

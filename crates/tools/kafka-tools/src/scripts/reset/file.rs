@@ -31,12 +31,13 @@ pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<
         if name != group.as_str() {
             continue;
         }
+        let (topic, partition, offset) = (topic.trim(), partition.trim(), offset.trim());
         let index = partition.parse().map(PartitionIndex::new);
         let index = index.map_err(|_| wrong(format!("`{partition}` is not a partition number")))?;
         let offset = offset.parse().map_err(|_| {
             wrong(format!("`{offset}` is not an offset: expected an integer with all its digits"))
         })?;
-        let partition = TopicPartition::new(TopicName::new(topic.as_str()), index);
+        let partition = TopicPartition::new(TopicName::new(topic), index);
         plan.get_or_insert_with(Plan::new).insert(partition, offset);
     }
     Ok(plan)
@@ -47,7 +48,7 @@ pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<
 fn fields(line: &str) -> Vec<String> {
     let split = |separator| {
         let mut fields = split(line, separator);
-        while fields.last().is_some_and(String::is_empty) {
+        while fields.last().is_some_and(|field| field.trim().is_empty()) {
             fields.pop();
         }
         fields
@@ -56,20 +57,29 @@ fn fields(line: &str) -> Vec<String> {
     [',', ';', '\t'].into_iter().map(split).find(fits).unwrap_or_else(|| vec![line.to_owned()])
 }
 
-/// Splits at unquoted separators. A doubled quote inside quotes is a literal quote.
+/// Splits at unquoted separators.
 fn split(line: &str, separator: char) -> Vec<String> {
-    let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
-    let mut letters = line.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '"' if is_quoted && letters.next_if_eq(&'"').is_some() => field.push('"'),
-            '"' => is_quoted = !is_quoted,
-            _ if letter == separator && !is_quoted => fields.push(std::mem::take(&mut field)),
-            _ => field.push(letter),
+    let (mut fields, mut start, mut is_quoted) = (Vec::new(), 0, false);
+    for (at, letter) in line.char_indices() {
+        if letter == '"' {
+            is_quoted = !is_quoted;
+        } else if letter == separator && !is_quoted {
+            fields.push(unquote(&line[start..at]));
+            start = at + letter.len_utf8();
         }
     }
-    fields.push(field);
-    fields.iter().map(|field| field.trim().to_owned()).collect()
+    fields.push(unquote(&line[start..]));
+    fields
+}
+
+/// Removes the spaces around a field, then its quotes. A doubled quote inside quotes is a literal
+/// quote.
+fn unquote(field: &str) -> String {
+    let field = field.trim();
+    match field.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+        Some(quoted) => quoted.replace("\"\"", "\""),
+        None => field.to_owned(),
+    }
 }
 
 /// Whether the line is a header row or a spreadsheet's `sep=` directive.
