@@ -37,7 +37,6 @@ mod topics;
 mod transactions;
 mod verifiable;
 
-pub use acls::{operation, principal};
 pub use broker_api_versions::{of_all_brokers, usable};
 pub use configs::QUOTAS_OF_CLIENTS;
 pub use console_consumer::{apply_settings, isolation_level};

@@ -12,6 +12,7 @@ use keld_security::acl::{
 
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
+use keld_ops::acls::parse_operation;
 use keld_ops::arguments::{joined, properties};
 use keld_ops::failure::{Failure, Outcome};
 use keld_terminal::streams::Terminal;
@@ -307,21 +308,12 @@ fn operations(options: &Options) -> Result<Vec<AclOperation>, Failure> {
     if !options.has("operation") {
         return Ok(vec![AclOperation::All]);
     }
-    let operations = options.all("operation").iter().map(|text| operation(text));
+    let operations = options.all("operation").iter().map(|text| parse_operation(text));
     operations.collect()
 }
 
-/// Parses an operation name, ignoring `_` and `-`.
-pub fn operation(text: &str) -> Result<AclOperation, Failure> {
-    let name = text.trim().replace(['_', '-'], "");
-    AclOperation::from_name(&name).ok_or_else(|| {
-        let names = joined(AclOperation::WORDS.iter().map(|word| word.name()), ", ");
-        Failure::usage(format!("Unknown operation {text}. Valid operations: {names}"))
-    })
-}
-
 /// A principal as `Type:name`.
-pub fn principal(text: &str) -> Result<String, Failure> {
+pub(super) fn principal(text: &str) -> Result<String, Failure> {
     let text = text.trim();
     match text.split_once(':') {
         Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok(text.to_owned()),
