@@ -62,6 +62,9 @@ const allow = (visit, whom) =>
 /** The role that an entry gives, where it is no right. */
 const roleOf = (row) => (row.type.toLowerCase() === 'user' && row.name.startsWith('Role:') ? row.name.slice('Role:'.length) : null);
 
+/** The resource name, marked if its trailing `*` is an ordinary character instead of a prefix. */
+const nameOf = (row) => (row.literal ? `${row.name} (literal)` : row.name);
+
 const take = (visit, role, members) =>
   dialog({
     heading: `Revoke role ${role}`,
@@ -76,14 +79,14 @@ const rights = (visit) => {
     const kind = row.type.toLowerCase();
     if (roleOf(row)) return take(visit, roleOf(row), [row.principal]);
     // It goes from whatever host, allowed or denied: people see all that goes.
-    const isSame = (other) => ['principal', 'operation', 'type', 'name'].every((name) => other[name] === row[name]);
+    const isSame = (other) => ['principal', 'operation', 'type', 'name', 'literal'].every((name) => other[name] === row[name]);
     const all = await look('rights', { match: row.principal, limit: 100_000 }).then((found) => found.answer.filter(isSame), () => [row]);
     return dialog({
       heading: all.length === 1 ? 'Delete this ACL?' : 'Delete these ACLs?',
       action: 'Delete',
       danger: true,
-      fields: all.map((one) => h('p', `${one.principal}: ${one.permission} ${one.operation} ${one.type} ${one.name}${one.host === '*' ? '' : ` from ${one.host}`}`)),
-      act: () => visit.change('rights/remove', { principal: row.principal, operations: row.operation.toLowerCase(), ...about(kind, row.name) }, `Deleted ${counted(all.length, 'ACL')}`),
+      fields: all.map((one) => h('p', `${one.principal}: ${one.permission} ${one.operation} ${one.type} ${nameOf(one)}${one.host === '*' ? '' : ` from ${one.host}`}`)),
+      act: () => visit.change('rights/remove', { principal: row.principal, operations: row.operation.toLowerCase(), ...about(kind, row.name), literal: row.literal === true }, `Deleted ${counted(all.length, 'ACL')}`),
     });
   };
   return list(
@@ -93,7 +96,7 @@ const rights = (visit) => {
       { name: 'Principal', main: true, of: (row) => row.principal },
       { name: 'Permission', of: (row) => badge(row.permission === 'ALLOW' ? 'good' : 'critical', row.permission.toLowerCase()) },
       { name: 'Operation', of: (row) => (roleOf(row) ? 'member of' : row.operation.toLowerCase().replaceAll('_', ' ')) },
-      { name: 'Resource', of: (row) => (roleOf(row) ? `role ${roleOf(row)}` : `${row.type.toLowerCase()} ${row.name}`) },
+      { name: 'Resource', of: (row) => (roleOf(row) ? `role ${roleOf(row)}` : `${row.type.toLowerCase()} ${nameOf(row)}`) },
       { name: 'Host', of: (row) => (row.host === '*' ? 'any' : row.host) },
       { name: '', of: (row) => button('Delete', () => remove(row), { 'aria-label': `Delete ACL of ${row.principal}` }) },
     ],

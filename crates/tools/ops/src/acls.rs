@@ -20,6 +20,8 @@ pub struct Resources {
     pub transactional_ids: Vec<String>,
     /// Whether the cluster resource is selected.
     pub cluster: bool,
+    /// Whether a trailing `*` is part of the name instead of marking a prefix.
+    pub literal: bool,
 }
 
 impl Resources {
@@ -32,7 +34,8 @@ impl Resources {
         ];
         let named = named.into_iter().flat_map(|(resource_type, names)| {
             names.iter().map(move |name| {
-                let (pattern, name) = pattern(name);
+                let (pattern, name) =
+                    if self.literal { (PatternType::Literal, name.clone()) } else { pattern(name) };
                 (resource_type, pattern, name)
             })
         });
@@ -265,5 +268,21 @@ mod tests {
         ]);
         let listed: Vec<_> = listed.iter().map(|it| (it.name.as_str(), it.literal)).collect();
         assert_eq!(listed, [("orders*", false), ("orders*", true), ("*", false)]);
+    }
+
+    #[test]
+    fn a_literal_selector_does_not_select_the_prefix() {
+        let named = |literal| {
+            Resources { topics: vec!["orders*".to_owned()], literal, ..Resources::default() }
+                .named()
+        };
+        assert_eq!(
+            named(false),
+            [(ResourceType::Topic, PatternType::Prefixed, "orders".to_owned())]
+        );
+        assert_eq!(
+            named(true),
+            [(ResourceType::Topic, PatternType::Literal, "orders*".to_owned())]
+        );
     }
 }

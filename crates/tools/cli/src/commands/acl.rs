@@ -65,6 +65,9 @@ pub(super) enum AclVerb {
         operations: Vec<String>,
         #[command(flatten)]
         resources: ResourceArgs,
+        /// Treat a trailing * as part of the name, not as a prefix.
+        #[arg(long)]
+        literal: bool,
         #[command(flatten)]
         connect: Connect,
         #[command(flatten)]
@@ -92,7 +95,13 @@ pub(super) struct ResourceArgs {
 impl From<ResourceArgs> for Resources {
     fn from(args: ResourceArgs) -> Self {
         let ResourceArgs { topic, group, transactional_id, cluster } = args;
-        Self { topics: topic, groups: group, transactional_ids: transactional_id, cluster }
+        Self {
+            topics: topic,
+            groups: group,
+            transactional_ids: transactional_id,
+            cluster,
+            literal: false,
+        }
     }
 }
 
@@ -116,8 +125,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: AclVerb) -> Ou
             let added = acls::add(&connect.admin(env)?, &request, permission, &host).await?;
             print_changed(terminal, shown.form(), "", &added);
         }
-        AclVerb::Remove { principal, operations, resources, connect, shown } => {
-            let request = AclRequest { principal, operations, resources: resources.into() };
+        AclVerb::Remove { principal, operations, resources, literal, connect, shown } => {
+            let resources = Resources { literal, ..Resources::from(resources) };
+            let request = AclRequest { principal, operations, resources };
             let removal = acls::remove(&connect.admin(env)?, &request).await?;
             return print_removal(terminal, shown.form(), removal);
         }

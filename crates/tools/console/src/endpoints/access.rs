@@ -18,6 +18,15 @@ const ACL: &[Param] = &[
     option("transactional_id", "--transactional-id"),
     flag("cluster", "--cluster"),
 ];
+const ACL_REMOVAL: &[Param] = &[
+    positional("principal"),
+    positional("operations"),
+    option("topic", "--topic"),
+    option("group", "--group"),
+    option("transactional_id", "--transactional-id"),
+    flag("cluster", "--cluster"),
+    flag("literal", "--literal"),
+];
 const ROLE: &[Param] = &[positional("role")];
 const MEMBERS: &[Param] = &[positional("role"), positional("members")];
 
@@ -27,7 +36,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     get("openings", "secure", &[], |call| Box::pin(audit(call))),
     post("rights/allow", "acl add", ACL, |call| Box::pin(add(call, Permission::Allow))),
     post("rights/deny", "acl add --deny", ACL, |call| Box::pin(add(call, Permission::Deny))),
-    post("rights/remove", "acl remove", ACL, |call| Box::pin(remove(call))),
+    post("rights/remove", "acl remove", ACL_REMOVAL, |call| Box::pin(remove(call))),
     post("roles/give", "role give", MEMBERS, |call| Box::pin(assign_role(call))),
     post("roles/take", "role take", MEMBERS, |call| Box::pin(unassign_role(call))),
     post("roles/delete", "role delete", ROLE, |call| Box::pin(delete_role(call))),
@@ -44,6 +53,7 @@ fn acl_request(params: &Params, operations: &[String]) -> Result<AclRequest, Fai
             groups: params.list("group")?,
             transactional_ids: params.list("transactional_id")?,
             cluster: params.flag("cluster")?,
+            literal: false,
         },
     })
 }
@@ -70,7 +80,8 @@ async fn add(Call { admin, params }: Call, permission: Permission) -> Handled {
 }
 
 async fn remove(Call { admin, params }: Call) -> Handled {
-    let request = acl_request(&params, params.texts("operations"))?;
+    let mut request = acl_request(&params, params.texts("operations"))?;
+    request.resources.literal = params.flag("literal")?;
     reply_removed(acls::remove(&admin, &request).await?)
 }
 
