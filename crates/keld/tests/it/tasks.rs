@@ -17,7 +17,7 @@ const PRINTED: [(&str, &str); 10] = [
     ("List a topic's consumers", "billing"),
     ("Show topic sizes and growth", "orders"),
     ("Restore it under another name", "loaded 102 records"),
-    ("Rename a topic", "payments is invoices now"),
+    ("Rename a topic", "renamed payments to invoices"),
     ("Delete topics", "deleted topic copy\n"),
 ];
 
