@@ -107,7 +107,7 @@ fn promote_does_not_trust_a_source_leader_that_was_replaced() {
         source.unplug(3);
         link_at(&at, "resume west");
 
-        assert_promotion_waits(&at, "source broker 3 does not answer");
+        assert_promotion_waits(&at, "source broker 3 does not respond");
         source.plug(3);
         source.stop_dropping_packets();
         link_at(&at, "promote west");
