@@ -47,33 +47,33 @@ pub struct Type {
 /// The kinds of Avro types.
 #[derive(Clone, Debug)]
 pub enum Kind {
-    /// `null`
+    /// The primitive type `null`, which has no value.
     Null,
-    /// `boolean`
+    /// The primitive type `boolean`.
     Boolean,
-    /// `int`
+    /// The primitive type `int`: a 32-bit signed integer.
     Int,
-    /// `long`
+    /// The primitive type `long`: a 64-bit signed integer.
     Long,
-    /// `float`
+    /// The primitive type `float`: a 32-bit floating-point number.
     Float,
-    /// `double`
+    /// The primitive type `double`: a 64-bit floating-point number.
     Double,
-    /// `bytes`
+    /// The primitive type `bytes`: a byte sequence of any length.
     Bytes,
-    /// `string`
+    /// The primitive type `string`: UTF-8 text.
     String,
-    /// `array` of items.
+    /// An Avro `array`, with the type of its items.
     Array(TypeId),
-    /// `map` of values.
+    /// An Avro `map`, with the type of its values. Keys are always strings.
     Map(TypeId),
-    /// One of several types.
+    /// An Avro union, with the type of each branch.
     Union(Vec<TypeId>),
-    /// `record`, or `error`.
+    /// An Avro `record` or `error` type, with its name and its fields.
     Record(Named, Record),
-    /// `enum`
+    /// An Avro `enum`, with its name and its symbols.
     Enum(Named, Enum),
-    /// `fixed`
+    /// An Avro `fixed` type, with its name and its size in bytes.
     Fixed(Named, usize),
 }
 
@@ -109,7 +109,7 @@ pub struct Record {
 /// A field of a record.
 #[derive(Clone, Debug)]
 pub struct Field {
-    /// The field name.
+    /// The name of the Avro record field.
     pub name: String,
     /// The field's type.
     pub of: TypeId,
@@ -130,7 +130,7 @@ pub struct Field {
 pub enum Order {
     /// Ascending. The default, omitted from the schema text.
     Ascending,
-    /// Descending.
+    /// Records sort by this field in descending order.
     Descending,
     /// The field is ignored when sorting.
     Ignore,

@@ -44,7 +44,7 @@ impl Level {
         LEVELS.iter().find(|(level, _)| *level == self).map_or("", |(_, name)| name)
     }
 
-    /// All levels.
+    /// Returns every Schema Registry compatibility level.
     pub fn all() -> impl Iterator<Item = Self> {
         LEVELS.iter().map(|(level, _)| *level)
     }
@@ -105,13 +105,13 @@ pub enum Rule {
     /// Avro: a reader's field is missing from the writer and has no default.
     FieldWithoutDefault,
 
-    /// JSON: the type changed.
+    /// JSON Schema: the `type` of a value changed.
     TypeChanged,
     /// JSON: fewer types are allowed.
     TypeNarrowed,
-    /// JSON: fewer values are allowed.
+    /// JSON Schema: the reader's schema allows fewer values than the writer's.
     ValuesNarrowed,
-    /// JSON: a limit became stricter.
+    /// JSON Schema: a limit, such as `maximum` or `minItems`, became stricter.
     LimitTightened,
     /// JSON: a property was added to an open content model.
     PropertyAdded,
@@ -230,9 +230,9 @@ impl Rule {
 pub struct Incompatibility {
     /// The rule that is broken.
     pub rule: Rule,
-    /// The location in the reader's schema.
+    /// The location of the incompatibility in the reader's schema.
     pub path: String,
-    /// A description of the problem.
+    /// A human-readable description of the incompatibility.
     pub reason: String,
 }
 
@@ -255,7 +255,7 @@ impl fmt::Display for Incompatibility {
 pub struct Finding {
     /// The index of the conflicting schema in the `earlier` argument of [`check`].
     pub earlier: usize,
-    /// The direction that failed.
+    /// The direction, backward or forward, in which the compatibility check failed.
     pub direction: Direction,
     /// The violated rule and its location.
     pub incompatibility: Incompatibility,

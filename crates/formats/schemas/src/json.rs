@@ -16,19 +16,19 @@ pub type Object = IndexMap<String, Json>;
 /// A JSON value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Json {
-    /// `null`
+    /// The JSON literal `null`.
     Null,
-    /// `true` and `false`
+    /// The JSON literal `true` or `false`.
     Bool(bool),
     /// A number without a fraction or an exponent, as it was written.
     Integer(String),
-    /// Any other number.
+    /// A JSON number with a fraction or an exponent.
     Double(f64),
-    /// A string.
+    /// A JSON string, with its escapes decoded.
     String(String),
-    /// An array.
+    /// A JSON array, with its elements in order.
     Array(Vec<Json>),
-    /// An object.
+    /// A JSON object, with its keys in insertion order.
     Object(Object),
 }
 
@@ -132,7 +132,7 @@ impl Json {
         self.as_object()?.get(name)
     }
 
-    /// Returns the object, if this is one.
+    /// Returns the keys and values if this JSON value is an object.
     pub fn as_object(&self) -> Option<&Object> {
         match self {
             Self::Object(members) => Some(members),
@@ -148,7 +148,7 @@ impl Json {
         }
     }
 
-    /// Returns the string, if this is one.
+    /// Returns the text if this JSON value is a string.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Self::String(text) => Some(text),
@@ -156,7 +156,7 @@ impl Json {
         }
     }
 
-    /// Returns the boolean, if this is one.
+    /// Returns the `bool` if this JSON value is `true` or `false`.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Self::Bool(value) => Some(*value),
@@ -297,7 +297,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns `false` if no complete comment starts here.
+    /// Skips the comment at the parser's position. Returns `false` if no complete comment starts
+    /// there.
     fn skip_comment(&mut self) -> bool {
         let rest = self.text.get(self.at..).unwrap_or_default();
         let length = match rest.strip_prefix("/*") {

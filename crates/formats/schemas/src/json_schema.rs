@@ -27,7 +27,7 @@ pub enum Draft {
     Seven,
     /// 2019-09: adds `$defs`, `dependentRequired`, `unevaluatedProperties` and siblings of `$ref`.
     Draft2019,
-    /// 2020-12: adds `prefixItems`.
+    /// JSON Schema draft 2020-12, which adds `prefixItems`.
     Draft2020,
 }
 
@@ -35,7 +35,8 @@ pub enum Draft {
 #[derive(Clone, Debug)]
 pub struct JsonSchema {
     documents: Documents,
-    /// Compiled at first use. Tags do not affect it.
+    /// The validator for this schema, compiled at first use. Editing the schema's `confluent:tags`
+    /// does not invalidate it.
     compiled: OnceLock<Result<Arc<CompiledSchema>, SchemaError>>,
 }
 

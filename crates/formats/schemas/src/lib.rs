@@ -100,11 +100,11 @@ pub struct Reference<'a> {
 /// A schema of any format.
 #[derive(Clone, Debug)]
 pub enum Schema {
-    /// Avro.
+    /// A parsed Apache Avro schema.
     Avro(AvroSchema),
-    /// JSON Schema.
+    /// A parsed JSON Schema, with the documents that it refers to.
     Json(Box<JsonSchema>),
-    /// Protobuf.
+    /// A parsed `.proto` file, with its imports.
     Protobuf(Box<ProtobufSchema>),
 }
 

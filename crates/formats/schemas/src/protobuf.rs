@@ -26,14 +26,16 @@ use std::sync::{Arc, OnceLock};
 #[derive(Clone, Debug)]
 pub struct ProtobufSchema {
     file: File,
-    /// The references, then the built-in files in use.
+    /// The `.proto` files available for import: the schema's registry references, then the built-in
+    /// files in use.
     imports: Vec<Import>,
     names: Arc<Names>,
-    /// Compiled at first use. Registration and record validation do not need it.
+    /// The descriptor of the `.proto` file, compiled at first use. Registration and record
+    /// validation do not need it.
     compiled: OnceLock<Result<FileDescriptor, SchemaError>>,
 }
 
-/// An importable file.
+/// A `.proto` file that a schema can import, with its import path.
 #[derive(Clone, Debug)]
 struct Import {
     path: String,
@@ -385,7 +387,8 @@ impl Label {
 }
 
 impl Message {
-    /// The key and value types, if this is a valid entry message of a map that is spelled out.
+    /// Returns the key and value types if this message is a valid map entry that was written out as
+    /// a message instead of with `map<K, V>`.
     fn map_entry(&self) -> Option<(&str, &str)> {
         let is_set = |option: &ProtoOption| {
             option.name == "map_entry"

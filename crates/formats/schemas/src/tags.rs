@@ -17,21 +17,21 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum length of a path in a tag change, in bytes.
 const PATH_BYTES_MAX: usize = 10_000;
 
-/// The maximum total size of the paths in a result. A deeply nested schema can have paths far
-/// longer than its text.
+/// The maximum total size in bytes of the paths in a listing of a schema's tagged elements. A
+/// deeply nested schema can have paths far longer than its text.
 const PATHS_BYTES_MAX: usize = 4 << 20;
 
 /// The attribute that holds tags in Avro and JSON Schema.
 const ATTRIBUTE: &str = "confluent:tags";
 
-/// A record or field with its tags.
+/// A record type or field of a schema, with its Confluent tags.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tagged {
-    /// The path of the record or field.
+    /// The path that identifies the record type or field within its schema.
     pub path: String,
     /// Whether the path names a field rather than a record.
     pub is_field: bool,
-    /// The tags, in their order.
+    /// The Confluent tags of the record type or field, in order.
     pub tags: Vec<String>,
 }
 
@@ -71,7 +71,8 @@ impl Taggable for Object {
 }
 
 impl Schema {
-    /// The traversal shared by reading and editing tags.
+    /// Calls `visit` for each record type and field of the schema. Used both to read and to edit
+    /// tags.
     fn visit(&mut self, visit: &mut Visit<'_>) {
         match self {
             Self::Avro(schema) => schema.visit_taggables(visit),

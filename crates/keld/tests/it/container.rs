@@ -7,7 +7,8 @@ use std::process::{Child, Command, Stdio};
 
 use crate::{KELD, text};
 
-/// The time limit of a client command or a refused node, in seconds.
+/// The time limit in seconds for a client command, or for a node that is expected to refuse to
+/// start.
 const TIMEOUT_SECONDS: &str = "90";
 
 /// Variables are `NAME=VALUE` words, in which `~` stands for a space. A later variable replaces an
@@ -19,7 +20,7 @@ const TIMEOUT_SECONDS: &str = "90";
 struct Case {
     name: &'static str,
     prefix: &'static str,
-    /// The variables of each container, in parts.
+    /// The environment variables of each container, as a list of strings of `NAME=VALUE` words.
     nodes: &'static [&'static [&'static str]],
     /// Files to create first, as path and content.
     files: &'static [(&'static str, &'static str)],
@@ -122,7 +123,8 @@ const SERVING: &[Case] = &[
         client: SCRAM_CLIENT, ..BITNAMI },
 ];
 
-/// Environments that must be refused, each with a part of the error.
+/// Container environments with which a node must refuse to start, each with text that the error
+/// must contain.
 #[rustfmt::skip]
 const REFUSED: &[(Case, &str)] = &[
     (Case { name: "a ZooKeeper-era file for several brokers", nodes: &[&[ZOOKEEPER]], ..APACHE },

@@ -36,7 +36,7 @@ pub(crate) fn refused(dev: &Dev, line: &str) -> String {
     text(&output.stderr)
 }
 
-/// An hour of 10 May 2026, in milliseconds.
+/// Returns the given hour of 10 May 2026 as a Unix timestamp in milliseconds.
 fn hour(hour: i64) -> i64 {
     1_778_371_200_000 + hour * 3_600_000
 }

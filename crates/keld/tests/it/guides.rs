@@ -10,13 +10,16 @@ use expect_test::expect_file;
 use crate::operations::run_script;
 use crate::{Dev, free_port};
 
-/// Printed after each block, to tell the output of one block from the next.
+/// A marker printed after each shell example of a manual page, to separate its output from that of
+/// the next example.
 const SEPARATOR: &str = "--- end of block ---";
 
-/// A shell block, and the `text` block after it.
+/// A shell code block of a manual page, and the `text` block after it that shows the expected
+/// output.
 struct Example {
     script: String,
-    /// The index of the `text` block among the page's parts.
+    /// The index, among the manual page's parts, of the `text` block with the example's expected
+    /// output, if there is one.
     output: Option<usize>,
 }
 
@@ -49,7 +52,7 @@ impl Page {
         Self { path, parts, examples }
     }
 
-    /// Replaces `written` in the scripts.
+    /// Replaces `written` with `actual` in the shell examples of the manual page.
     fn substitute(&mut self, written: &str, actual: &str) {
         for example in &mut self.examples {
             example.script = example.script.replace(written, actual);

@@ -49,7 +49,7 @@ pub(crate) fn wait_for<T: PartialEq + std::fmt::Debug>(wanted: &T, look: impl Fn
     }
 }
 
-/// The group's position on `orders`.
+/// Returns the committed offset of `group` on the topic `orders`.
 fn offset(dev: &Dev, group: &str) -> Option<i64> {
     let output = keld(&["group", "lag", group, "-o", "json", "-b", &dev.address]);
     let rows: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
@@ -64,7 +64,8 @@ fn last_value(dev: &Dev) -> String {
     text(&keld(&["consume", "orders", "--last", "1", "-e", "-b", &dev.address]).stdout)
 }
 
-/// Returns once a whole sync pass has begun and ended: the second change arrives in a later pass.
+/// Waits until the cluster link has run a complete offset sync pass. It makes two changes on
+/// `source` in turn, and the second reaches `mirror` in a later pass than the first.
 fn wait_for_a_pass(source: &Dev, mirror: &Dev) {
     let first = offset(source, "canary").unwrap_or(0) + 1;
     for position in [first, first + 1] {
@@ -73,7 +74,7 @@ fn wait_for_a_pass(source: &Dev, mirror: &Dev) {
     }
 }
 
-/// A source with 100 records in `orders`, and a broker for the mirror.
+/// Starts a source broker with 100 records in the topic `orders`, and a second broker to mirror it.
 fn two_brokers(dir: &std::path::Path) -> (Dev, Dev) {
     let source = Dev::start(&dir.join("source"));
     run(&source, "topic create orders -p 1");

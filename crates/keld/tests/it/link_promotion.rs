@@ -29,7 +29,8 @@ fn values(dev: &Dev, topic: &str) -> Vec<i64> {
     values
 }
 
-/// A source with the records 0 to 99 in `orders`, and a broker that has mirrored them by link `west`.
+/// Starts a source broker with the records 0 to 99 in `orders`, and a second broker that has
+/// mirrored them through the cluster link `west`.
 fn mirrored(dir: &std::path::Path, source_options: &[&str]) -> (Dev, Dev) {
     let source = Dev::start_with(&dir.join("source"), source_options);
     run(&source, "topic create orders -p 1");

@@ -16,7 +16,8 @@ struct Node {
     process: Pid,
 }
 
-/// The processes of `keld dev --nodes`. They exit whenever the parent does.
+/// The node processes of a cluster started with `keld dev --nodes`. They exit whenever their parent
+/// process does.
 struct Nodes {
     child: Child,
     out: BufReader<ChildStdout>,

@@ -7,13 +7,13 @@ use std::process::{Command, Stdio};
 use crate::tasks::FREE_MIN;
 use crate::{KELD, free_port, text};
 
-/// How long the retry loops of a page may run.
+/// How long, in seconds, the retry loops in a manual page's shell examples may run.
 const RETRY_TIMEOUT_SECONDS: u32 = 120;
 
-/// Health checks after which the cluster must be healthy.
+/// The maximum number of health checks to run while waiting for the cluster to become healthy.
 const HEALTH_CHECKS_MAX: usize = 300;
 
-/// The first fenced block below a heading of a page.
+/// Returns the first fenced code block below `heading` in a page of the manual.
 fn block(page: &str, heading: &str) -> String {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations").join(page);
     let document = fs::read_to_string(page).expect("the document");
@@ -22,7 +22,8 @@ fn block(page: &str, heading: &str) -> String {
     block.split_once("```").expect("its end").0.to_owned()
 }
 
-/// A base port followed by three free ports, for a page that adds a node's ID to it.
+/// Returns a base port that is followed by three free ports, for manual examples that compute a
+/// node's port as the base plus its node ID.
 fn free_base() -> u16 {
     keld_env::os::free_ports(3).expect("three free ports").start - 1
 }

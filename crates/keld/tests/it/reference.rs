@@ -32,7 +32,7 @@ const SCRAPES_MAX: usize = 600;
 struct Metric {
     kind: String,
     help: String,
-    /// `None` until a series has been seen.
+    /// The label names of the metric. `None` until a scrape has shown one of its series.
     labels: Option<BTreeSet<String>>,
 }
 

@@ -17,7 +17,7 @@ use object_store::{GetOptions, MultipartUpload, ObjectMeta, ObjectStoreExt as _,
 use crate::error::{StoreError, is_missing_object};
 use crate::store::{ObjectInfo, ObjectStore, Upload};
 
-/// The time limit of each operation.
+/// Applies a time limit to each object store operation.
 #[derive(Clone, Debug)]
 pub(crate) struct Deadline {
     pub(crate) clock: Arc<dyn Clock>,
@@ -45,11 +45,12 @@ impl Deadline {
 /// A store of the `object_store` crate, restricted to one prefix.
 pub(crate) struct Adapter {
     store: Arc<dyn object_store::ObjectStore>,
-    /// The same store, if its server can filter a listing by a part of a name.
+    /// The object store's paginated listing interface, if its server can filter a listing by a
+    /// partial name.
     pages: Option<Arc<dyn PaginatedListStore>>,
     /// The absolute location of the bucket or directory.
     root: String,
-    /// Empty, or ending in a slash.
+    /// The prefix of all keys in the bucket or directory. Either empty or ending in a slash.
     prefix: String,
     deadline: Deadline,
 }
@@ -80,7 +81,8 @@ impl Adapter {
         Self { store: store.clone(), pages: Some(store), root, prefix, deadline }
     }
 
-    /// Parsing keeps the key as it is, whereas `Path::from` would percent-encode parts of it.
+    /// Converts `key` to a store path. Parsing keeps the key as it is, whereas `Path::from` would
+    /// percent-encode parts of it.
     fn path(&self, key: &str) -> object_store::Result<Path> {
         Ok(Path::parse(format!("{}{key}", self.prefix))?)
     }

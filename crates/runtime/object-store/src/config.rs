@@ -49,7 +49,7 @@ pub enum Backend {
         bucket: String,
         /// The region for which requests are signed.
         region: String,
-        /// The server's URL.
+        /// The URL of the S3 server, or `None` for Amazon's own endpoint.
         endpoint: Option<String>,
         /// The access key ID.
         key_id: String,
@@ -62,18 +62,18 @@ pub enum Backend {
     Gcs {
         /// The bucket name.
         bucket: String,
-        /// The server's URL.
+        /// The URL of the storage server, or `None` for Google's own endpoint.
         endpoint: Option<String>,
         /// The content of a service account's JSON key file.
         service_account_key: Secret,
     },
     /// Azure Blob Storage.
     Azure {
-        /// The storage account.
+        /// The name of the Azure storage account.
         account: String,
-        /// The container name.
+        /// The name of the Azure Blob Storage container.
         container: String,
-        /// The account's URL.
+        /// The URL of the storage account, or `None` for Azure's own endpoint.
         endpoint: Option<String>,
         /// The account's shared key, in base64.
         access_key: Secret,

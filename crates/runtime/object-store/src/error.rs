@@ -27,7 +27,8 @@ pub enum StoreError {
         /// The absolute location of the object.
         location: String,
     },
-    /// Any other failure. The caller may retry.
+    /// A failure other than invalid configuration, denied access or a timeout. The caller may
+    /// retry.
     #[error("{location}: {reason}")]
     Failed {
         /// The absolute location of the object.

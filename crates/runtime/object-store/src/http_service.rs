@@ -16,7 +16,8 @@ use object_store::client::{
     self, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 
-/// How often a request is sent while the store reports overload or an internal error.
+/// The maximum number of attempts for a request while the object store reports overload or an
+/// internal error.
 const ATTEMPTS_MAX: u32 = 3;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));

@@ -43,10 +43,10 @@ pub trait Upload: Send + Debug {
     /// Appends a part. Cloud stores require at least 5 MiB in every part but the last.
     async fn put_part(&mut self, bytes: Bytes) -> Result<(), StoreError>;
 
-    /// Makes the object visible.
+    /// Completes the multipart upload, which makes the object visible.
     async fn complete(self: Box<Self>) -> Result<(), StoreError>;
 
-    /// Discards the parts.
+    /// Aborts the multipart upload and discards the parts uploaded so far.
     async fn abort(self: Box<Self>) -> Result<(), StoreError>;
 }
 

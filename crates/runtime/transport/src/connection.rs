@@ -57,7 +57,7 @@ pub enum CallError {
     /// The request could not be encoded, or the response could not be decoded.
     #[error("{api}: {reason}")]
     Protocol {
-        /// The API name.
+        /// The name of the Kafka API whose request or response failed.
         api: &'static str,
         /// The encoding or decoding error.
         reason: String,
@@ -69,11 +69,13 @@ pub enum CallError {
 struct Shared {
     client_id: Str,
     correlation: AtomicI32,
-    /// Set once API version negotiation completes.
+    /// The API versions and features that the peer supports. Set once API version negotiation
+    /// completes.
     served: OnceLock<SupportedVersions>,
     close_state: Arc<CloseState>,
     clock: Arc<dyn Clock>,
-    /// When the SASL session is about to expire and the connection stops counting as alive.
+    /// The time at which the connection stops counting as alive, shortly before its SASL session
+    /// expires. `None` if the session does not expire.
     ends_at: Option<Monotonic>,
 }
 

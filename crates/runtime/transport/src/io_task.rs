@@ -18,7 +18,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// Maximum buffers per vectored write.
 const WRITE_PARTS: usize = 64;
-/// A response up to this size releases the buffer that larger responses needed.
+/// Receiving a response of at most this many bytes frees the large read buffer that earlier, larger
+/// responses needed.
 const SHORT_BYTES: usize = 64 << 10;
 
 const CLOSED: &str = "closed by the peer";
@@ -38,7 +39,7 @@ pub(crate) struct CloseState {
     pub(crate) peer: Address,
     /// The reason the I/O task ended.
     pub(crate) ended: Mutex<Option<String>>,
-    /// TLS or SASL authentication failed.
+    /// Whether the connection closed because TLS or SASL authentication failed.
     pub(crate) is_refused: AtomicBool,
     /// Cancelled when a caller times out, which fails all pending requests.
     pub(crate) given_up: CancellationToken,

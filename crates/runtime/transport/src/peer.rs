@@ -20,7 +20,7 @@ use std::time::Duration;
 const BACKOFF_INITIAL: Duration = Duration::from_millis(20);
 /// Maximum reconnect backoff.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Maximum response size.
+/// The maximum size in bytes of a response from another node.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// The reason a call to another node failed.
@@ -57,7 +57,7 @@ pub enum PeerError {
     Timeout {
         /// The node's address.
         peer: Address,
-        /// The API name.
+        /// The name of the Kafka API whose request timed out.
         api: &'static str,
         /// The timeout that elapsed.
         after: Duration,
@@ -67,7 +67,7 @@ pub enum PeerError {
     Unsupported {
         /// The node's address.
         peer: Address,
-        /// The API name.
+        /// The name of the Kafka API for which there is no common version.
         api: &'static str,
     },
     /// The node's ApiVersions response has an error code.
@@ -83,7 +83,7 @@ pub enum PeerError {
     Protocol {
         /// The node's address.
         peer: Address,
-        /// The API name.
+        /// The name of the Kafka API whose request or response failed.
         api: &'static str,
         /// The encoding or decoding error.
         reason: String,

@@ -9,7 +9,7 @@ use keld_wire::{FRAME_LENGTH_BYTES, FrameError, frame_length};
 
 /// Initial buffer size. An idle connection has no buffer.
 const FIRST_BYTES: usize = 8 * 1024 - SPARE_BYTES;
-/// Maximum read size for a run of small frames.
+/// The maximum number of bytes per socket read while many small frames arrive in a row.
 const BURST_BYTES: usize = 64 * 1024;
 /// Buffers up to this size are kept when they run empty.
 const KEPT_BYTES: usize = 1024 * 1024;
@@ -23,7 +23,8 @@ pub struct ReadBuffer {
     buffer: BytesMut,
     longest_frame: usize,
     wanted: usize,
-    /// Read size for small frames. Doubles while reads fill the buffer.
+    /// The number of bytes per socket read while frames are small. Doubles while reads fill the
+    /// buffer.
     burst: usize,
     limit: usize,
 }

@@ -22,7 +22,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Every broker with SASL has supported these versions for years, so ApiVersions is skipped.
+/// The `SaslHandshake` version to send. Every broker with SASL has supported it, and the
+/// `SaslAuthenticate` version in use, for years, so ApiVersions is skipped.
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 1;
 /// Maximum size of a response during authentication.

@@ -24,7 +24,7 @@ pub struct PipeStore {
     client: Client,
     log: SharedLog,
     state: State,
-    /// The next offset to apply to `state`.
+    /// The offset of the next record of the topic `__keld_pipes` to apply to `state`.
     next: Offset,
 }
 
@@ -36,13 +36,13 @@ impl PipeStore {
         Self { client: client.clone(), log, state: State::default(), next: Offset::ZERO }
     }
 
-    /// The state as of the last read.
+    /// Returns the pipe configurations and statuses as of the last read of `__keld_pipes`.
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// Reads to the end of the topic, waiting up to `wait` if there is nothing new. Returns false
-    /// immediately if the topic does not exist.
+    /// Reads the topic `__keld_pipes` to its end, waiting up to `wait` if there is nothing new.
+    /// Returns false immediately if the topic does not exist.
     pub async fn catch_up(&mut self, mut wait: Duration) -> Result<bool, ClientError> {
         loop {
             let read = match self.log.read(self.next, wait).await {

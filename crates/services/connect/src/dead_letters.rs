@@ -8,18 +8,21 @@ use keld_types::TopicName;
 
 use crate::topics::batch_bytes;
 
-/// The maximum length of the reason, which may quote the record.
+/// The maximum length in characters of the error message in a dead-letter record. The message may
+/// quote the failed record.
 const REASON_CHARS_MAX: usize = 1000;
 
-/// The header of a truncated record, with its original size in bytes.
+/// The name of the header that marks a truncated dead-letter record. Its value is the original size
+/// in bytes.
 const TRUNCATED: &str = "__connect.errors.truncated";
 
-/// An item that cannot be delivered.
+/// A record that a pipe cannot deliver, with the stage and reason of the failure.
 #[derive(Debug)]
 pub(crate) struct DeadLetter {
-    /// The item as transformed so far.
+    /// The failed record, with the transforms before the failure applied.
     pub(crate) item: Item,
-    /// Where it failed: `schema`, `step.N`, `produce` or `sink`.
+    /// The pipe stage at which the record failed: `schema`, `step.N` (transform N), `produce` or
+    /// `sink`.
     pub(crate) stage: String,
     pub(crate) reason: String,
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use keld_env::Monotonic;
 use tokio::sync::Semaphore;
 
-/// A queue that stays non-empty for this long means CPU overload rather than a burst.
+/// How long senders may continuously queue for CPU time slices before that counts as CPU overload
+/// rather than a burst.
 const BURST_MAX: Duration = Duration::from_millis(100);
 
 /// A FIFO queue in which bulk senders wait for their time slice.
@@ -26,7 +27,7 @@ struct QueueState {
     since: Monotonic,
 }
 
-/// Leaves the queue when dropped.
+/// A sender's place in the `FairQueue`. Dropping it removes the sender from the queue.
 struct QueueEntry<'a>(&'a FairQueue);
 
 impl Drop for QueueEntry<'_> {

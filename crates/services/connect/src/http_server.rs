@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use crate::interface::{SourceContext, SourceFuture};
 use crate::source_writer::WriteError;
 
-/// The first of the settings that all HTTP-based sources share.
+/// The setting `source.token` of HTTP-based sources: the bearer token that clients must send.
 pub(crate) const TOKEN: Setting = Setting {
     name: "token",
     default: Some(""),
@@ -45,7 +45,8 @@ pub(crate) const BODY: Setting = Setting {
 /// The maximum number of request bodies that are read concurrently.
 const BODIES_MAX: usize = 64;
 
-/// A larger body waits for a time slice before it is decoded.
+/// A request body larger than this many bytes waits for a CPU time slice before it is decoded, so
+/// that it does not delay other senders.
 const TURN_BYTES: usize = 16 << 10;
 
 /// The timeout for receiving a request body.
@@ -257,7 +258,8 @@ async fn listen(ctx: &SourceContext, routes: Router) -> Result<(), String> {
     Ok(())
 }
 
-/// Parses a listener address. It uses the node's TLS configuration if its scheme equals `safe`.
+/// Parses the address on which a source listens. The listener uses the node's TLS configuration if
+/// the address's scheme equals the argument `safe`, such as `https`.
 pub(crate) fn listener(
     text: &str,
     safe: &str,

@@ -29,7 +29,8 @@ pub(crate) struct Source {
     pub(crate) run: fn(SourceContext) -> SourceFuture,
 }
 
-/// The setting of sources that read log levels from JSON.
+/// The setting `source.level.scale`, which tells sources that read JSON how to interpret numeric
+/// log levels.
 pub(crate) const LEVEL_SCALE: Setting = Setting {
     name: "level.scale",
     default: Some("auto"),
@@ -45,11 +46,12 @@ pub(crate) type SourceFuture = BoxFuture<'static, Result<Infallible, String>>;
 /// The configuration and services of a running source.
 #[derive(Clone, Debug)]
 pub(crate) struct SourceContext {
-    /// Tasks spawned through this environment are cancelled when the source stops.
+    /// The worker's environment, client and name. Tasks spawned through its environment are
+    /// cancelled when the source stops.
     pub(crate) place: WorkerContext,
     pub(crate) pipe: Arc<Pipe>,
     pub(crate) options: Options,
-    /// Writes items to topics with the guarantees of their classes.
+    /// Writes the source's events to topics, each with the delivery guarantees of its event class.
     pub(crate) writer: Arc<SourceWriter>,
     pub(crate) report: Arc<StatusReporter>,
 }
@@ -114,7 +116,7 @@ pub(crate) trait Sink: Send {
 pub(crate) struct Batch {
     pub(crate) partition: TopicPartition,
     pub(crate) items: Vec<Item>,
-    /// The offset after the batch.
+    /// The offset that follows the last record of the batch.
     pub(crate) next: Offset,
     /// The Schema Registry schema of each item's value, if it has one.
     pub(crate) schemas: Vec<Option<Arc<Schema>>>,

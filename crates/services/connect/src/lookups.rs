@@ -15,7 +15,8 @@ use tokio::sync::watch;
 
 use crate::decoding::decode;
 
-/// The poll timeout for lookup topics, and the refresh interval of the schema.
+/// The poll timeout for the topics that `enrich` transforms read, and the interval at which the
+/// schema of a `convert` transform is refreshed.
 const POLL: Duration = Duration::from_secs(1);
 
 /// How often to check whether a lookup topic was recreated or has new partitions.
@@ -24,10 +25,11 @@ const METADATA_INTERVAL: Duration = Duration::from_secs(30);
 /// The backoff while a partition has no leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// The fetch size during the initial load.
+/// The maximum number of bytes per fetch while a pipe's lookup topics are first loaded.
 const READ_BYTES_MAX: i32 = 1 << 20;
 
-/// The lookup data of one running pipe.
+/// The topic contents and the schema that the `enrich` and `convert` transforms of one running pipe
+/// look up.
 #[derive(Debug)]
 pub(crate) struct Lookups {
     pipe: Arc<Pipe>,
@@ -38,7 +40,8 @@ pub(crate) struct Lookups {
 /// The id and partitions of each lookup topic. The id reveals a recreated topic.
 type Topics = Vec<(TopicId, Vec<TopicPartition>)>;
 
-/// The result of a full load, with the offsets from which to continue.
+/// The lookup tables after their topics were read to the end, with the offsets from which to
+/// continue.
 struct LoadedLookups {
     latest: LookupTables,
     topics: Topics,
@@ -56,7 +59,7 @@ impl Lookups {
         }
     }
 
-    /// Waits until the initial load is complete.
+    /// Waits until the pipe's lookup topics and schema have been loaded for the first time.
     pub(crate) async fn ready(&self) {
         if !*self.is_read.borrow() {
             // Cannot fail, because `self` owns the sender.
@@ -82,7 +85,8 @@ impl Lookups {
         }
     }
 
-    /// Polls for new versions of the subject. Fails if it has no schema any more.
+    /// Polls the Schema Registry for new versions of the `convert` transform's subject. Fails if
+    /// the subject has no schema any more.
     async fn follow_subject(
         &self,
         client: &Client,
@@ -103,8 +107,8 @@ impl Lookups {
         }
     }
 
-    /// Applies new records from the offsets in `next`. Returns when a topic is recreated or gains
-    /// partitions.
+    /// Applies new records of the lookup topics to the lookup tables, from the offsets in `next`.
+    /// Returns when a topic is recreated or gains partitions.
     async fn follow(
         &self,
         client: &Client,

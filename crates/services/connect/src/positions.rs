@@ -21,7 +21,7 @@ use crate::interface::SourceContext;
 use crate::source_writer::{BATCH_BYTES, EventCounts, TURN_EVENTS};
 use crate::topics::RECORD_BYTES_MAX;
 
-/// The compacted single-partition topic of source positions.
+/// The compacted single-partition topic that stores how far each source has read its input.
 const TOPIC: &str = "__keld_pipe_positions";
 
 /// The backoff while another pipe's transaction is open.
@@ -36,11 +36,13 @@ const ENDINGS_MAX: u32 = 5;
 /// Writes a source's records and positions transactionally.
 #[derive(Debug)]
 pub(crate) struct Positions {
-    /// `None` only during `drop`.
+    /// The producer that writes records and source positions in one transaction. `None` only during
+    /// `drop`.
     producer: Option<TransactionalProducer>,
-    /// An environment whose tasks outlive the pipe.
+    /// An environment whose spawned tasks outlive the pipe, so that the producer can be closed
+    /// after the pipe stops.
     env: Env,
-    /// The key prefix of this pipe and worker.
+    /// The prefix of the record keys under which this pipe and worker store source positions.
     prefix: String,
 }
 
@@ -131,7 +133,7 @@ impl Positions {
         self.producer.as_mut().expect("it is taken when this is dropped")
     }
 
-    /// Does not await delivery, which the commit does.
+    /// Sends `record` in the open transaction without awaiting its delivery. The commit awaits it.
     async fn send(&mut self, record: ProducerRecord) -> Result<(), String> {
         self.producer().send(record).await.map(drop).map_err(|error| error.to_string())
     }

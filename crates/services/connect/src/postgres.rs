@@ -35,7 +35,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The SQLSTATE of a missing privilege.
 pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
-/// The first of the connection settings that the `postgres` source and sink share.
+/// The setting `host` of the `postgres` source and sink: the address of the PostgreSQL server.
 pub(crate) const HOST: Setting = Setting {
     name: "host",
     default: Some("127.0.0.1"),
@@ -108,7 +108,8 @@ pub(crate) struct PgConnection {
     stream: Box<dyn Stream>,
     received: BytesMut,
     clock: Arc<dyn Clock>,
-    /// How long the server may stay silent or not read. `None` for statements that can take any time.
+    /// How long to wait for the PostgreSQL server to respond or to accept sent bytes. `None` for
+    /// statements that can take any time.
     pub(crate) timeout: Option<Duration>,
 }
 
@@ -298,7 +299,8 @@ impl PgConnection {
         self.length().is_some_and(|length| self.received.len() >= length)
     }
 
-    /// The next message. An `ErrorResponse` becomes an error.
+    /// Receives the next PostgreSQL message as its type byte and content. An `ErrorResponse`
+    /// becomes an error.
     async fn next(&mut self) -> Result<(u8, Bytes), String> {
         match self.receive().await? {
             (b'E', content) => Err(server_error(&content)),
@@ -306,7 +308,8 @@ impl PgConnection {
         }
     }
 
-    /// The next message of any type. Cancel-safe.
+    /// Receives the next PostgreSQL message, including an `ErrorResponse`, as its type byte and
+    /// content. Cancel-safe.
     async fn receive(&mut self) -> Result<(u8, Bytes), String> {
         while !self.has_more() {
             if self.length().is_some_and(|length| length > MESSAGE_BYTES_MAX) {
@@ -419,7 +422,8 @@ impl PgConnection {
         Ok(self.rows(&query).await?.into_iter().flatten().flatten().collect())
     }
 
-    /// Replaces a domain by its base type, as the server does in query results.
+    /// If `of` is a PostgreSQL domain, replaces it by its base type, as the server does in query
+    /// results.
     pub(crate) async fn resolve_domain(&mut self, of: &mut Type) -> Result<(), String> {
         while !of.is_built_in() {
             let query = format!(

@@ -245,7 +245,8 @@ async fn of_connector(
     }
 }
 
-/// Restarts a pipe. With `includeTasks` or `onlyFailed`, the response has its states (KIP-745).
+/// Restarts a pipe for the Connect REST API. If `query` has `includeTasks` or `onlyFailed`, the
+/// response contains the connector and task states (KIP-745).
 async fn restart(store: &mut PipeStore, name: &str, query: &str) -> RestResult {
     let is_set = |flag: &str| {
         pairs(query).any(|(key, value)| key == flag && value.eq_ignore_ascii_case("true"))

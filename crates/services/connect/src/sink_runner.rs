@@ -30,7 +30,8 @@ const POLL: Duration = Duration::from_secs(1);
 /// The maximum number of records per poll.
 const RECORDS_MAX: usize = 1000;
 
-/// How long a partition is paused after the sink has deferred one of its records.
+/// How long a partition is paused after the sink has postponed one of its records to wait for
+/// records of other partitions.
 const DEFERRAL: Duration = Duration::from_millis(500);
 
 struct SinkRunner<'a> {
@@ -41,7 +42,8 @@ struct SinkRunner<'a> {
     topics: Topics,
     dead_letters: Option<Producer>,
     schemas: Schemas,
-    /// The partitions whose next record is deferred, each with the end of its pause.
+    /// The partitions that are paused because the sink postponed their next record, each with the
+    /// time at which its pause ends.
     deferred: BTreeMap<TopicPartition, Monotonic>,
 }
 
@@ -156,7 +158,8 @@ impl SinkRunner<'_> {
         Ok(())
     }
 
-    /// Commits offsets, with the sink's note as their metadata.
+    /// Commits the offsets in `safe` to the pipe's consumer group, with the sink's `note` as their
+    /// metadata.
     async fn commit(&mut self, safe: Vec<(TopicPartition, Offset)>, note: &str) {
         let offset = |offset| OffsetAndMetadata { offset, metadata: note.to_owned() };
         let offsets = safe.into_iter().map(|(partition, next)| (partition, offset(next)));

@@ -92,7 +92,8 @@ impl From<ClientError> for WriteError {
 pub(crate) struct SourceWriter {
     client: Client,
     pipe: Arc<Pipe>,
-    /// The pipe's `class` setting, or empty.
+    /// The event class that the pipe's `class` setting gives its events by default. Empty if the
+    /// setting is absent.
     class: String,
     classes: watch::Receiver<Arc<Classes>>,
     lookups: Arc<Lookups>,
@@ -106,7 +107,7 @@ pub(crate) struct SourceWriter {
     end: CancellationToken,
 }
 
-/// The producers and known topics for one version of the class configuration.
+/// The producers and known topics for one version of the event class configuration.
 #[derive(Debug)]
 struct ClassState {
     classes: Arc<Classes>,
@@ -180,7 +181,7 @@ impl SourceWriter {
         ready.map_err(|timer::Elapsed| WriteError::Failed(reason.to_owned()))
     }
 
-    /// Yields to other senders before a long piece of work.
+    /// Yields the CPU to other clients of the source. Called before a long piece of work.
     pub(crate) async fn turn(&self) {
         self.turns.next(self.client.env().clock.monotonic()).await;
     }
@@ -292,7 +293,8 @@ impl SourceWriter {
         Ok(Some(PreparedRecord { class: String::new(), record }))
     }
 
-    /// The configuration of a topic that is not dedicated to one class.
+    /// Returns the event class whose settings apply to an output topic shared by several classes:
+    /// the pipe's `class` setting, or else the strictest settings of all classes.
     fn mixed_class(&self, classes: &Classes) -> Class {
         if self.class.is_empty() { classes.strictest() } else { classes.get(&self.class).clone() }
     }
@@ -422,7 +424,8 @@ impl SourceWriter {
         }
     }
 
-    /// Awaits the in-flight records. A failed record counts as shed if its class allows that.
+    /// Awaits the acknowledgements of the in-flight records. A failed record counts as dropped by
+    /// load shedding if its event class allows shedding.
     async fn settle(
         &self,
         sent: &mut Vec<InFlightRecord<'_>>,
@@ -451,7 +454,8 @@ impl SourceWriter {
     }
 }
 
-/// Removes a waiting event from the budget's accounting when dropped.
+/// A guard for an event that waits for memory. Dropping it subtracts the event from the memory
+/// budget's waiting bytes.
 struct Waiting<'a> {
     writer: &'a SourceWriter,
     bytes: u64,

@@ -11,7 +11,8 @@ use keld_transport::timer;
 use keld_types::{PartitionIndex, TopicName};
 use tokio::sync::Notify;
 
-/// How often changed counts are published. Other changes are published immediately.
+/// How often a pipe's status is published if only its event counts changed. Other changes are
+/// published immediately.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The status of one pipe on this node.
@@ -19,7 +20,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct StatusReporter {
     clock: Arc<dyn Clock>,
     status: Mutex<Status>,
-    /// Shown as the reason while the pipe is running.
+    /// A warning that the pipe's status shows in its `reason` field while the pipe is running.
+    /// Empty if there is none.
     warning: Mutex<String>,
     /// Wakes the status publisher.
     news: Arc<Notify>,

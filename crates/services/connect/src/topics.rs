@@ -28,19 +28,22 @@ pub(crate) async fn create(admin: &Admin, new: NewTopic) -> Result<bool, ClientE
 /// the dead-letter topics that it creates, so that they keep oversized records whole.
 pub(crate) const RECORD_BYTES_MAX: usize = 16 << 20;
 
-/// The limit of a topic whose configuration cannot be read: just below Kafka's default.
+/// The maximum record size in bytes that is assumed for a topic whose configuration cannot be read:
+/// just below Kafka's default.
 const DEFAULT_RECORD_BYTES_MAX: usize = 1 << 20;
 
-/// The most that a batch adds to the key and value of a single record, and to each header, in bytes.
+/// The maximum number of bytes that a single-record batch takes beyond the record's key, value and
+/// headers. `HEADER_OVERHEAD` is the same for each header.
 const RECORD_OVERHEAD: usize = 100;
 const HEADER_OVERHEAD: usize = 10;
 
-/// Limits that reject a record are read again if they are older than this, in case they were raised.
+/// If a topic's cached limits would reject a record and are older than this, they are read again,
+/// in case they were raised.
 const LIMITS_AGE_MAX: Duration = Duration::from_secs(1);
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 
-/// The size of a batch with only this record, at most.
+/// Returns an upper bound on the size in bytes of a batch that contains only `record`.
 pub(crate) fn batch_bytes(record: &ProducerRecord) -> usize {
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let headers =
@@ -74,9 +77,10 @@ impl TopicLimits {
 /// The kind of data that a pipe writes to a topic, which decides the topic's configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum TopicRole {
-    /// Events of one class. An existing topic is updated to that class's configs.
+    /// A topic for the events of one event class. If the topic exists, its configs are updated to
+    /// those of the class.
     OneClass,
-    /// Events of any class.
+    /// A topic shared by events of any event class.
     Mixed,
     DeadLetters,
 }
@@ -102,7 +106,8 @@ impl Topics {
         self.known().get(name).copied()
     }
 
-    /// Forgets all topics, after a broker has rejected a record that their limits allowed.
+    /// Clears the cache of ready topics and their limits. Called after a broker has rejected a
+    /// record that the cached limits allowed.
     pub(crate) fn forget(&self) {
         self.known().clear();
     }

@@ -22,7 +22,8 @@ pub struct WorkerContext {
     pub https: Option<SslOptions>,
 }
 
-/// The setting for the CA certificates of outbound TLS connections.
+/// The setting `tls.authorities`: a file with the CA certificates to trust on a pipe's outbound TLS
+/// connections.
 pub(crate) const CA_CERTIFICATES: Setting = Setting {
     name: "tls.authorities",
     default: Some(""),
@@ -51,7 +52,7 @@ impl WorkerContext {
 /// The directories that pipes may access.
 #[derive(Clone, Debug)]
 pub enum AllowedDirectories {
-    /// No restriction.
+    /// Pipes may access any path.
     Any,
     /// Only paths inside these directories, after resolving symbolic links.
     Below(Vec<PathBuf>),

@@ -20,13 +20,15 @@ use crate::level::Level;
 /// The delivery guarantees and memory priority of a class of events.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Class {
-    /// The class name.
+    /// The name of the event class, such as `normal`.
     pub name: String,
     /// The log levels that belong to the class, as clients spell them.
     pub levels: Vec<String>,
-    /// The producer `acks` required before the client gets its response.
+    /// The producer `acks` that an event of this class needs before the client that sent it gets a
+    /// response.
     pub acks: RequiredAcks,
-    /// `keld.durability` of the class's topics.
+    /// The topic config `keld.durability` for this event class's topics: `fsync`, `replicated` or
+    /// `memory`.
     pub durability: String,
     /// `min.insync.replicas` of the class's topics, capped at the number of brokers.
     pub replicas_min: u16,
@@ -34,18 +36,20 @@ pub struct Class {
     pub retention_ms: i64,
     /// The share of a pipe's memory budget that the class may fill.
     pub priority: Priority,
-    /// The policy when that share is full.
+    /// What happens to events of this class once it has filled its share of the pipe's memory
+    /// budget.
     pub overload: Overload,
 }
 
-/// The share of a pipe's memory budget up to which a class is admitted.
+/// The priority of an event class, which sets how full a pipe's memory budget may be for its events
+/// to be admitted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Priority {
-    /// Half of the budget.
+    /// Events are admitted until half of the pipe's memory budget is used.
     Low,
-    /// Three quarters of the budget.
+    /// Events are admitted until three quarters of the pipe's memory budget are used.
     Normal,
-    /// The whole budget.
+    /// Events are admitted until the pipe's whole memory budget is used.
     High,
 }
 
@@ -56,7 +60,7 @@ pub enum Overload {
     Wait,
     /// Keep one event in ten once half of the class's share is used, and none once it is full.
     Sample,
-    /// Drop the events.
+    /// Drop the events that exceed their class's share of the memory budget.
     Shed,
 }
 
@@ -104,7 +108,7 @@ const CLASSES_MAX: usize = 20;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Classes(Vec<Class>);
 
-/// The default class.
+/// The name of the event class for events that belong to no other.
 const DEFAULT_CLASS: &str = "normal";
 
 impl Default for Classes {
@@ -204,7 +208,7 @@ impl Classes {
         self.0.iter().find(|class| class.name == name)
     }
 
-    /// The class with this name, or `normal`.
+    /// Returns the event class called `name`, or the default class `normal` if there is none.
     pub fn get(&self, name: &str) -> &Class {
         // The built-in classes always exist.
         self.find(name).or_else(|| self.find(DEFAULT_CLASS)).unwrap_or(&self.0[0])

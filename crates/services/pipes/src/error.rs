@@ -16,7 +16,7 @@ pub enum InputError {
         /// The parser's message, with line and column.
         reason: String,
     },
-    /// The body is valid JSON, but of another kind.
+    /// The body is valid JSON, but not an OTLP logs export request.
     #[error("the body is not an OTLP log request: `resourceLogs` is missing")]
     NotOtlp,
     /// The body is not a valid Protobuf message.
@@ -30,7 +30,7 @@ pub enum ChangeError {
     /// The pipe to pause, resume or delete does not exist.
     #[error("pipe {name} does not exist{}", .similar.as_ref().map(|it| format!(": did you mean {it}?")).unwrap_or_default())]
     NotFound {
-        /// The requested name.
+        /// The requested pipe name, which does not exist.
         name: String,
         /// An existing pipe with a similar name.
         similar: Option<String>,

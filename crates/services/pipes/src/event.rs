@@ -27,7 +27,7 @@ pub struct Event {
     pub trace_id: String,
     /// The id of the event's span.
     pub span_id: String,
-    /// All other fields.
+    /// The log event's remaining fields, which have no dedicated field in the normalized form.
     pub attrs: Map<String, Value>,
 }
 
@@ -38,7 +38,7 @@ const AHEAD_MS: i64 = 60_000;
 /// How old a record timestamp may be. Retention might delete older records immediately.
 const BEHIND_MS: i64 = 24 * 3_600_000;
 
-/// Field names that logging libraries use, in order of preference.
+/// The names that logging libraries use for the timestamp field, in order of preference.
 const TIMES: [&str; 8] =
     ["ts", "time", "timestamp", "@timestamp", "datetime", "eventTime", "created", "date"];
 const LEVELS: [&str; 7] =
@@ -65,7 +65,7 @@ impl Event {
         Self::of_json_scaled(value, now_ns, LevelScale::Auto)
     }
 
-    /// Like [`Self::of_json`], with the scale of numeric levels.
+    /// Like [`Self::of_json`], but interprets numeric log levels according to `scale`.
     pub fn of_json_scaled(value: Value, now_ns: i64, scale: LevelScale) -> Self {
         let mut fields = match value {
             Value::Object(fields) => fields,
@@ -261,7 +261,7 @@ mod tests {
 
     use super::*;
 
-    /// 2025-06-24T12:00:00Z
+    /// The time 2025-06-24T12:00:00Z in nanoseconds since the epoch.
     const NOON: i64 = 1_750_766_400_000_000_000;
 
     fn read(value: Value) -> Value {

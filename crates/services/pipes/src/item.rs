@@ -33,10 +33,10 @@ pub struct Item {
 /// The value of an [`Item`]. Bytes are parsed as JSON only when a transform needs it.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub enum Payload {
-    /// A tombstone.
+    /// The record has no value: it is a tombstone.
     #[default]
     Nothing,
-    /// Unparsed bytes.
+    /// A record value that has not been parsed as JSON.
     Bytes(Bytes),
     /// Parsed or generated JSON.
     Json(Value),

@@ -106,19 +106,19 @@ impl Level {
 /// The meaning of a numeric log level, which differs between logging libraries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum LevelScale {
-    /// Syslog's for 0 to 7. For larger numbers, OpenTelemetry's in a `severity` field and otherwise
-    /// Bunyan's.
+    /// Guesses the scale of a numeric log level. 0 to 7 are syslog severities. Larger numbers
+    /// follow OpenTelemetry in a `severity` field, and otherwise Bunyan.
     #[default]
     Auto,
-    /// 0 (emergency) to 7 (debug), also in GELF.
+    /// Syslog severities, which GELF also uses: 0 (emergency) to 7 (debug).
     Syslog,
-    /// 1 (trace) to 24 (fatal).
+    /// OpenTelemetry severity numbers: 1 (trace) to 24 (fatal).
     OpenTelemetry,
-    /// 10 (debug) to 50 (critical).
+    /// Python's `logging` levels: 10 (debug) to 50 (critical).
     Python,
-    /// 10 (trace) to 60 (fatal), also in Pino.
+    /// The log levels of Bunyan and Pino: 10 (trace) to 60 (fatal).
     Bunyan,
-    /// 100 (fatal) to 600 (trace).
+    /// Log4j's numeric levels: 100 (fatal) to 600 (trace).
     Log4j,
     /// Go's `log/slog`: −4 (debug) to 8 (error).
     Slog,
@@ -127,7 +127,8 @@ pub enum LevelScale {
 }
 
 impl LevelScale {
-    /// The values of `source.level.scale`.
+    /// The values that the pipe setting `source.level.scale` accepts, one per scale of numeric log
+    /// levels.
     pub const NAMES: [&'static str; 8] =
         ["auto", "syslog", "otel", "python", "bunyan", "log4j", "slog", "zap"];
 

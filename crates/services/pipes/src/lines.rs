@@ -14,7 +14,7 @@ const CR: u16 = 0x0d;
 pub enum Encoding {
     /// UTF-8, with a fallback to Windows-1252 for invalid lines.
     Utf8,
-    /// UTF-16.
+    /// UTF-16 text in the given byte order.
     Utf16(ByteOrder),
 }
 
@@ -98,7 +98,7 @@ impl Encoding {
 pub struct TextSegment {
     /// The text without its line terminator.
     pub text: String,
-    /// The byte position after the text and its terminator.
+    /// The byte position in the input after this text and its line terminator.
     pub end: u64,
     /// Whether the bytes were invalid in the detected encoding.
     pub is_guessed: bool,
@@ -114,7 +114,7 @@ pub struct LineFramer {
     pending: BytesMut,
     /// The length of the prefix of `pending` that is known to have no newline.
     searched: usize,
-    /// The stream position of the start of `pending`.
+    /// The position in the input, in bytes, of the first byte in the `pending` buffer.
     position: u64,
     /// How many parts of the current line have been emitted.
     parts: u32,
@@ -208,11 +208,11 @@ impl LineFramer {
 /// Which lines start a new multiline event.
 #[derive(Clone, Debug)]
 pub enum MultilineStart {
-    /// Every line.
+    /// Every line starts a new event, so no lines are joined.
     Each,
-    /// Lines that are not indented and do not continue a Java or Python stack trace.
+    /// A line starts a new event unless it is indented or continues a Java or Python stack trace.
     Unindented,
-    /// Lines that match a regular expression.
+    /// A line starts a new event if it matches this regular expression.
     Matching(Regex),
 }
 

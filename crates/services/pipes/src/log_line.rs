@@ -46,7 +46,8 @@ impl Event {
         Self::of_line_scaled(text, now_ns, LevelScale::Auto)
     }
 
-    /// Like [`Self::of_line`], with the scale of numeric levels in JSON.
+    /// Like [`Self::of_line`], but interprets numeric log levels in a JSON line according to
+    /// `scale`.
     pub fn of_line_scaled(text: &str, now_ns: i64, scale: LevelScale) -> Self {
         let text = &*without_colours(text);
         if text.starts_with('{')
@@ -85,7 +86,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty())
 }
 
-/// `<34>` at the start: facility × 8 + severity (RFC 5424 §6.2.1).
+/// Parses a leading syslog priority such as `<34>`, which is facility × 8 + severity (RFC 5424
+/// §6.2.1). Returns its log level, if there is one, and the remaining text.
 fn syslog_priority(line: &str) -> (Option<(Level, &str)>, &str) {
     let Some((number, rest)) = line.strip_prefix('<').and_then(|text| text.split_once('>')) else {
         return (None, line);
@@ -123,7 +125,7 @@ pub(crate) fn program(text: &str) -> Option<&str> {
 mod tests {
     use super::*;
 
-    /// 2025-06-24T12:00:00Z
+    /// The time 2025-06-24T12:00:00Z in nanoseconds since the epoch.
     const NOON: Option<i64> = Some(1_750_766_400_000_000_000);
 
     #[test]

@@ -24,7 +24,7 @@ pub enum Admission {
 /// The sampling decision for an event, made before it reserves memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SamplingDecision {
-    /// The event is kept.
+    /// The event survives sampling and load shedding, and is processed.
     Kept,
     /// The event is dropped by sampling.
     Sampled,
@@ -41,7 +41,7 @@ pub struct MemoryBudget {
     bytes_max: u64,
     taken: u64,
     waiting: u64,
-    /// The number of events that were subject to sampling.
+    /// How many events have been considered for sampling, which selects every tenth to keep.
     seen: u64,
 }
 
@@ -51,7 +51,7 @@ impl MemoryBudget {
         Self { bytes_max, taken: 0, waiting: 0, seen: 0 }
     }
 
-    /// The usage in bytes up to which `class` is admitted.
+    /// Returns the memory usage in bytes up to which events of `class` are admitted.
     fn most(&self, class: &Class) -> u64 {
         match class.priority {
             Priority::High => self.bytes_max,
@@ -99,12 +99,12 @@ impl MemoryBudget {
         self.taken = self.taken.saturating_sub(bytes);
     }
 
-    /// Accounts for an event that starts waiting.
+    /// Adds `bytes` to the total size of the events that are waiting for memory.
     pub fn wait(&mut self, bytes: u64) {
         self.waiting += bytes;
     }
 
-    /// Accounts for an event that stops waiting.
+    /// Subtracts `bytes` from the total size of the events that are waiting for memory.
     pub fn waited(&mut self, bytes: u64) {
         self.waiting = self.waiting.saturating_sub(bytes);
     }

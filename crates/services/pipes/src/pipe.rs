@@ -28,22 +28,23 @@ use crate::transform::{Transform, steps};
 /// A source or sink type: its name and the settings that it accepts.
 #[derive(Debug)]
 pub struct Kind {
-    /// The value of `source=` or `sink=`.
+    /// The name of the source or sink type, as given in a pipe's `source=` or `sink=` setting.
     pub name: &'static str,
     /// A one-sentence description for users.
     pub about: &'static str,
-    /// The accepted settings.
+    /// The settings that this source or sink type accepts.
     pub settings: &'static [Setting],
 }
 
 /// The definition of a source or sink setting.
 #[derive(Debug)]
 pub struct Setting {
-    /// The name after `source.` or `sink.`. A name that ends in `.` is a prefix.
+    /// The setting's name without its `source.` or `sink.` prefix. A name that ends in `.` stands
+    /// for all settings that start with it.
     pub name: &'static str,
     /// The default value, or `None` if the setting is required.
     pub default: Option<&'static str>,
-    /// The type of the value.
+    /// The type that the setting's value must have.
     pub form: SettingType,
     /// A one-sentence description for users.
     pub about: &'static str,
@@ -52,15 +53,15 @@ pub struct Setting {
 /// The type of a setting's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SettingType {
-    /// Any string.
+    /// A setting whose value may be any string.
     Text,
     /// A string that is redacted in all output.
     Secret,
     /// An integer in this inclusive range.
     Number(u64, u64),
-    /// One of these words.
+    /// A setting whose value must be one of these words.
     Word(&'static [&'static str]),
-    /// A regular expression.
+    /// A setting whose value must be a valid regular expression.
     Pattern,
 }
 
@@ -146,7 +147,7 @@ pub struct Pipe {
     latest_bytes_max: u64,
     /// The ids of the nodes that run the pipe. Empty means all nodes.
     pub nodes: Vec<i32>,
-    /// The raw configuration.
+    /// The pipe's settings as unparsed names and values.
     pub settings: BTreeMap<String, String>,
 }
 
@@ -161,7 +162,8 @@ pub enum PipeDirection {
         options: Options,
         /// The output topic. `{class}` is replaced by each event's class.
         to: String,
-        /// The class of events that no transform reclassifies. If empty, the log level decides.
+        /// The event class for events that no transform reclassifies. If empty, each event's log
+        /// level decides its class.
         class: String,
         /// The memory budget for in-flight events in bytes.
         memory_bytes: u64,
@@ -183,13 +185,15 @@ const TO: &str = "events-{class}";
 /// The placeholder for the event class in a topic name.
 pub const CLASS: &str = "{class}";
 
-/// The default of `memory.bytes`.
+/// The default of the pipe setting `memory.bytes`, the memory budget for a source's in-flight
+/// events.
 const MEMORY_BYTES: u64 = 32 << 20;
 
-/// The default of `enrich.bytes.max`.
+/// The default of the pipe setting `enrich.bytes.max`, the memory limit of the `enrich` transforms'
+/// lookup tables.
 const LATEST_BYTES_MAX: u64 = 64 << 20;
 
-/// The minimum of `memory.bytes` and `enrich.bytes.max`.
+/// The smallest allowed value of the pipe's memory limits `memory.bytes` and `enrich.bytes.max`.
 const MEMORY_BYTES_MIN: u64 = 65_536;
 
 /// The settings that do not belong to a source or sink type.

@@ -27,7 +27,8 @@ pub const EPOCH_US: i64 = 946_684_800_000_000;
 /// Debezium's placeholder for an unchanged TOAST value, which PostgreSQL does not send.
 pub(crate) const UNCHANGED: &str = "__debezium_unavailable_value";
 
-/// Debezium's headers on the delete and the insert that a key change becomes.
+/// The Debezium header that carries a row's new key. A key change becomes a delete event, which has
+/// this header, and an insert event, which has the old key.
 pub(crate) const NEW_KEY: &str = "__debezium.newkey";
 pub(crate) const OLD_KEY: &str = "__debezium.oldkey";
 
@@ -83,12 +84,14 @@ pub enum DecodedMessage {
     End(u64),
     /// The records for one insert, update, delete or truncate.
     Change(Vec<Item>),
-    /// The description of a table. The caller resolves its [`PgOutputDecoder::custom_types`].
+    /// The description of a table. The caller must replace any domains in
+    /// [`PgOutputDecoder::custom_types`] by their base types.
     Relation {
         /// The table's OID.
         oid: u32,
-        /// False for `REPLICA IDENTITY FULL` or no replica identity. The message then does not identify
-        /// the primary key, and the caller supplies it with [`PgOutputDecoder::set_keys`].
+        /// Whether the message identifies the table's key columns. False for
+        /// `REPLICA IDENTITY FULL` or no replica identity, in which case the caller supplies them
+        /// with [`PgOutputDecoder::set_keys`].
         has_key: bool,
     },
     /// A message that needs no action.
@@ -98,7 +101,7 @@ pub enum DecodedMessage {
 /// A stateful decoder of `pgoutput` messages.
 #[derive(Clone, Debug)]
 pub struct PgOutputDecoder {
-    /// The topic prefix, which is also `source.name` in the envelope.
+    /// The prefix of the topic names, which is also `source.name` in each Debezium change event.
     pub name: String,
     /// The database name.
     pub database: String,

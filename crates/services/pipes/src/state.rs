@@ -39,7 +39,7 @@ pub struct State {
 /// The stored configuration of a pipe.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PipeDefinition {
-    /// The raw settings.
+    /// The pipe's settings as unparsed names and values.
     pub settings: BTreeMap<String, String>,
     /// Whether the pipe is paused.
     pub is_paused: bool,
@@ -56,7 +56,7 @@ pub struct Status {
     /// The time of the last state change in milliseconds since the epoch.
     #[serde(rename = "since")]
     pub since_ms: i64,
-    /// The number of restarts.
+    /// How many times the pipe has been restarted on this node.
     pub restarts: u32,
     /// The addresses on which the source listens.
     pub at: Vec<String>,
@@ -148,7 +148,7 @@ impl Status {
     }
 }
 
-/// The value of a `pipe/NAME` record.
+/// The stored definition of a pipe: the value of the record with key `pipe/NAME` in `__keld_pipes`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct PipeRecord {
@@ -158,7 +158,7 @@ struct PipeRecord {
     stopped: bool,
 }
 
-/// The value of the `classes` record.
+/// The stored event class settings: the value of the record with key `classes` in `__keld_pipes`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct ClassesRecord {

@@ -6,7 +6,8 @@ use jiff::civil::DateTime;
 
 const SECOND_NS: i64 = 1_000_000_000;
 
-/// Civil times reach the end of the year 9999, which `jiff::Timestamp` does not.
+/// The Unix epoch as a civil `DateTime`. That type reaches the end of the year 9999, which
+/// `jiff::Timestamp` does not.
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
 /// Formats a timestamp as `2026-12-24T12:00:00.123Z`, with three, six or nine fractional digits as
@@ -145,7 +146,7 @@ pub fn of_real(number: f64) -> Option<i64> {
 mod tests {
     use super::*;
 
-    /// 2025-06-24T12:00:00Z
+    /// The time 2025-06-24T12:00:00Z in nanoseconds since the epoch.
     const NOON: i64 = 1_750_766_400 * SECOND_NS;
 
     #[test]

@@ -55,7 +55,7 @@ const STEPS_MAX: usize = 100;
 const ACTIONS: [&str; 10] =
     ["filter", "rename", "project", "remove", "mask", "key", "enrich", "route", "class", "convert"];
 
-/// Replaces each masked character.
+/// The character that a `mask` transform writes in place of each hidden character.
 const MASK: char = '*';
 
 impl Transform {
@@ -260,7 +260,7 @@ fn path(word: &str, wrong: &str) -> Result<JsonPath, String> {
     JsonPath::parse(word.trim_end_matches(','))
 }
 
-/// Parses `TOPIC by .key as .field [or fail]`.
+/// Parses the arguments of an `enrich` transform: `TOPIC by .key as .field [or fail]`.
 fn enrich(text: &str, wrong: &str) -> Result<Action, String> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let (words, is_needed) = match &words[..] {
@@ -272,7 +272,7 @@ fn enrich(text: &str, wrong: &str) -> Result<Action, String> {
     Ok(Action::Enrich { topic: (*topic).to_owned(), key, place, is_needed })
 }
 
-/// Parses `.attrs.card [keep N] ['PATTERN']`.
+/// Parses the arguments of a `mask` transform, such as `.attrs.card [keep N] ['PATTERN']`.
 fn mask(text: &str, wrong: &str) -> Result<Action, String> {
     let (place, mut rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
     let path = path(place, wrong)?;

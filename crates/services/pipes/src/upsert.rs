@@ -41,11 +41,11 @@ pub struct TargetColumn {
 /// Which statements may set a column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Writable {
-    /// An ordinary column.
+    /// An ordinary column, which both `INSERT` and `UPDATE` may set.
     Always,
-    /// `GENERATED ALWAYS AS IDENTITY`.
+    /// A `GENERATED ALWAYS AS IDENTITY` column, which `INSERT` may set but `UPDATE` may not.
     OnInsert,
-    /// A generated column, which the target computes itself.
+    /// A generated column, which the database computes itself and no statement may set.
     Never,
 }
 
@@ -54,11 +54,11 @@ pub enum Writable {
 pub enum UpsertError {
     /// The item at this index in the batch is permanently invalid.
     Item(usize, String),
-    /// The table must be altered first.
+    /// The target table must be altered before the batch can be written. The string says why.
     Table(String),
 }
 
-/// The net change of one key.
+/// The combined effect of a batch's records on the row with one primary key.
 #[derive(Default)]
 struct NetChange {
     is_deleted: bool,
@@ -67,7 +67,7 @@ struct NetChange {
     is_partial: bool,
 }
 
-/// Net changes by the JSON text of their key.
+/// The combined change of each row in a batch, keyed by the JSON text of its primary key.
 type Changes = BTreeMap<String, NetChange>;
 
 impl TargetTable {
@@ -188,13 +188,14 @@ impl TargetTable {
         ))
     }
 
-    /// A `FROM` item with these rows.
+    /// Returns an SQL expression for a `FROM` clause that expands the JSON objects `rows` into rows
+    /// of the target table's type.
     fn rows(&self, rows: Vec<Value>) -> String {
         let json = literal(&Value::from(rows).to_string());
         format!("json_populate_recordset(NULL::{}, {json})", quoted(&self.name))
     }
 
-    /// The condition that the rows `t` and `other` have the same primary key.
+    /// Returns the SQL condition that the table aliases `t` and `other` have the same primary key.
     fn same_key(&self, other: &str) -> String {
         let equal = |key: &String| format!("t.{0} = {other}.{0}", identifier(key));
         self.keys.iter().map(equal).collect::<Vec<_>>().join(" AND ")

@@ -10,7 +10,8 @@ use std::fmt;
 /// A reference from one schema to a registered version of another.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize, Serialize)]
 pub struct Reference {
-    /// The name by which the referring schema uses it.
+    /// The name by which the referring schema identifies the referenced one: a full type name, a
+    /// URI or an import path.
     pub name: String,
     /// The referenced subject. Without a context prefix, it is in the referring schema's context.
     pub subject: String,
@@ -23,7 +24,7 @@ pub struct Reference {
 pub struct Content {
     /// The schema format.
     pub format: Format,
-    /// The canonical text.
+    /// The schema's text in canonical form, which is independent of whitespace.
     pub text: String,
     /// The schema's references, in order.
     pub references: Vec<Reference>,

@@ -39,11 +39,11 @@ pub enum RegistryErrorKind {
     InvalidVersion,
     /// No such compatibility level or policy.
     InvalidCompatibility,
-    /// No such mode.
+    /// The request names an unknown registry mode.
     InvalidMode,
     /// The current mode does not allow the operation.
     NotPermitted,
-    /// Other schemas reference this one.
+    /// The schema version cannot be deleted, because other schemas reference it.
     Referenced,
     /// The subject name is invalid.
     InvalidSubject,

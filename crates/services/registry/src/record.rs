@@ -20,7 +20,7 @@ pub(crate) enum Key {
     DeleteSubject(String),
     /// A permanent delete of all versions of a subject.
     ClearSubject(String),
-    /// A context exists.
+    /// The key of a record that declares that the named schema context exists.
     Context(String),
     /// The highest ID assigned in a context, kept after that schema is deleted.
     LastId(String),
@@ -34,7 +34,7 @@ pub type Record = (Vec<u8>, Option<Vec<u8>>);
 /// Why a `_schemas` record cannot be interpreted. Such records are skipped and stay in the log.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UnreadableRecord {
-    /// There is no key.
+    /// The `_schemas` record has no key.
     #[error("the record has no key")]
     NoKey,
     /// The key or the value is not JSON.

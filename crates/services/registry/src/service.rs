@@ -49,9 +49,10 @@ pub struct Registry {
     client: Client,
     log: SharedLog,
     applied: RwLock<AppliedState>,
-    /// Publishes `applied.next`. `None` until the initial catch-up completes.
+    /// Broadcasts the `_schemas` offset below which all records are applied. `None` until the
+    /// initial catch-up completes.
     position: watch::Sender<Option<Offset>>,
-    /// Wakes the follower task, which sleeps while the topic does not exist.
+    /// Wakes the task that reads the `_schemas` topic, which sleeps while the topic does not exist.
     wanted: Notify,
     /// Serializes writes, because each depends on the result of the previous one.
     write_lock: Mutex<()>,
@@ -66,7 +67,8 @@ pub struct Registry {
 #[derive(Debug)]
 struct AppliedState {
     state: State,
-    /// The state includes every record below this offset.
+    /// The offset of the next `_schemas` record to apply. The registry state includes every record
+    /// below it.
     next: Offset,
 }
 
@@ -93,7 +95,8 @@ impl Registry {
         registry
     }
 
-    /// Whether the state has caught up since the start.
+    /// Whether the registry has read the `_schemas` topic to its end at least once since it
+    /// started.
     pub fn is_ready(&self) -> bool {
         self.position.borrow().is_some()
     }
@@ -342,7 +345,7 @@ impl Registry {
         }
     }
 
-    /// Follows the log until the registry is dropped.
+    /// Reads and applies new `_schemas` records until the registry is dropped.
     async fn follow(log: SharedLog, registry: Weak<Self>) {
         let mut next = Offset::ZERO;
         loop {

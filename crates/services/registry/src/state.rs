@@ -38,7 +38,8 @@ pub struct State {
     /// Configs by subject or context. The empty key is the global config.
     configs: BTreeMap<String, Map<String, Value>>,
     modes: BTreeMap<String, String>,
-    /// Alternative spellings of each key that other writers used in the log.
+    /// For each record key, the other serializations of it that other registries wrote to
+    /// `_schemas`. A deletion needs a tombstone for each.
     other_keys: BTreeMap<Key, BTreeSet<Vec<u8>>>,
 }
 
@@ -51,7 +52,7 @@ pub struct Version {
     pub is_deleted: bool,
     /// The schema, shared with all versions that have the same content.
     pub content: Arc<Content>,
-    /// The record's offset.
+    /// The offset of the `_schemas` record that stores this version.
     offset: i64,
     timestamp_ms: Option<i64>,
     /// Unknown fields of the record, preserved when it is rewritten.
@@ -63,13 +64,14 @@ pub struct Version {
 struct Context {
     ids: BTreeMap<i32, Holders>,
     by_guid: BTreeMap<Guid, BTreeSet<i32>>,
-    /// The highest ID ever assigned.
+    /// The highest schema ID ever assigned in this schema context.
     last_id: i32,
     /// Whether a `CONTEXT` record exists, which keeps the context listed without subjects.
     is_declared: bool,
 }
 
-/// The versions that use one ID, by record offset. The first defines the ID's schema.
+/// The subject versions that use one schema ID, keyed by the offset of their `_schemas` record. The
+/// first defines the ID's schema.
 type Holders = BTreeMap<i64, (String, i32, Arc<Content>)>;
 
 /// The result of applying a `_schemas` record to the state.
@@ -348,7 +350,7 @@ impl State {
         .collect()
     }
 
-    /// Tombstones for `key` in every spelling that the log contains.
+    /// Returns a tombstone for each serialization of `key` that the `_schemas` topic contains.
     pub(crate) fn tombstones(&self, key: &Key) -> Vec<Record> {
         let others = self.other_keys.get(key).into_iter().flatten();
         std::iter::once(key.to_bytes()).chain(others.cloned()).map(|key| (key, None)).collect()
@@ -386,7 +388,8 @@ impl Version {
 }
 
 impl Context {
-    /// Updates the GUID index after the holders of `id` changed. `before` is its previous GUID.
+    /// Updates the index from GUID to schema ID after the versions that use `id` changed. `before`
+    /// is the GUID that the ID had until then.
     fn index(&mut self, id: i32, before: Option<Guid>) {
         let holders = self.ids.get(&id);
         let now = holders.and_then(|all| all.values().next()).map(|(.., content)| content.guid());
@@ -418,7 +421,8 @@ fn scope_of(context: &str) -> String {
     if context == DEFAULT_CONTEXT { String::new() } else { within(context, "") }
 }
 
-/// Normalizes subject names, so that an explicit default context equals none.
+/// Normalizes the subject name in `key`, so that it is the same with and without an explicit
+/// default context.
 fn normal(key: Key) -> Key {
     let subject = |name: String| Subject::of_record(&name).key();
     match key {

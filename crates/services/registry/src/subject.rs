@@ -63,8 +63,8 @@ impl Subject {
         self.name.is_empty()
     }
 
-    /// Whether the qualified name `other` is this subject, or is in this context. The global context
-    /// contains all.
+    /// Whether the qualified subject name `other` is this subject or, if `self` stands for a whole
+    /// schema context, is in that context. The global context contains all subjects.
     pub(crate) fn contains(&self, other: &str) -> bool {
         let other = Self::of_record(other);
         match self.is_context() {

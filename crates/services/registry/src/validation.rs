@@ -54,18 +54,19 @@ pub(crate) enum SchemaIdentifier {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Framed<'a> {
     identifier: SchemaIdentifier,
-    /// The bytes after the identifier, if that is in a record header.
+    /// The Protobuf message indexes: the bytes that follow the schema identifier when it is in a
+    /// record header. `None` if the identifier is in the payload.
     header_indexes: Option<&'a [u8]>,
     value: &'a [u8],
 }
 
-/// A schema that has passed the subject check.
+/// A schema that was found to be registered under the subject that the topic requires.
 #[derive(Clone, Debug)]
 pub(crate) struct CheckedSchema {
-    /// Parsed only if the validation needs it.
+    /// The parsed schema. `None` if validating payloads does not need it.
     schema: Option<Arc<Schema>>,
-    /// Whether the check holds for all data with this ID. A Protobuf subject can depend on the
-    /// message.
+    /// Whether the subject check holds for all payloads with this schema ID. For Protobuf, the
+    /// subject can depend on which message the payload uses.
     is_for_all: bool,
 }
 

@@ -14,7 +14,8 @@ use crate::thrift::{Writer, varint};
 
 const MAGIC: &[u8] = b"Obj\x01";
 
-/// The sync marker. It need not be random, because readers never seek within these files.
+/// The sync marker between the blocks of an Avro container file. It need not be random, because
+/// readers never seek within Iceberg's manifest files.
 const SYNC_MARKER: &[u8; 16] = b"keld keld keld  ";
 
 /// The maximum decompressed size of a block.

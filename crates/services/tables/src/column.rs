@@ -64,8 +64,8 @@ pub struct Columns {
     last_id: i32,
 }
 
-/// The maximum number of columns, since each costs memory and time in every file. Further fields go
-/// to `_other`.
+/// The maximum number of columns in a table, since each costs memory and time in every data file.
+/// Further fields are stored together in the column `_other`.
 const COLUMNS_MAX: usize = 1000;
 
 impl Columns {

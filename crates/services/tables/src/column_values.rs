@@ -6,7 +6,8 @@ use serde_json::{Number, Value};
 
 use crate::column::ColumnType;
 
-/// String bounds are truncated to this many characters.
+/// The maximum length in characters of the minimum and maximum in a string column's statistics.
+/// Longer values are truncated.
 const BOUND_CHARS_MAX: usize = 16;
 
 /// The values of one column of a data file.

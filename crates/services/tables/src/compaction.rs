@@ -7,7 +7,7 @@ use crate::data_file::DataFile;
 pub struct OffsetRange {
     /// The partition index.
     pub partition: i32,
-    /// The first offset.
+    /// The offset of the first record in the data file.
     pub first: i64,
     /// The offset after the last record.
     pub next: i64,

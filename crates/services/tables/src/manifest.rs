@@ -74,7 +74,8 @@ pub(crate) enum EntryStatus {
 pub(crate) struct Manifest {
     /// The manifest's entry in the manifest list.
     pub(crate) listed: Value,
-    /// The live entries, if loaded. Manifests of other engines are never loaded.
+    /// The manifest's entries for data files that are not deleted, if loaded. Manifests written by
+    /// other query engines are never loaded.
     pub(crate) entries: Option<Vec<ManifestEntry>>,
 }
 

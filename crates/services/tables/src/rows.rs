@@ -36,7 +36,8 @@ pub struct Row {
     pub key: Option<Bytes>,
     /// The record's value.
     pub value: Option<Bytes>,
-    /// The units of the value's timestamps, if it has a schema. Otherwise their magnitude decides.
+    /// The units of the value's timestamp fields, from its schema. Without a schema, each number's
+    /// magnitude implies its unit.
     pub time_units: Option<Arc<TimeUnits>>,
 }
 

@@ -108,7 +108,7 @@ impl From<String> for CommitError {
 }
 
 impl Table {
-    /// The path of the version hint file.
+    /// The path of the Iceberg version hint file, which holds the table's current version number.
     pub const HINT: &'static str = "metadata/version-hint.text";
 
     /// The path of a version's metadata file.
@@ -150,7 +150,8 @@ impl Table {
         self.version
     }
 
-    /// Whether this version still has the snapshot that was current in `earlier`.
+    /// Whether this version of the table still contains the snapshot that was current in the
+    /// version `earlier`.
     pub fn includes(&self, earlier: &Self) -> bool {
         let id = &earlier.document["current-snapshot-id"];
         let mut snapshots = self.document["snapshots"].as_array().into_iter().flatten();

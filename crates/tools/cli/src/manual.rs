@@ -107,7 +107,7 @@ fn about(command: &Command) -> String {
     command.get_about().map(ToString::to_string).unwrap_or_default()
 }
 
-/// `keld topic create [OPTIONS] <NAMES>...`
+/// Returns the usage line of `command`, such as `keld topic create [OPTIONS] <NAMES>...`.
 fn usage(command: &Command) -> String {
     let usage = command.clone().render_usage().to_string();
     usage.trim_start_matches("Usage:").trim().to_owned()
@@ -172,7 +172,7 @@ fn options(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|option| !option.is_hide_set() && option.get_id() != "help")
 }
 
-/// `-p, --partitions <PARTITIONS>`
+/// Returns an option's names and value placeholder, such as `-p, --partitions <PARTITIONS>`.
 fn names(option: &Arg) -> String {
     let short = option.get_short().map(|letter| format!("-{letter}"));
     let long = option.get_long().map(|name| format!("--{name}"));

@@ -16,7 +16,8 @@ pub(crate) const PRODUCTION: &str = "keld.production";
 
 const EXTENSION: &str = "properties";
 
-/// `$XDG_CONFIG_HOME/keld/profiles`, else `~/.config/keld/profiles`.
+/// Returns the directory of connection profiles: `$XDG_CONFIG_HOME/keld/profiles`, or else
+/// `~/.config/keld/profiles`.
 pub(crate) fn folder() -> Result<PathBuf, Failure> {
     let named = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let config = named("XDG_CONFIG_HOME").or_else(|| Some(named("HOME")?.join(".config")));

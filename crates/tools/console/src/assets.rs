@@ -48,7 +48,8 @@ pub(crate) static ASSETS: [Asset; 22] = assets![
 mod tests {
     use super::*;
 
-    /// Limit on the total uncompressed size. Compressed, it is about a third.
+    /// The limit in bytes on the total uncompressed size of the console's embedded files.
+    /// Compressed, they are about a third of that.
     const BYTES_MAX: usize = 300 * 1024;
 
     #[test]

@@ -39,7 +39,8 @@ const DEFAULT_BOOTSTRAP: [&str; 2] = ["localhost:9092", "127.0.0.1:9092"];
 pub(crate) struct BrokerAccess {
     /// The address at which this process reaches the listener.
     pub(crate) address: Address,
-    /// The advertised address, unless it is the default of commands.
+    /// The listener's advertised address. `None` if it is the one that `keld` commands use by
+    /// default.
     pub(crate) advertised: Option<String>,
     protocol: SecurityProtocol,
     ssl: SslOptions,

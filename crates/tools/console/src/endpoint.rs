@@ -15,13 +15,13 @@ use serde_json::{Map, Value};
 /// The result of a handler. `Failure::Usage` becomes status 400 and any other failure 422.
 pub(crate) type Handled = Result<Reply, Failure>;
 
-/// Runs on the console's thread.
+/// The function that handles requests to one console API endpoint. It runs on the console's thread.
 type Handler = fn(Call) -> BoxFuture<'static, Handled>;
 
 /// The input of a handler.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// Connects as the requesting user, on first use.
+    /// An admin client that connects as the requesting user, on first use.
     pub(crate) admin: Admin,
     pub(crate) params: Params,
 }
@@ -36,16 +36,17 @@ impl Call {
     }
 }
 
-/// A report, before pagination.
+/// The result of a console API handler, before pagination.
 #[derive(Debug)]
 pub(crate) struct Reply {
-    /// The response's `answer`.
+    /// The handler's result as JSON, sent in the response field `answer`.
     pub(crate) report: Value,
-    /// The response's `said`: the lines that the command prints to standard error.
+    /// The warnings and notes that the equivalent CLI command prints to standard error, sent in the
+    /// response field `said`.
     pub(crate) notes: Vec<String>,
 }
 
-/// Serializes a report.
+/// Serializes `report` to JSON as the result of a console API handler.
 pub(crate) fn reply(report: impl Serialize) -> Handled {
     reply_with_notes(report, Vec::new())
 }
@@ -64,7 +65,7 @@ pub(crate) struct Endpoint {
     pub(crate) path: &'static str,
     /// Whether it changes state and therefore requires POST.
     pub(crate) is_change: bool,
-    /// The equivalent subcommand, with its constant options.
+    /// The `keld` subcommand that does the same as this endpoint, with its constant options.
     command: &'static str,
     params: &'static [Param],
     /// Whether the equivalent command connects to the cluster and so takes `-b`.

@@ -35,10 +35,12 @@ use crate::runtime::ConsoleRuntime;
 use crate::sessions::{Session, is_same, secret};
 use crate::{endpoints, records, users};
 
-/// Large enough to produce a record of several megabytes again.
+/// The maximum size of a request body in bytes, large enough to republish a record of several
+/// megabytes.
 const BODY_BYTES_MAX: usize = 48 << 20;
 
-/// The parameter of calls that support a dry run.
+/// The name of the request parameter that asks an endpoint to validate a change without applying
+/// it.
 const DRY_RUN: &str = "dry_run";
 
 /// Broker timeout for reads. It is short so that a dead broker does not stall a page.
@@ -69,7 +71,8 @@ pub struct Console {
     broker_access: Result<BrokerAccess, String>,
     names: AllowedHosts,
     runtime: OnceLock<ConsoleRuntime>,
-    /// Held while the runtime starts. A failed start is repeated at the next request.
+    /// Held while the console's async runtime starts. A failed start is retried at the next
+    /// request.
     starting: Mutex<()>,
 }
 
@@ -107,7 +110,8 @@ impl Console {
         Ok(self.runtime.get_or_init(|| runtime))
     }
 
-    /// The cookie name includes the node id, because browsers do not separate cookies by port.
+    /// Returns the name of the session cookie. It includes the node ID, because browsers do not
+    /// separate cookies by port.
     fn cookie_name(&self) -> String {
         let id = self.about.cluster_id.chars().filter(char::is_ascii_alphanumeric).take(8);
         format!("keld_{}_{}", id.collect::<String>(), self.node)

@@ -18,12 +18,12 @@ impl HttpError {
         Self { status, error: error.into(), hint: None }
     }
 
-    /// 400 Bad Request.
+    /// Creates a 400 Bad Request error with the message `error`.
     pub(crate) fn bad_request(error: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, error)
     }
 
-    /// 503 Service Unavailable.
+    /// Creates a 503 Service Unavailable error with the message `error`.
     pub(crate) fn unavailable(error: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error)
     }

@@ -10,7 +10,8 @@ const LIMIT: usize = 100;
 /// Default maximum length of a list nested in a response.
 const NESTED_ITEMS_MAX: usize = 500;
 
-/// Truncates nested lists. `partitions_total` beside `partitions` gives the original length.
+/// Truncates each list nested in `value` to `most` items. A truncated field such as `partitions`
+/// gets a sibling `partitions_total` with its original length.
 fn shortened(value: Value, most: usize) -> Value {
     match value {
         Value::Array(items) => items.into_iter().map(|item| shortened(item, most)).collect(),
@@ -34,7 +35,7 @@ fn shortened(value: Value, most: usize) -> Value {
 /// The `match`, `sort`, `skip` and `limit` parameters. No endpoint uses these names itself.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Pagination {
-    /// Each word must occur in some string of the row.
+    /// The search words that filter the rows. Each word must occur in some string of a row.
     matching: Option<String>,
     /// The column to sort by; descending with a leading `-`.
     sort: Option<String>,

@@ -13,14 +13,16 @@ use tokio::sync::watch;
 
 use crate::endpoint::Params;
 
-/// The endpoints that start and cancel a background rebalance.
+/// The path of the console endpoint that starts a background partition rebalance. `MOVES_STOP`
+/// cancels it.
 pub(crate) const MOVES_START: &str = "moves/start";
 pub(crate) const MOVES_STOP: &str = "moves/stop";
 
-/// The only parameter of [`MOVES_START`].
+/// The name of the parameter that limits a partition rebalance's copy rate. It is the only
+/// parameter of [`MOVES_START`].
 pub(crate) const THROTTLE: &str = "throttle";
 
-/// The response of `moves/run`.
+/// The state of the most recent partition rebalance, as the endpoint `moves/run` returns it.
 #[derive(Debug, Serialize)]
 pub(crate) struct RebalanceStatus {
     running: bool,
@@ -44,11 +46,11 @@ struct RebalanceOutcome {
 #[derive(Debug)]
 struct Rebalance {
     since_ms: i64,
-    /// The user who started it; `None` without authentication.
+    /// The user who started the partition rebalance. `None` if the console has no authentication.
     by: Option<String>,
     stopper: Stopper,
     is_stopped: bool,
-    /// The result, once it has finished.
+    /// The result of the partition rebalance. `None` while it is running.
     outcome: Option<RebalanceOutcome>,
     ended: watch::Receiver<bool>,
 }

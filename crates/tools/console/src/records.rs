@@ -27,18 +27,19 @@ use crate::http_error::HttpError;
 use crate::runtime::ConsoleRuntime;
 use crate::search_pool::SearchPool;
 
-/// Default and maximum number of records per page.
+/// The default number of records per page in the record browser. `COUNT_MAX` is the maximum.
 const COUNT: usize = 50;
 const COUNT_MAX: usize = 1_000;
 
-/// Default and maximum number of bytes shown of a key or value.
+/// How many bytes of a key or value the record browser shows by default. `BYTES_MAX` is the
+/// maximum.
 const BYTES: usize = 8 * 1024;
 const BYTES_MAX: usize = 64 << 20;
 
 /// A search drops to idle priority after scanning this many bytes.
 const SHORT_BYTES_MAX: u64 = 64 << 20;
 
-/// Events buffered for a slow client.
+/// The maximum number of server-sent events buffered for a slow browser.
 const BUFFERED_EVENTS_MAX: usize = 4;
 
 /// Backoff before a live tail is retried.
@@ -223,13 +224,14 @@ fn records_event(chunk: &RecordChunk) -> Bytes {
     event("records", chunk.next.as_deref(), &json!(chunk))
 }
 
-/// Formats an event. Compact JSON has no line breaks, which would end the event.
+/// Formats a server-sent event. `data` is written as compact JSON, since a line break would end the
+/// event's data.
 fn event(name: &str, id: Option<&str>, data: &Value) -> Bytes {
     let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
     format!("event: {name}\n{id}data: {data}\n\n").into()
 }
 
-/// The command that prints the same records.
+/// Returns the `keld` command line that prints the same records as `query`.
 fn shown(query: &RecordQuery, is_live: bool, bootstrap: Option<&str>) -> String {
     let mut words = vec!["keld consume".to_owned(), shell_quote(&query.topic)];
     words.extend(query.partition.map(|partition| format!("-p {partition}")));

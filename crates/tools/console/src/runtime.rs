@@ -16,13 +16,14 @@ use crate::sessions::{Session, Sessions, secret};
 
 const BLOCKING_THREADS_MAX: usize = 2;
 
-/// Concurrent record searches. Each holds a few 1 MiB fetch responses in memory.
+/// The maximum number of concurrent record searches. Each holds a few 1 MiB fetch responses in
+/// memory.
 const SEARCHES_MAX: usize = 4;
 
-/// Concurrent live tails.
+/// The maximum number of live tails, which stream a topic's new records to a browser, open at once.
 const TAILS_MAX: usize = 100;
 
-/// Created at the first request.
+/// The threads and shared state that serve the web console. Created at the first request.
 #[derive(Debug)]
 pub(crate) struct ConsoleRuntime {
     pub(crate) env: Env,
@@ -33,7 +34,7 @@ pub(crate) struct ConsoleRuntime {
     pub(crate) tails: Arc<Semaphore>,
     pub(crate) rebalances: Rebalances,
     pub(crate) rest_proxy: Arc<RestProxy>,
-    /// Dropping it stops the threads.
+    /// The async runtime that owns the console's threads. Dropping it stops them.
     _runtime: OsRuntime,
 }
 

@@ -8,11 +8,13 @@ use keld_env::os::{OsRuntime, run_when_idle};
 
 use crate::runtime::start_worker;
 
-/// One worker thread and one blocking thread, stopped on drop.
+/// The threads that run one record search: a worker thread and a blocking thread. They are stopped
+/// on drop.
 #[derive(Debug)]
 pub(crate) struct SearchPool {
     runtime: Option<OsRuntime>,
-    /// The environment in which the threads are joined, which can be slow on a busy machine.
+    /// The console's own environment, on which the search's threads are joined, because that can be
+    /// slow on a busy machine.
     home: Env,
 }
 
@@ -24,7 +26,8 @@ impl SearchPool {
         Ok((Self { runtime: Some(runtime), home: home.clone() }, env))
     }
 
-    /// Lowers both threads to idle priority. Call it from a task on them, with their `env`.
+    /// Lowers a search's worker thread and blocking thread to idle CPU priority. Call it from a
+    /// task on that worker, with the search's `env`.
     pub(crate) async fn lower_priority(env: &Env) {
         env.block("lower priority", run_when_idle).await;
         run_when_idle();
@@ -42,7 +45,7 @@ impl Drop for SearchPool {
 mod tests {
     use super::*;
 
-    /// `SCHED_IDLE`.
+    /// The number of Linux's `SCHED_IDLE` scheduling policy.
     const IDLE: i32 = 5;
 
     /// The thread's scheduling policy: field 41 of its `stat` file.

@@ -21,16 +21,16 @@ const SESSIONS_MAX: usize = 1_000;
 /// An authenticated or anonymous user.
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
-    /// `None` for the anonymous user.
+    /// The name of the authenticated user. `None` for the anonymous user.
     pub(crate) user: Option<String>,
-    /// Opens broker connections as this user.
+    /// An environment whose broker connections authenticate as the session's user.
     pub(crate) env: Env,
     /// The CSRF token that pages send with each request.
     pub(crate) token: String,
 }
 
-/// Sessions are keyed by a hash, so lookup time does not reveal how much of a guessed secret is
-/// right.
+/// The hash of a session's secret, by which the session is looked up. With a hash, lookup time does
+/// not reveal how much of a guessed secret is right.
 type Digest = Vec<u8>;
 
 /// Active sessions and their last use, by cookie or `Authorization` header.

@@ -11,7 +11,7 @@ use keld_ops::failure::Failure;
 /// Whether an option takes a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Argument {
-    /// No value.
+    /// The command-line option takes no value.
     None,
     /// A required value, with its placeholder for the help.
     Required(&'static str),

@@ -54,73 +54,73 @@ use keld_terminal::streams::Terminal;
 /// A supported Kafka script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Script {
-    /// `kafka-topics`
+    /// Keld's implementation of the Apache Kafka script `kafka-topics.sh`.
     Topics,
-    /// `kafka-terminal-producer`
+    /// Keld's implementation of the Apache Kafka script `kafka-console-producer.sh`.
     ConsoleProducer,
-    /// `kafka-terminal-consumer`
+    /// Keld's implementation of the Apache Kafka script `kafka-console-consumer.sh`.
     ConsoleConsumer,
-    /// `kafka-terminal-share-consumer`
+    /// Keld's implementation of the Apache Kafka script `kafka-console-share-consumer.sh`.
     ConsoleShareConsumer,
-    /// `kafka-consumer-groups`
+    /// Keld's implementation of the Apache Kafka script `kafka-consumer-groups.sh`.
     ConsumerGroups,
-    /// `kafka-share-groups`
+    /// Keld's implementation of the Apache Kafka script `kafka-share-groups.sh`.
     ShareGroups,
-    /// `kafka-streams-groups`
+    /// Keld's implementation of the Apache Kafka script `kafka-streams-groups.sh`.
     StreamsGroups,
-    /// `kafka-configs`
+    /// Keld's implementation of the Apache Kafka script `kafka-configs.sh`.
     Configs,
-    /// `kafka-get-offsets`
+    /// Keld's implementation of the Apache Kafka script `kafka-get-offsets.sh`.
     GetOffsets,
-    /// `kafka-dump-log`
+    /// Keld's implementation of the Apache Kafka script `kafka-dump-log.sh`.
     DumpLog,
-    /// `kafka-reassign-partitions`
+    /// Keld's implementation of the Apache Kafka script `kafka-reassign-partitions.sh`.
     ReassignPartitions,
-    /// `kafka-leader-election`
+    /// Keld's implementation of the Apache Kafka script `kafka-leader-election.sh`.
     LeaderElection,
-    /// `kafka-metadata-quorum`
+    /// Keld's implementation of the Apache Kafka script `kafka-metadata-quorum.sh`.
     MetadataQuorum,
-    /// `kafka-features`
+    /// Keld's implementation of the Apache Kafka script `kafka-features.sh`.
     Features,
-    /// `kafka-cluster`
+    /// Keld's implementation of the Apache Kafka script `kafka-cluster.sh`.
     Cluster,
-    /// `kafka-log-dirs`
+    /// Keld's implementation of the Apache Kafka script `kafka-log-dirs.sh`.
     LogDirs,
-    /// `kafka-broker-api-versions`
+    /// Keld's implementation of the Apache Kafka script `kafka-broker-api-versions.sh`.
     BrokerApiVersions,
-    /// `kafka-transactions`
+    /// Keld's implementation of the Apache Kafka script `kafka-transactions.sh`.
     Transactions,
-    /// `kafka-delete-records`
+    /// Keld's implementation of the Apache Kafka script `kafka-delete-records.sh`.
     DeleteRecords,
-    /// `kafka-groups`
+    /// Keld's implementation of the Apache Kafka script `kafka-groups.sh`.
     Groups,
-    /// `kafka-client-metrics`
+    /// Keld's implementation of the Apache Kafka script `kafka-client-metrics.sh`.
     ClientMetrics,
-    /// `kafka-producer-perf-test`
+    /// Keld's implementation of the Apache Kafka script `kafka-producer-perf-test.sh`.
     ProducerPerformance,
-    /// `kafka-consumer-perf-test`
+    /// Keld's implementation of the Apache Kafka script `kafka-consumer-perf-test.sh`.
     ConsumerPerformance,
-    /// `kafka-e2e-latency`
+    /// Keld's implementation of the Apache Kafka script `kafka-e2e-latency.sh`.
     EndToEndLatency,
-    /// `kafka-verifiable-producer`
+    /// Keld's implementation of the Apache Kafka script `kafka-verifiable-producer.sh`.
     VerifiableProducer,
-    /// `kafka-verifiable-consumer`
+    /// Keld's implementation of the Apache Kafka script `kafka-verifiable-consumer.sh`.
     VerifiableConsumer,
-    /// `kafka-acls`
+    /// Keld's implementation of the Apache Kafka script `kafka-acls.sh`.
     Acls,
-    /// `kafka-share-consumer-perf-test`
+    /// Keld's implementation of the Apache Kafka script `kafka-share-consumer-perf-test.sh`.
     ShareConsumerPerformance,
-    /// `kafka-streams-application-reset`
+    /// Keld's implementation of the Apache Kafka script `kafka-streams-application-reset.sh`.
     StreamsApplicationReset,
-    /// `kafka-jmx`
+    /// Keld's implementation of the Apache Kafka script `kafka-jmx.sh`.
     Jmx,
-    /// `kafka-metadata-shell`
+    /// Keld's implementation of the Apache Kafka script `kafka-metadata-shell.sh`.
     MetadataShell,
-    /// `kafka-replica-verification`
+    /// Keld's implementation of the Apache Kafka script `kafka-replica-verification.sh`.
     ReplicaVerification,
-    /// `kafka-verifiable-share-consumer`
+    /// Keld's implementation of the Apache Kafka script `kafka-verifiable-share-consumer.sh`.
     VerifiableShareConsumer,
-    /// `kafka-delegation-tokens`
+    /// Keld's implementation of the Apache Kafka script `kafka-delegation-tokens.sh`.
     DelegationTokens,
 }
 

@@ -123,7 +123,8 @@ pub fn reports(acls: &[Acl]) -> Vec<AclReport> {
     reports.collect()
 }
 
-/// Lists the ACLs of `principal` that apply to `resources`. Either may be left open.
+/// Lists the ACLs of `principal` that apply to `resources`. Omitting the principal or the resources
+/// matches all.
 pub async fn list(
     admin: &Admin,
     principal: Option<&str>,

@@ -31,7 +31,7 @@ use crate::registry::SchemaRegistry;
 /// The description of one change. It never contains secrets.
 #[derive(Clone, Debug, Serialize)]
 pub struct ChangeReport {
-    /// `create`, `change` or `delete`.
+    /// The kind of change: `create`, `change` or `delete`.
     change: &'static str,
     what: String,
     #[serde(serialize_with = "old_and_new")]
@@ -57,7 +57,8 @@ impl ChangeReport {
     }
 }
 
-/// The validated changes that make a cluster match a directory.
+/// The validated changes that make a cluster match the resources declared in a directory of files,
+/// for `keld apply`.
 #[derive(Debug)]
 pub struct ApplyPlan {
     desired: DesiredState,

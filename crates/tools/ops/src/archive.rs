@@ -42,7 +42,7 @@ enum Kind {
     End,
 }
 
-/// A frame header.
+/// The header of a frame, the checksummed unit in which a topic archive file stores data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Head {
     kind: Kind,
@@ -76,7 +76,8 @@ impl Head {
         head
     }
 
-    /// Returns `None` if the magic, checksum or frame kind is invalid.
+    /// Decodes a frame header. Returns `None` if its magic number, checksum or frame kind is
+    /// invalid.
     fn decode(bytes: &[u8; HEAD]) -> Option<Self> {
         let (body, sum) = bytes.split_last_chunk::<4>()?;
         if !body.starts_with(&MAGIC) || crc32c(body) != u32::from_be_bytes(*sum) {

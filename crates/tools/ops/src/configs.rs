@@ -49,7 +49,7 @@ pub async fn get(
 /// Changes to the configs of one resource.
 #[derive(Clone, Debug)]
 pub struct AlterRequest {
-    /// The resource.
+    /// The resource whose configs are changed, such as a topic or a broker.
     pub resource: ConfigResource,
     /// The config names and their operations.
     pub operations: Vec<(String, ConfigOperation)>,
@@ -118,7 +118,8 @@ fn resource_error(resource: &ConfigResource, error: &ApiError) -> Failure {
     }
 }
 
-/// The inverse of [`parse_resource`].
+/// Formats a config resource as `topic:NAME`, `broker:ID` and so on. The inverse of
+/// [`parse_resource`].
 fn resource_name(resource: &ConfigResource) -> String {
     let kind = match resource.resource_type {
         ConfigResourceType::Broker if resource.name.is_empty() => return "brokers".to_owned(),
@@ -179,13 +180,13 @@ pub struct ConfigDoc {
     pub valid: String,
     /// [`ConfigDoc::HONOURED`], or the reason why the config has no effect or is refused.
     pub support: String,
-    /// The description.
+    /// The text that explains what the config does.
     #[serde(rename = "what")]
     pub description: &'static str,
 }
 
 impl ConfigDoc {
-    /// The `support` of a config that takes effect.
+    /// The value of `ConfigDoc::support` for a config that takes effect in Keld.
     pub const HONOURED: &str = "honoured";
 }
 

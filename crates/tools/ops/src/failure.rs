@@ -25,7 +25,7 @@ pub enum Failure {
 pub type Outcome = Result<(), Failure>;
 
 impl Failure {
-    /// An error of an operation that was requested correctly.
+    /// Creates the error for an operation that was requested correctly but failed.
     pub fn failed(message: impl Into<String>) -> Self {
         Self::Failed { message: message.into(), hint: None }
     }

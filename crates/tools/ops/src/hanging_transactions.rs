@@ -14,7 +14,7 @@ use crate::kafka_messages::kafka_message;
 /// A producer with an open transaction in a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Open {
-    /// The partition.
+    /// The partition in which the transaction is open.
     pub partition: TopicPartition,
     /// The producer's state in that partition.
     pub producer: ActiveProducer,
@@ -120,8 +120,8 @@ pub fn aborted(
     })
 }
 
-/// Whether a coordinator will complete the transaction. It lists the participating partitions that
-/// have no marker yet.
+/// Whether a coordinator knows the open transaction and so will complete it. A coordinator lists
+/// the participating partitions that have no marker yet.
 fn is_known(
     open: &Open,
     ids: &BTreeMap<ProducerId, TransactionalId>,

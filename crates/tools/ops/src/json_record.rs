@@ -14,10 +14,10 @@ use serde_json::{Map, Value, json};
 /// The encoding of bytes that are not valid UTF-8.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Binary {
-    /// In `key_base64` and `value_base64`.
+    /// Non-UTF-8 bytes are written as base64, in the JSON fields `key_base64` and `value_base64`.
     #[default]
     Base64,
-    /// In `key_hex` and `value_hex`.
+    /// Non-UTF-8 bytes are written as hexadecimal, in the JSON fields `key_hex` and `value_hex`.
     Hex,
 }
 
@@ -87,7 +87,7 @@ pub struct Line {
     pub record: ProducerRecord,
 }
 
-/// Parses a line.
+/// Parses one line of JSON into a record addressed to `topic`.
 pub fn read(line: &[u8], topic: &TopicName) -> Result<Line, String> {
     let object = match serde_json::from_slice(line) {
         Ok(Value::Object(object)) => object,

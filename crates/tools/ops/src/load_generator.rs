@@ -28,7 +28,7 @@ const TEXT_BYTES_MIN: usize = 1 << 20;
 pub struct LoadResult {
     /// The number of records.
     pub records: u64,
-    /// The size of their keys and values.
+    /// The total size of the records' keys and values, in bytes.
     pub bytes: u64,
     /// Latencies in microseconds.
     latencies: Histogram<u64>,
@@ -164,7 +164,7 @@ pub struct Load {
     pub rate: Option<f64>,
     /// Maximum number of records.
     pub records: u64,
-    /// The deadline.
+    /// The time at which the workload stops, if it has a time limit.
     pub until: Option<Monotonic>,
 }
 

@@ -21,14 +21,15 @@ pub trait Monitor: Send {
     /// Called when a phase starts, so that estimates cover only that phase.
     fn start_phase(&mut self) {}
 
-    /// Called often. The monitor limits how often it displays the progress.
+    /// Receives the progress of the current phase. It is called often, so the monitor must limit
+    /// how often it displays the progress.
     fn progress(&mut self, _progress: PhaseProgress<'_>) {}
 
     /// Receives a warning or note that does not fail the operation.
     fn note(&mut self, _text: &str) {}
 
-    /// Called before the first step that needs a clean shutdown. Until then the operation may
-    /// simply be dropped.
+    /// Returns the handle that signals a request to stop the operation. Called before the first
+    /// step that needs a clean shutdown. Until then the operation may simply be dropped.
     fn stop_handle(&mut self) -> Result<Stop, Failure>;
 }
 

@@ -50,7 +50,8 @@ impl Start {
     }
 }
 
-/// The partitions of `topics`, or `only` the one with that index.
+/// Returns the partitions of `topics`. If `only` is given, returns just the partition with that
+/// index in each topic.
 pub async fn partitions(
     admin: &Admin,
     topics: &[TopicName],

@@ -22,7 +22,7 @@ impl Done {
 #[derive(Debug)]
 #[must_use]
 pub struct Partial<T> {
-    /// The part that succeeded.
+    /// The report on the objects for which the operation succeeded.
     pub report: T,
     /// The last error, if there was any.
     pub outcome: Outcome,

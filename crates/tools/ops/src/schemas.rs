@@ -29,7 +29,8 @@ impl From<SchemaFault> for Failure {
     }
 }
 
-/// The schemas of the default context.
+/// A cache of the Schema Registry's schemas in the default context, for encoding and decoding
+/// record values.
 #[derive(Debug)]
 pub struct Schemas(keld_client::Schemas);
 

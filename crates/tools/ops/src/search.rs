@@ -18,9 +18,11 @@ use crate::failure::Failure;
 #[derive(Debug, Default)]
 pub struct Search {
     tests: keld_filter::Search,
-    /// The same filter in the form sent to brokers.
+    /// The record filter in the form that is sent with fetch requests, so that brokers can apply
+    /// it.
     sought: Option<FetchFilter>,
-    /// The number of fetches until the filter is sent to brokers again.
+    /// After a broker has ignored the filter, the number of fetches left to send without it before
+    /// trying again.
     untold: AtomicU32,
 }
 

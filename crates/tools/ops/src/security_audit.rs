@@ -37,10 +37,10 @@ pub struct SecurityReport {
 /// A finding and the brokers that it applies to.
 #[derive(Clone, Debug, Serialize)]
 pub struct LocatedFinding {
-    /// The finding.
+    /// The security exposure that the audit found.
     #[serde(flatten)]
     pub finding: Finding,
-    /// Empty if the finding is not specific to a broker.
+    /// The brokers that the finding applies to. Empty if it is not specific to a broker.
     #[serde(rename = "places")]
     pub brokers: Vec<String>,
 }

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SlowRequest {
-    /// When it was handled, in epoch milliseconds.
+    /// When the broker handled the request, in epoch milliseconds.
     pub at_ms: i64,
     /// The API name, such as `Produce`.
     pub api: String,
@@ -23,13 +23,13 @@ pub struct SlowRequest {
     pub user: String,
     /// The client's address.
     pub host: String,
-    /// The topics that it names.
+    /// The topics that the request names.
     pub topics: Vec<String>,
-    /// The total latency.
+    /// The request's total latency in milliseconds.
     pub took_ms: f64,
     /// The milliseconds spent in each phase, in the order of the phases.
     spent_ms: Map<String, Value>,
-    /// The broker that handled it.
+    /// The ID of the broker that handled the request.
     pub broker: i32,
 }
 

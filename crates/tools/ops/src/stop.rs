@@ -14,7 +14,8 @@ use keld_env::{Clock, Env, Monotonic};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
-/// Signals within this period after the first count as duplicates.
+/// Stop signals that arrive within this period after the first one count as duplicates, and do not
+/// force an exit.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Handlers for the signals that stop a process.
@@ -22,12 +23,13 @@ const GRACE: Duration = Duration::from_secs(1);
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
-    /// `None` if SIGHUP is ignored, as under `nohup`.
+    /// The SIGHUP handler. `None` if SIGHUP is ignored, as under `nohup`.
     hangup: Option<Signal>,
 }
 
 impl StopSignals {
-    /// Installs the handlers. From then on these signals no longer terminate the process.
+    /// Installs handlers for the signals that stop a process. From then on those signals no longer
+    /// terminate it.
     pub fn catch() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -51,7 +53,8 @@ impl StopSignals {
         poll_fn(|context| self.poll_received(context)).await;
     }
 
-    /// Call after the first signal. Completes when another arrives after the grace period.
+    /// Completes when a second stop signal arrives after the `GRACE` period. Call it after the
+    /// first signal.
     pub async fn insisted(&mut self, clock: &dyn Clock) {
         insisted(clock, |context| self.poll_received(context)).await;
     }
@@ -90,7 +93,8 @@ impl Stopper {
 }
 
 impl Stop {
-    /// Creates a manually triggered pair. Dropping the `Stopper` does not stop the command.
+    /// Creates a `Stop` and the `Stopper` that triggers it manually. Dropping the `Stopper` does
+    /// not stop the command.
     pub fn manual() -> (Stopper, Self) {
         let (requested, stop) = watch::channel(None);
         (Stopper(requested), Self(stop))
@@ -120,7 +124,7 @@ impl Stop {
         }
     }
 
-    /// Completes `patience` after the stop request.
+    /// Completes once the duration `patience` has passed since a stop was requested.
     pub async fn overdue(&mut self, clock: &dyn Clock, patience: Duration) {
         self.requested().await;
         let since = self.0.borrow().unwrap_or_else(|| clock.monotonic());

@@ -66,7 +66,7 @@ pub struct Reference {
 }
 
 impl Reference {
-    /// Parses `NAME=SUBJECT:VERSION`.
+    /// Parses a schema reference of the form `NAME=SUBJECT:VERSION`.
     pub fn parse(text: &str) -> Result<Self, Failure> {
         let reference = text.split_once('=').and_then(|(name, rest)| {
             let (subject, version) = rest.rsplit_once(':')?;
@@ -82,7 +82,7 @@ impl Reference {
 /// A schema to register or check.
 #[derive(Clone, Debug)]
 pub struct NewSchema {
-    /// The subject.
+    /// The subject under which the schema is registered or checked.
     pub subject: String,
     /// The schema text.
     pub text: String,
@@ -143,7 +143,7 @@ impl RegisteredSchema {
 pub struct Compatibility {
     /// Whether the schema satisfies the subject's compatibility level.
     pub is_compatible: bool,
-    /// The incompatibilities.
+    /// A description of each incompatibility that the check found.
     #[serde(default)]
     pub messages: Vec<String>,
 }

@@ -9,7 +9,8 @@ use jiff::{Timestamp, Zoned};
 
 use crate::failure::Failure;
 
-/// A smaller bare number is taken for a duration with a missing unit, not for epoch milliseconds.
+/// The smallest bare number that is read as a time in epoch milliseconds. A smaller one is taken
+/// for a duration with a missing unit.
 const MILLISECONDS_MIN: i64 = 100_000_000_000;
 
 /// A point in time.

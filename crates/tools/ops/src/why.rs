@@ -42,18 +42,18 @@ const SLOW_MAX: usize = 5;
 /// Seconds added to the sampling time to get the request timeout.
 const TIMEOUT_MARGIN_S: u32 = 3;
 
-/// The default sampling time.
+/// The default time in seconds for which `keld why` samples the brokers' activity.
 pub const SAMPLE_SECONDS: u32 = 2;
 
-/// The longest sampling time.
+/// The longest time in seconds for which `keld why` may sample the brokers' activity.
 pub const SAMPLE_SECONDS_MAX: u32 = 10;
 
 /// The type of the resource to diagnose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ResourceKind {
-    /// A topic.
+    /// The name to diagnose is that of a topic.
     Topic,
-    /// A group.
+    /// The name to diagnose is a group ID.
     Group,
     /// A client ID or a user.
     Client,
@@ -77,9 +77,10 @@ impl FromStr for ResourceKind {
 pub struct WhyRequest {
     /// A topic, group, client ID or user. `None` is the whole cluster.
     pub name: Option<String>,
-    /// Needed only if the name is ambiguous.
+    /// The type of the resource to diagnose. Needed only if its name is ambiguous.
     pub kind: Option<ResourceKind>,
-    /// The sampling time, at most [`SAMPLE_SECONDS_MAX`]. With 0 only the history is used.
+    /// How many seconds to sample the brokers' activity, at most [`SAMPLE_SECONDS_MAX`]. With 0,
+    /// only their recorded metric history is used.
     pub sample_seconds: u32,
 }
 
@@ -93,7 +94,7 @@ impl WhyRequest {
 /// The result of a diagnosis.
 #[derive(Clone, Debug, Serialize)]
 pub struct Diagnosis {
-    /// `cluster`, `topic`, `group` or `client`.
+    /// The type of the diagnosed resource: `cluster`, `topic`, `group` or `client`.
     pub kind: &'static str,
     /// The resource's name. The cluster has none.
     pub name: Option<String>,

@@ -11,10 +11,11 @@ use serde_json::value::RawValue;
 use crate::error::{RestError, Result};
 use crate::schemas::SchemaCache;
 
-/// The embedded format of keys or values.
+/// How keys or values are represented inside the JSON of REST requests and responses. Confluent
+/// calls this the embedded format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Format {
-    /// Base64.
+    /// Arbitrary bytes, sent as a base64 string.
     Binary,
     /// Plain JSON.
     Json,

@@ -13,7 +13,8 @@ use crate::error::{RestError, Result};
 use crate::json::Object;
 use crate::schemas::SchemaCache;
 
-/// Everything except the unreserved characters of RFC 3986.
+/// The characters that are percent-encoded in URLs: all except the unreserved characters of RFC
+/// 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// A request, with a Kafka client that connects as its user.
@@ -111,12 +112,12 @@ pub(crate) fn percent_encode(text: &str) -> PercentEncode<'_> {
     utf8_percent_encode(text, RESERVED)
 }
 
-/// 200 with a JSON body.
+/// Builds a 200 OK response with `body` as JSON.
 pub(crate) fn ok(body: impl Serialize) -> Result<Response> {
     Ok(axum::Json(body).into_response())
 }
 
-/// 204.
+/// Builds an empty 204 No Content response.
 pub(crate) fn no_content() -> Result<Response> {
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -39,7 +39,8 @@ const TIMEOUT: (&str, &str) = ("timeout", "Milliseconds to wait for records");
 const MAX_BYTES: (&str, &str) = ("max_bytes", "Maximum bytes of keys and values");
 
 const NONE: Query = &[];
-/// Marks the operations whose Kafka request has a `validate_only` field.
+/// The query parameter `validate_only`, declared by the operations whose Kafka request supports a
+/// dry run.
 const DRY_RUN: Query = &[("validate_only", "true to validate without applying")];
 const FETCH: Query = &[("offset", "Offset of the first record"), TIMEOUT, MAX_BYTES];
 const POLL: Query = &[TIMEOUT, MAX_BYTES];
@@ -233,7 +234,8 @@ pub(crate) static OPERATIONS: &[Operation] = operations! {
 };
 
 impl Operation {
-    /// Whether the operation changes nothing. A poll advances the consumer and may commit offsets.
+    /// Whether the REST operation changes nothing. Polling a consumer for records is not read-only,
+    /// because it advances the consumer and may commit offsets.
     pub(crate) fn is_read_only(&self) -> bool {
         self.method == "GET" && self.id != "Consume"
     }

@@ -109,7 +109,7 @@ impl SchemaCache {
         Ok(Serializer { id, schema })
     }
 
-    /// A version of a subject.
+    /// Returns a serializer for the schema registered as `version` of `subject`.
     pub(crate) async fn by_version(&self, subject: &str, version: i32) -> Result<Serializer> {
         let path = ["subjects", subject, "versions", &version.to_string()];
         let SchemaId { id } = self.call("GET", &path, Vec::new()).await?;

@@ -21,7 +21,8 @@ use crate::error::{RestError, Result};
 use crate::lookup;
 use crate::request::Request;
 
-/// Events buffered for a slow client. Consumption pauses while the buffer is full.
+/// The maximum number of server-sent events buffered for a slow client. Consumption pauses while
+/// the buffer is full.
 const BUFFERED_EVENTS_MAX: usize = 64;
 
 /// Keep-alive interval. Proxies close connections that look idle.
@@ -30,7 +31,7 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The next offset of each partition.
 type Positions = BTreeMap<i32, i64>;
 
-/// The data of a record's event.
+/// The JSON payload of the server-sent event for one record.
 #[derive(Serialize)]
 struct RecordEvent<'a> {
     partition: i32,

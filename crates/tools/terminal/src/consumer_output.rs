@@ -11,7 +11,7 @@ use keld_types::{Offset, TopicPartition};
 use crate::streams::Terminal;
 use keld_ops::failure::{Failure, Outcome};
 
-/// Bytes per write.
+/// The number of bytes of formatted records to collect for one write to standard output.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// How long shutdown waits for a slow reader of standard output.
@@ -23,11 +23,11 @@ type Offsets = BTreeMap<TopicPartition, Offset>;
 #[derive(Debug)]
 pub struct ConsumerOutput<'a> {
     env: &'a Env,
-    /// The destination of the records.
+    /// The terminal to whose standard output the records are written.
     pub terminal: &'a mut Terminal,
-    /// The source of the records.
+    /// The consumer from which the records are polled.
     pub consumer: &'a mut Consumer,
-    /// Records written.
+    /// The number of records written to standard output so far.
     pub count: u64,
     /// The write in progress.
     pending: Option<PendingWrite>,
@@ -36,14 +36,16 @@ pub struct ConsumerOutput<'a> {
 /// Partition offsets during a write.
 #[derive(Debug)]
 struct PendingWrite {
-    /// The next offsets after the records already written.
+    /// For each partition, the offset that follows the records already written to standard output.
     written: Offsets,
-    /// The next offsets once the current write completes.
+    /// For each partition, the offset that will follow the written records once the current write
+    /// completes.
     writing: Offsets,
 }
 
 impl PendingWrite {
-    /// The state before any of `records` is written.
+    /// Returns the partition offsets as they are before any of `records` is written to standard
+    /// output.
     fn before(records: &[ConsumerRecord]) -> Self {
         let mut start = Offsets::new();
         for run in records.chunk_by(|one, next| one.partition == next.partition) {

@@ -41,7 +41,7 @@ pub struct DeliveryTracker {
 enum Sender {
     /// Each record succeeds or fails independently.
     Plain(Producer),
-    /// All are written or none.
+    /// A transactional producer, which writes either all records or none.
     Transaction(Box<TransactionalProducer>),
 }
 

@@ -14,7 +14,8 @@ pub(crate) fn single_line(text: &str) -> Cow<'_, str> {
     escape(text, |_| false)
 }
 
-/// `is_kept` receives the text from a control character onwards.
+/// Replaces control characters with `\uXXXX` escapes, except where `is_kept` returns true.
+/// `is_kept` receives the text from the control character onwards.
 fn escape(text: &str, is_kept: fn(&str) -> bool) -> Cow<'_, str> {
     let (mut escaped, mut copied) = (String::new(), 0);
     for (at, letter) in text.char_indices() {

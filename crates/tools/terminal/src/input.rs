@@ -23,13 +23,14 @@ const PIECE_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug)]
 pub struct InputRecords {
     receiver: mpsc::Receiver<std::io::Result<Vec<u8>>>,
-    /// `None` once a stop was requested. After that, only records already read are returned.
+    /// The handle that signals a request to stop reading. `None` once a stop was requested, after
+    /// which only records already read are returned.
     stop: Option<Stop>,
     is_cut: bool,
 }
 
 impl InputRecords {
-    /// Starts reading; `delimiter` ends each piece.
+    /// Starts reading `input` and splitting it into records at each `delimiter` byte.
     pub fn start(env: &Env, input: Box<dyn BufRead + Send>, delimiter: u8) -> Self {
         let (sender, receiver) = mpsc::channel(PIECES_AHEAD_MAX);
         let work = move || {
@@ -111,13 +112,13 @@ fn without_mark(mut input: Box<dyn BufRead + Send>) -> io::Result<Box<dyn BufRea
 struct Utf16 {
     input: Box<dyn BufRead + Send>,
     order: ByteOrder,
-    /// Transcoded bytes, consumed up to `at`.
+    /// The input transcoded to UTF-8. The bytes before the index `at` have been consumed.
     ready: Vec<u8>,
     at: usize,
 }
 
 impl Utf16 {
-    /// Bytes transcoded per refill.
+    /// A refill of the UTF-8 buffer stops at this many bytes, or at the end of a line.
     const TURNED: usize = 8 * 1024;
 
     /// Reads a UTF-16 code unit, or `None` at the end.

@@ -26,7 +26,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Starts timing.
+    /// Creates a progress reporter, whose elapsed time starts now.
     pub fn new(clock: &Arc<dyn Clock>) -> Self {
         let began = clock.monotonic();
         Self { clock: Arc::clone(clock), began, told: began }

@@ -9,7 +9,7 @@ use keld_env::Env;
 use crate::streams::Terminal;
 use keld_ops::failure::Outcome;
 
-/// Bytes per write.
+/// The number of bytes of formatted records to collect for one write to standard output.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// A share consumer connected to standard output.
@@ -17,15 +17,15 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub struct ShareOutput<'a> {
     /// The environment for blocking writes.
     pub env: &'a Env,
-    /// The destination of the records.
+    /// The terminal to whose standard output the records are written.
     pub terminal: &'a mut Terminal,
-    /// The source of the records.
+    /// The share consumer from which the records are polled.
     pub consumer: ShareConsumer,
     /// The acknowledgement type for written records.
     pub kind: AcknowledgeType,
     /// Maximum number of records to write.
     pub limit: Option<u64>,
-    /// Records written.
+    /// The number of records written to standard output so far.
     pub count: u64,
 }
 

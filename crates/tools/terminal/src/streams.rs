@@ -99,13 +99,14 @@ impl Terminal {
         }
     }
 
-    /// Creates a console backed by buffers and also returns its standard output and error.
+    /// Creates a terminal backed by memory buffers, and also returns the buffers of its standard
+    /// output and standard error.
     pub fn buffers(input: impl Into<Vec<u8>>) -> (Self, Buffer, Buffer) {
         let (out, err) = (Buffer::default(), Buffer::default());
         (Self::new(out.clone(), err.clone(), io::Cursor::new(input.into())), out, err)
     }
 
-    /// Creates a console from arbitrary streams.
+    /// Creates a terminal from arbitrary input, output and error streams.
     pub fn new(
         out: impl Write + Send + 'static,
         err: impl Write + Send + Sync + 'static,

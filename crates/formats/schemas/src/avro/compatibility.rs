@@ -17,8 +17,8 @@ pub fn incompatibilities(reader: &AvroSchema, writer: &AvroSchema) -> Vec<Incomp
 struct Comparison<'a> {
     reader: &'a AvroSchema,
     writer: &'a AvroSchema,
-    /// Results by type pair. A pair still being compared counts as compatible, which ends
-    /// recursion.
+    /// The incompatibilities of each pair of reader and writer types compared so far. A pair still
+    /// being compared counts as compatible, which ends the recursion of recursive types.
     known: BTreeMap<(TypeId, TypeId), Vec<Incompatibility>>,
     depth: usize,
 }

@@ -10,7 +10,8 @@ use super::{AvroSchema, Field, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::{DEPTH_MAX, Json, Object};
 
-/// The allowance for zero-byte array and map items, on top of one item per input byte.
+/// How many array and map items an Avro value may have beyond one per input byte. Items such as
+/// `null` take zero bytes, so the input size alone does not bound them.
 const EMPTY_ITEMS_MAX: usize = 10_000;
 
 impl AvroSchema {
@@ -191,7 +192,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Reads the item count of the next array or map block. Returns `None` at the end.
+    /// Reads the item count of the next block of an Avro array or map. Returns `None` after the
+    /// last block.
     pub(super) fn block(&mut self, path: &str) -> Result<Option<usize>, SchemaError> {
         let mut count = self.long(path)?;
         if count < 0 {

@@ -35,7 +35,8 @@ pub(super) fn sorted(schema: &AvroSchema) -> AvroSchema {
     schema
 }
 
-/// The normal form of earlier releases, which stored schema IDs depend on.
+/// Returns the schema text in the normal form of earlier Keld releases, which stored schema IDs
+/// depend on.
 pub(super) fn legacy(schema: &AvroSchema) -> String {
     let mut known = schema.referenced.clone();
     normal(schema, schema.root, &mut known).to_text()

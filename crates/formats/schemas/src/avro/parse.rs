@@ -49,7 +49,7 @@ pub(super) fn parse(
 #[derive(Clone, Copy, Default)]
 struct Scope<'a> {
     namespace: Option<&'a str>,
-    /// The dotted path, for error messages.
+    /// The dotted path of the type being parsed, for error messages.
     path: &'a str,
     /// Whether names are validated. Older Avro libraries accepted any.
     is_strict: bool,
@@ -61,7 +61,7 @@ struct Parser {
     names: BTreeMap<String, TypeId>,
     /// Forward references: the placeholder type, the name and the path of the use.
     forward_references: Vec<(TypeId, Name, String)>,
-    /// Maps each placeholder to its resolved type.
+    /// Maps the placeholder type of each forward reference to the type that it resolved to.
     resolved: BTreeMap<TypeId, TypeId>,
     defaults: Vec<((TypeId, Option<Json>), String)>,
 }

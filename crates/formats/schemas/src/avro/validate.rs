@@ -5,8 +5,8 @@ use super::{AvroSchema, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;
 
-/// The allowance for zero-byte values, on top of one value per input byte. A schema can have
-/// exponentially many.
+/// How many values the validation of Avro data may visit beyond one per input byte. A schema can
+/// describe exponentially many values that take zero bytes.
 const VALUES_MAX: usize = 1_000_000;
 
 impl AvroSchema {

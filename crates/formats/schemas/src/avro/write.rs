@@ -15,7 +15,7 @@ pub(super) fn canonical(schema: &AvroSchema) -> String {
 struct Writer<'a> {
     schema: &'a AvroSchema,
     out: String,
-    /// The named types that are already defined.
+    /// The named types whose definitions were already written. Later uses write only the name.
     known: BTreeSet<TypeId>,
 }
 

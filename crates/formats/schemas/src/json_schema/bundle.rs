@@ -19,10 +19,13 @@ use crate::json::Json;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
-/// Deeper subschemas become nodes, so that the library's recursion between two links is shallow.
+/// The maximum depth to which subschemas are inlined in a bundle. Deeper ones become separate,
+/// referenced definitions, so that the validation library recurses only shallowly between two
+/// references.
 const INLINE_DEPTH_MAX: usize = 8;
 
-/// The maximum number of subschemas in a bundle. Dynamic scopes can multiply them.
+/// The maximum number of subschemas in a bundle, the self-contained document built from a JSON
+/// Schema and its references. Dynamic references can need several copies of a subschema.
 const SUBSCHEMAS_MAX: usize = 200_000;
 
 /// The formats that are asserted up to draft 7. From 2019-09 on, `format` is an annotation.
@@ -42,7 +45,8 @@ const FORMATS: [&str; 13] = [
     "regex",
 ];
 
-/// The resources with dynamic anchors that evaluation has entered, outermost first.
+/// The JSON Schema resources (documents or subschemas with their own ID) with dynamic anchors that
+/// evaluation has entered, outermost first.
 type DynamicScope<'a> = Vec<Node<'a>>;
 
 pub(super) fn bundle(root: Node<'_>) -> Result<Value, SchemaError> {

@@ -6,7 +6,7 @@ use super::documents::{Documents, Node};
 use crate::SchemaError;
 use crate::json::Json;
 
-/// The shape of a keyword's value.
+/// The kind of JSON value that a JSON Schema keyword must have.
 #[derive(Clone, Copy)]
 pub(super) enum Shape {
     Schema,
@@ -22,7 +22,8 @@ pub(super) enum Shape {
     Count,
     Number,
     Positive,
-    /// A boolean in draft 4, and a number in later drafts.
+    /// The value of `exclusiveMinimum` or `exclusiveMaximum`: a boolean in JSON Schema draft 4, and
+    /// a number in later drafts.
     Exclusive,
     Bool,
     Text,

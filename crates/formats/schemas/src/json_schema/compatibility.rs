@@ -23,11 +23,13 @@ use limits::{counts, numbers};
 use std::collections::{BTreeMap, BTreeSet};
 use validators::Validators;
 
-/// The maximum number of schema pairs to compare, since alternatives multiply.
+/// The maximum number of subschema pairs that one compatibility check compares. `anyOf` and `oneOf`
+/// multiply the number of pairs.
 const STEPS_MAX: usize = 20_000;
 /// The maximum recursion depth of a comparison.
 const DEPTH_MAX: usize = 100;
-/// The maximum number of findings for one pair. Shared definitions repeat theirs at every use.
+/// The maximum number of incompatibilities reported for one pair of schemas. A shared definition
+/// repeats its incompatibilities at every use.
 const FINDINGS_MAX: usize = 100;
 
 /// Lists why `reader` may reject documents that `writer` accepts. Empty if it accepts them all.
@@ -50,11 +52,13 @@ type Key = (Vec<usize>, Vec<usize>);
 
 #[derive(Default)]
 struct Comparison {
-    /// Results by pair. A pair still being compared is assumed to be compatible, which ends recursion.
+    /// The incompatibilities of each pair of old and new schemas compared so far. A pair still
+    /// being compared is assumed to be compatible, which ends recursion.
     known: BTreeMap<Key, Vec<Incompatibility>>,
-    /// The pairs found compatible, in order. They are forgotten if an assumption turns out wrong.
+    /// The schema pairs found compatible, in order. They are forgotten if an enclosing pair that
+    /// was assumed to be compatible turns out not to be.
     compatible: Vec<Key>,
-    /// The pairs whose result has been used.
+    /// The schema pairs whose cached or assumed result another comparison has used.
     reused: BTreeSet<Key>,
     identical: IdenticalSchemas,
     validators: Validators,

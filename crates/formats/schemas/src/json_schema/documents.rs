@@ -19,7 +19,8 @@ const MAPS: [&str; 6] =
 /// The base URI of a schema without an absolute ID.
 const DEFAULT_BASE: &str = "json-schema:///";
 
-/// Longer base URIs are not used, because every nested ID would copy them.
+/// The maximum length of a base URI in bytes. Longer ones are not used, because every nested schema
+/// ID would copy them.
 const BASE_BYTES_MAX: usize = 2048;
 
 /// A root schema and its referenced documents.
@@ -27,7 +28,8 @@ const BASE_BYTES_MAX: usize = 2048;
 pub(super) struct Documents {
     /// The root schema, then the referenced ones with their reference names.
     all: Vec<(String, Json)>,
-    /// Holds addresses, so a copy or a changed document needs a new one.
+    /// The lookup table of schema IDs and anchors, built at first use. It holds memory addresses,
+    /// so a copied or changed document needs a new table.
     index: OnceLock<Index>,
 }
 
@@ -35,15 +37,19 @@ pub(super) struct Documents {
 #[derive(Debug, Default)]
 struct Index {
     by_uri: BTreeMap<String, Location>,
-    /// The base URI of each resource, by its address.
+    /// The base URI of each resource (a document or a subschema with its own ID), keyed by the
+    /// resource's memory address.
     bases: BTreeMap<usize, String>,
-    /// Anchors by the address of their resource. `$recursiveAnchor` has the empty name.
+    /// The location of each anchor, keyed by the memory address of its schema resource and by its
+    /// name. `$recursiveAnchor` has the empty name.
     anchors: BTreeMap<(usize, String), Location>,
-    /// The addresses of the resources that have a dynamic anchor.
+    /// The memory addresses of the resources (documents or subschemas with their own ID) that have
+    /// a dynamic anchor.
     dynamic: BTreeSet<usize>,
 }
 
-/// A document's index, then the position of the field or element at each level.
+/// The path to a subschema: the index of its document, then the position of the object field or
+/// array element at each level.
 type Location = Vec<usize>;
 
 /// A schema or subschema, with the context needed to resolve its references.
@@ -51,7 +57,7 @@ type Location = Vec<usize>;
 pub(super) struct Node<'a> {
     pub(super) json: &'a Json,
     documents: &'a Documents,
-    /// The index of the containing document.
+    /// The index of the JSON Schema document that contains this subschema.
     document: usize,
     /// The nearest enclosing schema with its own ID, which `#` refers to.
     resource: &'a Json,
@@ -195,7 +201,7 @@ impl<'a> Node<'a> {
         Self { json, resource: if is_resource { json } else { self.resource }, ..*self }
     }
 
-    /// A keyword's value.
+    /// Returns the value of the JSON Schema keyword `name`, if this schema has it.
     pub(super) fn keyword(&self, name: &str) -> Option<&'a Json> {
         self.json.get(name)
     }

@@ -6,8 +6,8 @@ use super::documents::{Node, REFERENCE_KEYWORDS};
 use crate::json::Json;
 use std::collections::BTreeSet;
 
-/// The maximum number of subschema pairs that one compatibility check looks at here. It is more than
-/// the largest schema has subschemas.
+/// The maximum number of subschema pairs that one compatibility check tests for being identical. It
+/// exceeds the number of subschemas in the largest allowed schema.
 const PAIRS_MAX: usize = 3_000_000;
 
 /// Keywords that do not affect which values are valid.
@@ -16,7 +16,8 @@ const ANNOTATIONS: [&str; 8] =
 
 type Pair<'a> = (Node<'a>, Node<'a>);
 
-/// The results so far, by the addresses of the subschemas.
+/// A cache of which pairs of JSON subschemas are identical apart from annotations, keyed by their
+/// memory addresses.
 #[derive(Default)]
 pub(super) struct IdenticalSchemas {
     identical: BTreeSet<(usize, usize)>,

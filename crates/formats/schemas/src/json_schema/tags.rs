@@ -15,10 +15,12 @@ use super::JsonSchema;
 use crate::json::{Json, Object};
 use crate::tags::Visit;
 
-/// Keywords with a list of subschemas, and their path segments.
+/// The JSON Schema keywords that hold a list of subschemas, each with its spelling in the path of a
+/// tagged element.
 const COMBINED: [(&str, &str); 3] = [("allOf", "allof"), ("anyOf", "anyof"), ("oneOf", "oneof")];
 
-/// Keywords with one subschema, and their path segments.
+/// The JSON Schema keywords that hold one subschema, each with its spelling in the path of a tagged
+/// element.
 const SINGLE: [(&str, &str); 5] = [
     ("items", "array."),
     ("if", "conditional.if."),
@@ -101,8 +103,8 @@ fn is_object(members: &Object) -> bool {
         .map_or(members.contains_key("properties"), |of| of.as_str() == Some("object"))
 }
 
-/// The sort key of alternatives, which have no inherent order: kind, title, description and
-/// property names.
+/// The sort key for the subschemas of `allOf`, `anyOf` or `oneOf`, which have no inherent order:
+/// kind, title, description and property names.
 type Rank = (usize, Option<String>, Option<String>, Vec<String>);
 
 fn rank(schema: &Json) -> Rank {

@@ -9,25 +9,28 @@ use jsonschema::{Draft, Keyword, PatternOptions, ValidationError, Validator};
 use serde_json::{Number, Value};
 use std::cell::Cell;
 
-/// A keyword that holds while the validation is within its limits.
+/// A custom JSON Schema keyword that accepts any value until the validation exceeds its step or
+/// stack limit.
 pub(super) const BUDGET_KEYWORD: &str = "keld:budget";
 
 /// The maximum number of references that one validation follows.
 const STEPS_MAX: usize = 1_000_000;
 
-/// The lower limit while errors are collected, which takes memory, and in compatibility checks.
+/// The maximum number of references that a validation follows while it collects errors, which takes
+/// memory, or runs within a compatibility check. Lower than `STEPS_MAX`.
 const QUICK_STEPS_MAX: usize = 20_000;
 
-/// The stack that one validation may use. Threads have at least 2 MiB.
+/// The maximum stack space in bytes that one validation may use. Threads have at least 2 MiB.
 const STACK_BYTES_MAX: usize = 768 << 10;
 
-/// The backtracking steps of one pattern match. A value that needs more is invalid.
+/// The maximum number of backtracking steps in one regex match. A value that needs more is invalid.
 const BACKTRACK_STEPS_MAX: usize = 100_000;
 
 /// The size limit of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 10 << 20;
 
-/// Longer integers are compared as the largest double, because exact arithmetic is quadratic.
+/// The maximum number of digits of an integer that is validated exactly. Longer integers are
+/// compared as the largest double, because exact arithmetic takes quadratic time.
 const INTEGER_DIGITS_MAX: usize = 1000;
 
 thread_local! {
@@ -97,7 +100,8 @@ pub(super) fn portable_pattern(pattern: &str) -> String {
     }
 }
 
-/// Converts a value for the library. Integers beyond 64 bits are exact only with `exact-numbers`.
+/// Converts `json` to the `serde_json` value that the validation library takes. Integers beyond 64
+/// bits are exact only with the Cargo feature `exact-numbers`.
 pub(super) fn to_value(json: &Json) -> Value {
     match json {
         Json::Null => Value::Null,
@@ -136,7 +140,8 @@ fn stack_address() -> usize {
     std::ptr::from_ref(std::hint::black_box(&marker)).addr()
 }
 
-/// The implementation of `BUDGET_KEYWORD`.
+/// The implementation of the custom keyword `BUDGET_KEYWORD`, which fails once a validation exceeds
+/// its step or stack limit.
 struct WithinBudget;
 
 impl<'i> Keyword<'i> for WithinBudget {

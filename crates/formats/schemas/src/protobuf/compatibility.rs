@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 enum Encoding {
     Varint,
     Zigzag,
-    /// `string` and `bytes`.
+    /// The length-delimited scalar types `string` and `bytes`, which can read each other's values.
     Length,
     Fixed32,
     Fixed64,
@@ -91,7 +91,7 @@ impl<'a> Side<'a> {
 }
 
 impl Encoding {
-    /// A description for error messages.
+    /// Returns a description of this class of field types, for error messages.
     fn word(&self) -> String {
         match self {
             Self::Varint => "a varint".to_owned(),
@@ -113,7 +113,8 @@ struct Comparison<'a> {
     writer: Side<'a>,
     /// The reader and writer message pairs, by full name, that are or were being compared.
     seen: BTreeSet<(String, String)>,
-    /// The message pairs that fields refer to. A chain of them can be too long for recursion.
+    /// The pairs of reader and writer messages, by full name, that fields refer to and that still
+    /// have to be compared. They are queued because a chain of them can be too long for recursion.
     pending: Vec<(String, String)>,
     found: Vec<Incompatibility>,
 }
@@ -221,7 +222,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Whether the encodings agree.
+    /// Returns whether a field that expects the wire encoding `expected` can read values encoded as
+    /// `written`.
     fn compare_encodings(&mut self, expected: &Encoding, written: &Encoding, path: &str) -> bool {
         match (expected, written) {
             (Encoding::Message(new, new_full), Encoding::Message(old, old_full)) => {
@@ -250,7 +252,8 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Oneofs are matched by their field numbers, so that a rename hides no other change.
+    /// Compares the oneofs of two versions of a message. Oneofs are matched by their field numbers,
+    /// so that a rename hides no other change.
     fn compare_oneofs(&mut self, new: &Message, old: &Message, path: &str) {
         let kept: BTreeSet<i32> = new.all_fields().map(|field| field.number).collect();
         let in_oneofs = new.oneofs.iter().flat_map(|oneof| &oneof.fields);

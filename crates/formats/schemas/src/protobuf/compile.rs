@@ -14,10 +14,12 @@ use prost_reflect::FileDescriptor;
 use protox::file::{FileResolver, GoogleFileResolver};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The file name in the descriptors that registries serve.
+/// The file name that schema registries give the schema's own `.proto` file in the descriptors they
+/// serve.
 const ROOT: &str = "default";
 
-/// A generated file that imports all others, dependencies first, so that no import chain is deep.
+/// The name of a generated `.proto` file that imports all others, dependencies first, so that the
+/// compiler never follows a deep import chain.
 const INDEX: &str = "keld/index.proto";
 
 /// The options that affect the wire format or the JSON mapping.
@@ -115,7 +117,8 @@ impl FileResolver for Sources {
 struct Rewriter<'a> {
     names: &'a Names,
     extensions: &'a BTreeSet<String>,
-    /// Whether only tags and `ESSENTIAL_OPTIONS` are kept.
+    /// Whether the rewritten `.proto` file drops all options except Confluent's tags and those in
+    /// `ESSENTIAL_OPTIONS`.
     is_minimal: bool,
     is_proto3: bool,
     /// Whether the file has used an option of `confluent/meta.proto`.

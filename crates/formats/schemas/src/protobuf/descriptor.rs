@@ -10,7 +10,8 @@ use super::{
 use crate::SchemaError;
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage as _, Value as Dynamic};
 
-/// The built-in options that the canonical text has, in its order, by options message.
+/// The built-in Protobuf options that appear in a schema's canonical text, in printing order,
+/// grouped by the options message (such as `FileOptions`) that defines them.
 const BUILTIN_OPTIONS: [(&str, &str); 7] = [
     (
         "FileOptions",
@@ -33,7 +34,7 @@ const TYPES: [&str; 19] = [
     "group", "message", "bytes", "uint32", "enum", "sfixed32", "sfixed64", "sint32", "sint64",
 ];
 
-/// A file read from a descriptor.
+/// A `.proto` file reconstructed from a binary `FileDescriptorProto`.
 pub(super) struct DecodedFile {
     pub(super) file: File,
     /// Whether custom options were left out because the pool does not define them.

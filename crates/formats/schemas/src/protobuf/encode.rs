@@ -29,7 +29,7 @@ const SCALAR_TYPES: [&str; 12] = [
     "BytesValue",
 ];
 
-/// Integers from here on are not exact as doubles.
+/// 2^53: from this magnitude on, a double cannot represent every integer.
 const EXACT_INTEGER_LIMIT: f64 = 9_007_199_254_740_992.0;
 
 /// The field that a value is written to.
@@ -40,7 +40,7 @@ struct Target<'a> {
     scope: &'a str,
     number: u32,
     is_group: bool,
-    /// The field's path in errors.
+    /// The path of the field being encoded, for error messages.
     path: &'a str,
 }
 
@@ -209,7 +209,8 @@ fn real(value: &Json) -> Option<f64> {
     value.as_f64().or_else(|| value.as_str()?.parse().ok())
 }
 
-/// Returns `None` if `value` does not fit the type.
+/// Writes `value` as field `number` of the Protobuf scalar type `type_name`. Returns `None` if
+/// `value` does not fit the type.
 fn encode_scalar(type_name: &str, number: u32, value: &Json, out: &mut Writer) -> Option<()> {
     let zigzag = |value: i64| ((value << 1) ^ (value >> 63)).cast_unsigned();
     match type_name {

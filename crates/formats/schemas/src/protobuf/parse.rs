@@ -32,7 +32,7 @@ struct Parser<'a> {
     /// The byte offset after the current token.
     at: usize,
     token: Token,
-    /// Where the current token begins.
+    /// The byte offset in the source text at which the current token begins.
     start: usize,
 }
 
@@ -210,7 +210,7 @@ impl Parser<'_> {
         }
     }
 
-    /// A name without dots.
+    /// Parses an identifier without dots. `what` describes the expected name in the error message.
     fn name(&mut self, what: &str) -> Result<String, SchemaError> {
         let is_name = matches!(&self.token, Token::Word(word)
             if !word.contains('.') && !word.starts_with(|first: char| first.is_ascii_digit()));
@@ -308,7 +308,7 @@ impl Parser<'_> {
         }
     }
 
-    /// `option name = value;`
+    /// Parses a Protobuf statement of the form `option name = value;`.
     fn option(&mut self) -> Result<ProtoOption, SchemaError> {
         self.advance()?;
         let setting = self.setting()?;
@@ -396,7 +396,8 @@ impl Parser<'_> {
         }
     }
 
-    /// `[a = 1, b = 2]`, if it is there.
+    /// Parses a bracketed option list such as `[a = 1, b = 2]`. Returns an empty list if there is
+    /// none.
     fn settings(&mut self) -> Result<Vec<ProtoOption>, SchemaError> {
         let mut settings = Vec::new();
         if self.consume('[')? {

@@ -24,7 +24,8 @@ impl ProtobufSchema {
     }
 }
 
-/// Returns the tags among `options` as options of their own, whatever their spelling.
+/// Returns the Confluent tags among `options` as one option per tag, whichever notation the
+/// `.proto` file used for them.
 pub(super) fn as_options(options: &mut Vec<ProtoOption>) -> Vec<ProtoOption> {
     for option in options.iter_mut() {
         option.name = option.name.replace("(.confluent.", "(confluent.");

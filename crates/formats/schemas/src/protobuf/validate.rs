@@ -15,7 +15,7 @@ use super::{Field, FieldType, Label, Message, ProtobufSchema, SCALARS};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;
 
-/// Wire types.
+/// The Protobuf wire type of varints. The other wire types follow.
 const VARINT: u64 = 0;
 const FIXED64: u64 = 1;
 const LENGTH_DELIMITED: u64 = 2;
@@ -41,7 +41,8 @@ impl ProtobufSchema {
     }
 }
 
-/// Validates fields up to the end of the input or of `group`. With `of` as `None`, all are unknown.
+/// Validates encoded fields up to the end of the input or of the proto2 group `group`. If the
+/// message definition `of` is `None`, all fields are treated as unknown.
 fn fields(
     names: &Names,
     of: Option<ScopedMessage<'_>>,

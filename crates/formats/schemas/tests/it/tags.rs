@@ -11,7 +11,8 @@ fn add(path: &str, is_field: bool, tags: &[&str]) -> TagChange {
     TagChange { is_added: true, of: tagged(path, is_field, tags) }
 }
 
-/// Adds tags at every path, checks that they are found, and removes them again.
+/// Adds tags to the schema `text` at every path in `places`, checks that they are found, and
+/// removes them again.
 fn changes(format: Format, text: &str, places: &[(&str, bool)]) -> String {
     let mut schema = Schema::parse(format, text, &[]).unwrap();
     let plain = schema.canonical();

@@ -17,7 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Bounds connecting and the TLS handshake, which the pool may continue after the request is gone.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Maximum bytes per read. That much of the buffer is zeroed first.
+/// The maximum number of bytes per socket read. That much of the read buffer is zeroed before each
+/// read.
 const READ_BYTES: usize = 64 * 1024;
 
 pub(super) fn is_https(url: &Uri) -> bool {
@@ -48,11 +49,11 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for EnvExec
     }
 }
 
-/// Opens the connections of the pool.
+/// Opens TCP and TLS connections for the HTTP client's connection pool.
 #[derive(Clone, Debug)]
 pub(super) struct EnvConnector {
     pub(super) env: Env,
-    /// `None` if only `http://` URLs are allowed.
+    /// The TLS connector for `https://` URLs. `None` if only `http://` URLs are allowed.
     pub(super) tls: Option<Arc<TlsConnector>>,
 }
 

@@ -7,10 +7,10 @@ use std::future::poll_fn;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
 
-/// In a script: read the request and close the connection.
+/// A scripted response that makes the test server read the request and close the connection.
 const CLOSE: &str = "";
 
-/// In a script: read the request and never respond.
+/// A scripted response that makes the test server read the request and never respond.
 const STALL: &str = "stall";
 
 /// Sends `count` requests and returns each body or error. `script` has the responses of each

@@ -100,7 +100,8 @@ fn config(
 /// `ssl.endpoint.identification.algorithm` requires it.
 #[derive(Debug)]
 struct Verifier {
-    /// `None` if no CA is trusted.
+    /// The standard verifier of certificate chains against the trusted CAs. `None` if no CA is
+    /// trusted.
     webpki: Option<Arc<WebPkiServerVerifier>>,
     algorithms: WebPkiSupportedAlgorithms,
     trusted: Vec<Vec<u8>>,

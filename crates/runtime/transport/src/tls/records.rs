@@ -6,9 +6,9 @@ const HEADER_BYTES: usize = 5;
 /// Tracks TLS record boundaries in the received bytes.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct RecordTracker {
-    /// Bytes received of the current incomplete record.
+    /// How many bytes of the current, incomplete TLS record have been received.
     begun: usize,
-    /// The record's payload length, once its header is complete.
+    /// The payload length of the current TLS record in bytes, known once its header is complete.
     length: usize,
 }
 
@@ -32,7 +32,8 @@ impl RecordTracker {
         }
     }
 
-    /// Bytes received of a record that cannot be decrypted yet.
+    /// Returns how many bytes have been received of an incomplete TLS record, which cannot be
+    /// decrypted yet.
     pub(super) fn begun(self) -> usize {
         self.begun
     }

@@ -7,7 +7,7 @@ use keld_env::{Env, Monotonic};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Minimum interval between checks of the files.
+/// The minimum interval between two checks of the keystore and truststore files for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) type BuildConfig<C> =

@@ -218,7 +218,9 @@ impl Stream for TlsStream {
         })
     }
 
-    /// Ciphertext is longer than `bytes`, but part of it may already be in an incomplete record.
+    /// Tells the underlying stream that the reader waits for `bytes` bytes of plaintext. Their
+    /// ciphertext is longer, but the part already received in an incomplete TLS record is
+    /// subtracted.
     fn await_bytes(&mut self, bytes: usize) {
         self.inner.await_bytes(bytes.saturating_sub(self.records.begun()));
     }

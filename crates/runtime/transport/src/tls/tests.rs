@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Certificate validity: 3000 days, starting in 2023.
+/// The start of the test certificates' 3000-day validity, in 2023, as milliseconds since the epoch.
 const FROM_MS: i64 = 1_700_000_000_000;
 const UNTIL_MS: i64 = FROM_MS + 3000 * 86_400_000;
 
@@ -272,7 +272,8 @@ fn a_connection_outlives_its_certificates_and_the_next_one_is_refused() {
     }
 }
 
-/// Bulk transfer in both directions, from slices and from a file, to a slow reader.
+/// Tests a bulk transfer over TLS in both directions, from slices and from a file, to a slow
+/// reader.
 #[test]
 fn everything_arrives_once_and_in_order() {
     let authority = Authority::new("ours");
@@ -338,7 +339,8 @@ fn a_key_file_may_be_saved_by_any_editor() {
     TlsAcceptor::new(&env, &options).expect("a server");
 }
 
-/// The layout of a mounted Kubernetes TLS secret.
+/// A keystore may be a directory with the key and certificate files, as in a mounted Kubernetes TLS
+/// secret.
 #[test]
 fn a_folder_may_have_the_key_and_the_certificates() {
     let authority = Authority::new("ours");

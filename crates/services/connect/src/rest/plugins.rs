@@ -23,7 +23,8 @@ fn name_here(there: &str) -> &str {
     NAMES.iter().find(|(known, _)| *known == there).map_or(there, |(_, here)| *here)
 }
 
-/// `source` or `sink`: the connector type, and the prefix of its settings.
+/// Returns `source` or `sink`, which is both the Kafka Connect connector type and the prefix of the
+/// pipe's settings for it.
 pub(super) fn end_of(is_source: bool) -> &'static str {
     if is_source { "source" } else { "sink" }
 }

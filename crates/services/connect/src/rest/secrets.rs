@@ -10,7 +10,8 @@ use super::Settings;
 /// The source and sink settings that are URLs.
 const URLS: [&str; 2] = ["url", "s3.endpoint"];
 
-/// The other settings that decide who receives a secret, or who can read it in transit.
+/// The source and sink settings, besides URLs, that decide which server receives a pipe's secrets,
+/// or who can read them in transit.
 const RECEIVER: [&str; 6] = ["host", "port", "tls", "tls.authorities", "location", "s3.region"];
 
 /// The pipe's settings with secrets redacted.
@@ -29,8 +30,8 @@ pub(super) fn told(pipe: &Pipe, reason: &str) -> String {
     urls.fold(reason.to_owned(), |reason, url| reason.replace(url, &shown_url(url)))
 }
 
-/// Replaces redacted values in `wanted` with those of the existing pipe. Fails if the destination
-/// changes.
+/// Replaces redacted secrets in the new settings `wanted` with the real values of the existing pipe
+/// `there`. Fails if the new settings would send those secrets to another destination.
 pub(super) fn keep(there: &Pipe, wanted: &mut Settings) -> Result<(), String> {
     let shown = shown(there);
     let mut kept = None;

@@ -55,7 +55,7 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// The setting for custom request headers.
+/// The settings `sink.header.NAME`, which add custom headers to the sink's HTTP requests.
 pub(super) const HEADER: Setting = Setting {
     name: "header.",
     default: None,
@@ -86,7 +86,8 @@ struct HttpSink {
 struct PartialDelivery {
     partition: TopicPartition,
     first_offset: i64,
-    /// The number of leading items that were delivered or rejected.
+    /// How many items at the start of the batch the HTTP server has already accepted or permanently
+    /// rejected.
     settled: usize,
     refused: Vec<(usize, String)>,
 }

@@ -62,12 +62,14 @@ const BODY_BYTES_MAX: usize = 5 << 20;
 /// The maximum size of a response body.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// The server rejects the whole request if one document ID is empty or longer than this.
+/// The maximum length of an OpenSearch document ID in bytes. The server rejects the whole bulk
+/// request if one ID is empty or longer.
 const ID_BYTES_MAX: usize = 512;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Parts of errors with status 400 that concern the index or the cluster, not the document.
+/// Substrings that identify OpenSearch errors with status 400 as problems of the index or the
+/// cluster, not of the document.
 const INDEX_ERRORS: [&str; 6] = [
     "index_closed_exception",
     "invalid_index_name_exception",
@@ -77,7 +79,8 @@ const INDEX_ERRORS: [&str; 6] = [
     NEEDS_CREATE,
 ];
 
-/// Part of the error for an `index` or `delete` action on a data stream.
+/// A substring of the error that OpenSearch returns for an `index` or `delete` action on a data
+/// stream.
 const NEEDS_CREATE: &str = "op_type of create";
 
 struct OpenSearchSink {
@@ -165,7 +168,7 @@ impl OpenSearchSink {
         self.index.replace("{topic}", topic).to_lowercase()
     }
 
-    /// The bulk API lines for an item.
+    /// Returns the newline-delimited JSON that represents `item` in an OpenSearch bulk request.
     fn lines(&self, item: &Item) -> Result<String, String> {
         let index = self.index_of(&item.topic);
         let id = match (self.is_by_key, &item.key) {

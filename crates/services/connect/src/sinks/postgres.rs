@@ -65,8 +65,8 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(240);
 
 const FOREIGN_KEY_VIOLATION: &str = "23503";
 
-/// Creates the offsets table. `refused` lists the records of the last batch that the database
-/// rejected.
+/// The SQL that creates the table in which the sink stores its offsets. The column `refused` lists
+/// the records of the last batch that the database rejected.
 const OFFSETS: &str = "CREATE TABLE IF NOT EXISTS keld_offsets (pipe text, topic text, part int, \
                        topic_id text, next bigint, refused text, PRIMARY KEY (pipe, topic, part))";
 
@@ -81,7 +81,8 @@ struct PostgresSink {
     topics: BTreeMap<TopicName, (String, usize)>,
     applies_truncate: bool,
     foreign_key_wait: Duration,
-    /// The offset at which each partition was last deferred, and since when.
+    /// For each partition with a record postponed by a foreign key violation: the record's offset,
+    /// and when it was first postponed.
     waiting: BTreeMap<TopicPartition, (i64, Monotonic)>,
     targets: BTreeMap<TopicName, TargetTable>,
 }
@@ -200,8 +201,9 @@ impl PostgresSink {
         now < since + self.foreign_key_wait
     }
 
-    /// Records where a partition waits. An expired wait lasts while batches keep violating foreign
-    /// keys, so that a run of orphan rows waits only once.
+    /// Records the `offset` at which a partition waits for a row that a foreign key refers to. An
+    /// expired wait is kept while batches keep violating foreign keys, so that a run of orphan rows
+    /// waits only once.
     fn track_wait(
         &mut self,
         partition: &TopicPartition,

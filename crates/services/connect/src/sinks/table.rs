@@ -93,7 +93,8 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// At this many buffered bytes, all buffers are flushed before the interval ends.
+/// Once the sink has buffered this many bytes of rows, it flushes all buffers without waiting for
+/// the commit interval.
 const BUFFER_BYTES_MAX: usize = 16 << 20;
 
 /// The estimated memory overhead per buffered record in bytes.
@@ -104,13 +105,14 @@ const ATTEMPTS_MAX: u32 = 100;
 
 struct TableSink {
     place: WorkerContext,
-    /// The prefix of the table properties that store this pipe's offsets.
+    /// The name prefix of the Iceberg table properties that store this pipe's offsets.
     prefix: String,
     catalog: Catalog,
     interval: Duration,
     file_bytes_max: i64,
     history_ms: i64,
-    /// The column types from `sink.column.NAME`.
+    /// The column types that the user configured with the settings `sink.column.NAME`, by column
+    /// name.
     told: BTreeMap<String, keld_tables::ColumnType>,
     /// The configured column types, merged with those of the latest schema.
     kinds: Arc<BTreeMap<String, keld_tables::ColumnType>>,
@@ -136,7 +138,8 @@ struct PendingFiles {
     columns: Columns,
     files: Vec<DataFile>,
     merged: BTreeSet<String>,
-    /// The offset properties to update: name, expected value and new value.
+    /// The Iceberg table properties that store partition offsets and must be updated: name,
+    /// expected current value and new value.
     offset_updates: Vec<(String, Option<String>, String)>,
 }
 

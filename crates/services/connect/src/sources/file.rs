@@ -67,7 +67,7 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// The poll interval while no file has new data.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The key of the position that marks that the pipe has run before.
+/// The key of a stored source position whose presence shows that the pipe has run before.
 const BEGUN: &str = "begun";
 
 /// The maximum number of events per transaction.

@@ -30,10 +30,10 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// The number of batches per second.
+/// How many batches of synthetic events the `generate` source writes per second.
 const ROUNDS: u64 = 10;
 
-/// The repeating sequence of log levels, mostly low ones.
+/// The log levels of generated events, repeated in this order. Most have a low severity.
 const LEVELS: [&str; 10] =
     ["debug", "info", "debug", "trace", "info", "debug", "warn", "debug", "info", "error"];
 

@@ -66,11 +66,13 @@ const KIND: Kind = Kind {
     ],
 };
 
-/// The most records, and bytes from the database, in one transaction. Nothing is read while it commits.
+/// The maximum number of records in one Kafka transaction of the `postgres` source. Nothing is read
+/// from the database while the transaction commits. `BYTES_MAX` limits the bytes likewise.
 const ITEMS_MAX: usize = 20_000;
 const BYTES_MAX: usize = 4 << 20;
 
-/// How long the pipe streams before it retries a snapshot that was postponed or could not start.
+/// How long the pipe streams changes before it retries a table snapshot that was postponed or could
+/// not start.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Bounds how long the control connection waits for a lock, and how long it holds one if the cluster stalls.
@@ -101,7 +103,7 @@ struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    /// Finds the slot, and creates or repairs the publications.
+    /// Finds the pipe's replication slot, and creates or repairs its PostgreSQL publications.
     async fn open(ctx: &'a SourceContext) -> Result<Self, String> {
         let (env, options) = (&ctx.place.env, &ctx.options);
         let config = PgConfig::new(&ctx.place, options)?;
@@ -161,7 +163,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Creates the slot and reads all tables.
+    /// Creates the replication slot and writes the existing rows of all published tables to topics.
     async fn initial_snapshot(&mut self) -> Result<(), String> {
         let env = &self.checkpoint.ctx.place.env;
         self.slot.remove(env, &mut self.control).await?;

@@ -35,7 +35,7 @@ const KIND: Kind = Kind {
     }],
 };
 
-/// The listen backlog.
+/// The maximum number of TCP connections that wait to be accepted by the syslog listener.
 const BACKLOG: u32 = 128;
 
 /// The maximum size of a datagram.

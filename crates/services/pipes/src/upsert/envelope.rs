@@ -20,7 +20,7 @@ const DECIMAL_BYTES_MAX: usize = 512;
 /// A record's effect on its table.
 pub(super) enum Operation {
     Upsert(Fields),
-    /// With the old row, as far as the record has it.
+    /// Deletes a row. Holds the columns of the old row that the record contains.
     Delete(Fields),
     Truncate,
 }

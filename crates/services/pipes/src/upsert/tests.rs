@@ -26,7 +26,8 @@ fn target() -> TargetTable {
     }
 }
 
-/// The statements without quotes and with `rows` for the call that expands JSON.
+/// Returns the SQL for `items`, simplified for comparison: quotes are removed, and `rows` replaces
+/// the function call that expands JSON into rows.
 fn statements(items: &[Item]) -> Vec<String> {
     let short = |sql: String| {
         sql.replace('"', "").replace("json_populate_recordset(NULL::shop.orders, ", "rows(")

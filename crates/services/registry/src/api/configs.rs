@@ -39,7 +39,8 @@ impl EffectiveConfig {
         Self::from_fields(&merged(state, subject))
     }
 
-    /// An imported schema is stored as it is, without checks or defaults.
+    /// Returns the config for importing a schema, which stores it as it is, without checks or
+    /// defaults.
     pub(super) fn for_import() -> Self {
         Self {
             level: Level::None,
@@ -48,7 +49,8 @@ impl EffectiveConfig {
         }
     }
 
-    /// Stored fields of the wrong type count as absent, because other registries write them too.
+    /// Builds the effective config from the JSON fields of a stored one. Fields of the wrong type
+    /// count as absent, because other registries write configs too.
     fn from_fields(fields: &Object) -> Self {
         let text = |name: &str| fields.get(name).and_then(Value::as_str);
         let flag = |name: &str| fields.get(name).and_then(Value::as_bool);
@@ -69,7 +71,8 @@ impl EffectiveConfig {
         }
     }
 
-    /// Keeps the versions that are in the compatibility group of `content`.
+    /// Keeps the versions that have the same value as `content` in the metadata property named by
+    /// the `compatibilityGroup` config.
     pub(super) fn group_of<'a>(
         &self,
         content: &Content,
@@ -91,7 +94,8 @@ impl EffectiveConfig {
 }
 
 impl RequestContext<'_> {
-    /// The subject that a config or mode belongs to. A context is a subject with an empty name.
+    /// Returns the subject that a config or mode request for `name` applies to. A whole schema
+    /// context is represented as a subject with an empty name.
     pub(super) fn scope(&self, name: Option<&str>) -> Result<Subject, RegistryError> {
         match name.map(|name| (name, split(name))) {
             None => Ok(Subject::of_context(self.context())),
@@ -186,13 +190,14 @@ impl RequestContext<'_> {
     }
 }
 
-/// The fields of all scopes of `subject`.
+/// Merges the config fields of `subject`, its context and the global context. The more specific
+/// scope wins.
 fn merged(state: &State, subject: &Subject) -> Object {
     let scopes = State::scopes(subject);
     scopes.iter().rev().filter_map(|scope| state.config(scope)).flat_map(public_fields).collect()
 }
 
-/// The fields of a stored config that responses have.
+/// Returns the fields of a stored config that API responses include: all but `subject` and nulls.
 fn public_fields(config: &Object) -> Object {
     let fields = config.iter().filter(|(name, value)| *name != "subject" && !value.is_null());
     fields.map(|(name, value)| (name.clone(), value.clone())).collect()

@@ -17,7 +17,8 @@ pub(super) struct Contract {
 }
 
 impl Contract {
-    /// Takes the fields of a request, without the nulls that clients send for unset values.
+    /// Builds a data contract from a request's metadata and rule set, dropping the nulls that
+    /// clients send for unset values.
     pub(super) fn new(metadata: Option<Value>, rule_set: Option<Value>) -> Self {
         let clean = |value: Option<Value>| {
             value
@@ -31,7 +32,7 @@ impl Contract {
         Self { metadata: content.metadata.clone(), rule_set: content.rule_set.clone() }
     }
 
-    /// Fills the parts that are absent from `other`.
+    /// Takes the metadata or the rule set from `other` where this data contract has none.
     pub(super) fn or(self, other: Self) -> Self {
         Self {
             metadata: self.metadata.or(other.metadata),
@@ -39,7 +40,7 @@ impl Contract {
         }
     }
 
-    /// Merges `above` into this contract.
+    /// Merges the metadata and rules of `above` into this data contract. `above` wins on conflicts.
     pub(super) fn merged(self, above: Self) -> Self {
         let merged = |below: Option<Value>, above| below.into_iter().chain(above).reduce(merge);
         Self {
@@ -48,12 +49,12 @@ impl Contract {
         }
     }
 
-    /// The value of `confluent:version`.
+    /// Returns the metadata property `confluent:version`, which holds the schema's version number.
     pub(super) fn version(&self) -> Option<&str> {
         property(self.metadata.as_ref(), VERSION_PROPERTY)
     }
 
-    /// Sets `confluent:version`.
+    /// Sets the metadata property `confluent:version` to the schema version `number`.
     pub(super) fn with_version(self, number: i32) -> Self {
         let properties: Value = [(VERSION_PROPERTY, number.to_string())].into_iter().collect();
         self.merged(Self {

@@ -14,7 +14,8 @@ impl RequestContext<'_> {
         self.state.versions(subject).ok_or_else(|| RegistryError::no_subject(subject))
     }
 
-    /// Rejects the deletion of versions that a version references, if `is_kept` holds for that one.
+    /// Fails if one of the `versions` to delete is referenced by another schema version for which
+    /// `is_kept` returns true.
     pub(super) fn check_referrers(
         &self,
         subject: &Subject,
@@ -141,8 +142,8 @@ impl RequestContext<'_> {
         }
     }
 
-    /// The records that permanently delete versions and, with the last one, the subject's config
-    /// and mode.
+    /// Returns the `_schemas` records that permanently delete the versions `numbers`. If no version
+    /// remains, they also delete the subject's config and mode.
     fn remove(&self, subject: &Subject, numbers: &[i32]) -> Vec<Record> {
         let mut records = self.tombstones(subject, numbers);
         let (key, versions) = (subject.key(), self.state.versions(subject));

@@ -110,8 +110,8 @@ impl RequestContext<'_> {
         Ok(RequestOutcome::read(self.page(names, usize::MAX)?))
     }
 
-    /// Looks up a schema ID in the context of the `subject` parameter or the path. Without one, it
-    /// prefers a context in which that subject has the ID, and then takes the first that has it.
+    /// Looks up a schema ID in the schema context named by the `subject` parameter or the path. If
+    /// neither names one, it searches all contexts, first those in which that subject uses the ID.
     fn content_of(&self, id: &str) -> Result<(&str, i32, &Content), RegistryError> {
         let number: i32 = id.parse().map_err(|_| RegistryError::no_schema(id))?;
         let (named, name) = split(self.text("subject").unwrap_or_default());
@@ -128,7 +128,8 @@ impl RequestContext<'_> {
         found.ok_or_else(|| RegistryError::no_schema(id))
     }
 
-    /// The latest version with `id` of the subject in the `subject` parameter.
+    /// Returns the latest version with schema ID `id` of the subject that the `subject` query
+    /// parameter names.
     fn version_with_id(&self, context: &str, id: i32) -> Option<(Subject, i32, &Version)> {
         let subject = Subject::of_record(self.text("subject")?).within(context);
         let (number, version) =
@@ -189,7 +190,8 @@ impl RequestContext<'_> {
         Ok(RequestOutcome { records: Vec::new(), answer })
     }
 
-    /// The schema text in the requested `format`. One that does not apply gives the stored text.
+    /// Returns the schema text in the format that the `format` query parameter requests. A format
+    /// that does not apply to the schema type gives the stored text.
     pub(super) fn formatted(
         &self,
         content: &Content,

@@ -30,9 +30,11 @@ pub(super) struct SchemaRequest {
     pub(super) format: Format,
     pub(super) references: Vec<Reference>,
     pub(super) contract: Contract,
-    /// The rules that the client sent. Inherited ones are not validated again.
+    /// The rule set that the client sent. Rules inherited from an earlier version or the config are
+    /// not validated again.
     pub(super) sent_rules: Option<Value>,
-    /// The `confluent:version` that the client sent.
+    /// The metadata property `confluent:version` (the schema's version number), if the client sent
+    /// it.
     pub(super) sent_version_property: Option<String>,
     pub(super) id: Option<i32>,
     pub(super) version: VersionRequest,
@@ -45,9 +47,9 @@ pub(super) struct SchemaRequest {
 /// The version number that a registration asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum VersionRequest {
-    /// Any version that has the schema, or else a new one.
+    /// Reuse any existing version that has the schema, or else register a new one.
     Any,
-    /// The latest version if it has the schema, or else a new one.
+    /// Reuse the latest version if it has the schema, or else register a new one.
     Latest,
     Number(i32),
 }
@@ -62,7 +64,7 @@ pub(super) struct ParsedRequest {
 }
 
 impl SchemaRequest {
-    /// Returns the first of `versions` that has `contract`.
+    /// Returns the first of `versions` whose metadata and rules match `contract`.
     pub(super) fn select<'a>(
         &self,
         versions: &[NumberedVersion<'a>],
@@ -155,7 +157,8 @@ impl RequestContext<'_> {
         Ok(ParsedRequest { schema, content, is_normalized, resolved })
     }
 
-    /// Returns the `versions` that have the schema: those with the same text first, then the latest.
+    /// Returns those `versions` whose schema is equivalent to the request's. Versions with
+    /// identical text come first, and newer versions before older ones.
     pub(super) fn versions_with_schema<'v>(
         &self,
         parsed: &ParsedRequest,

@@ -10,14 +10,15 @@ use crate::subject::Subject;
 
 const MODES: [&str; 5] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT", "FORWARD"];
 
-/// The name of a mode. Other registries may store names that are not in `MODES`.
+/// The name of a Schema Registry mode, such as `READWRITE`. Other registries may store names that
+/// are not in `MODES`.
 #[derive(Clone, Copy)]
 pub(super) struct Mode<'a>(&'a str);
 
 impl Mode<'_> {
     const DEFAULT: Self = Self("READWRITE");
 
-    /// Whether clients choose the schema IDs.
+    /// Whether this is the `IMPORT` mode, in which clients choose the schema IDs.
     pub(super) fn is_import(self) -> bool {
         matches!(self.0, "IMPORT" | "FORWARD")
     }

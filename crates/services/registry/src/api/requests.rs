@@ -93,7 +93,8 @@ pub(super) struct ConfigBody {
     pub(super) default_rule_set: Update<Value>,
     #[serde(deserialize_with = "update", skip_serializing_if = "Option::is_none")]
     pub(super) override_rule_set: Update<Value>,
-    /// Refused, because there is no registry of data encryption keys.
+    /// Confluent's `aliasForDeks` setting. A request that sets it is refused, because Keld has no
+    /// registry of data encryption keys (DEKs).
     #[serde(skip_serializing)]
     pub(super) alias_for_deks: Option<String>,
 }

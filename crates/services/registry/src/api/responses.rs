@@ -7,7 +7,7 @@ use crate::subject::Subject;
 use serde::Serialize;
 use serde_json::Value;
 
-/// A schema, with what the endpoint knows of its version.
+/// A schema in an API response, with the details of its subject version that the endpoint knows.
 #[derive(Serialize, Default)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct SchemaResponse {
@@ -32,7 +32,7 @@ pub(super) struct SchemaResponse {
     pub(super) aliases: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) max_id: Option<i32>,
-    /// The time of the version's record, in milliseconds since the epoch.
+    /// When the version's `_schemas` record was written, in milliseconds since the epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     ts: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]

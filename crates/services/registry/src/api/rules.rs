@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The rule lists of a rule set.
+/// The fields of a data contract's rule set that each hold a list of rules.
 const LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
 
 /// The maximum length of a rule name, in characters.

@@ -21,7 +21,8 @@ impl World {
         Ok(plan.answer)
     }
 
-    /// Appends and applies any record, and describes the result.
+    /// Appends `record`, valid or not, to the simulated `_schemas` log, applies it, and describes
+    /// the result.
     pub(crate) fn append(&mut self, record: Record) -> Result<String, String> {
         let offset = self.next;
         self.next += 1;

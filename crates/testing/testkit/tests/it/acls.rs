@@ -5,7 +5,7 @@ use keld_testkit::{Broker, Client, NodeOptions, TestNode, eventually, setup};
 use serde_json::json;
 use std::process::Command;
 
-/// Runs `keld acl`; its standard output.
+/// Runs `keld acl` with the arguments `words` against `node`, and returns its standard output.
 fn acl(node: &TestNode, words: &[&str]) -> String {
     let binary = setup::keld_binary().unwrap_or_else(|error| panic!("{error:#}"));
     let bootstrap = node.bootstrap();

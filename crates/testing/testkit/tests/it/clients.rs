@@ -119,7 +119,8 @@ fn codecs(client: Client, driver: &mut Driver) {
     }
 }
 
-/// Reads from the start, the end, an offset, a timestamp; seeks.
+/// Tests that the client reads from the start, the end, an offset and a timestamp, and that it can
+/// seek.
 fn positions(client: Client, driver: &mut Driver) {
     let topic = unique("positions");
     driver.call("create_topic", json!({ "topic": topic, "partitions": 2 }));
@@ -159,7 +160,8 @@ fn positions(client: Client, driver: &mut Driver) {
     }
 }
 
-/// Configurations, record deletion, the cluster, log directories.
+/// Tests the client's admin calls for configurations, record deletion, cluster description and log
+/// directories.
 fn admin(client: Client, driver: &mut Driver, _node: &TestNode) {
     let topic = unique("admin");
     let configs = json!({ "retention.ms": "3600000", "max.message.bytes": "2000" });
@@ -227,8 +229,8 @@ fn join(driver: &mut Driver, consumer: &str, group: &str, topic: &str, instance:
     );
 }
 
-/// Covers one member, a second joining, the first leaving, committed offsets, lag, static members
-/// and admin calls.
+/// Tests a consumer group with `client`: one member, a second joining, the first leaving, committed
+/// offsets, lag, static members and admin calls.
 fn group_rebalances_commits_and_resumes(client: Client) {
     let node = node();
     let (mut first, mut second) =

@@ -46,10 +46,12 @@ const RATE: u32 = 400;
 /// Number of new records per partition that proves that writes are progressing.
 const MORE: u64 = 25;
 
-/// Scenarios hold this lock for reading. The CPU starvation scenario holds it exclusively.
+/// A lock on the test machine's CPUs. Ordinary cluster scenarios hold it for reading, and the CPU
+/// starvation scenario holds it exclusively, so that it runs alone.
 static MACHINE: RwLock<()> = RwLock::new(());
 
-/// A read guard of `MACHINE`.
+/// A read guard of the `MACHINE` lock, which keeps the CPU starvation scenario from running at the
+/// same time.
 type Share = RwLockReadGuard<'static, ()>;
 
 /// Waits until the CPU starvation scenario is not running.
@@ -66,7 +68,8 @@ struct Stage {
     reader: Reader,
     /// Whether produce failures are allowed.
     may_fail: bool,
-    /// `None` for the scenario that holds `MACHINE` exclusively.
+    /// Keeps the CPU starvation scenario from running at the same time. `None` in that scenario
+    /// itself, which holds the `MACHINE` lock exclusively.
     _share: Option<Share>,
 }
 
@@ -78,13 +81,14 @@ impl Stage {
         Self::set(ok(TestCluster::start(plan)), Some(share))
     }
 
-    /// Uses a cluster that is already running.
+    /// Starts the test topic, producer and consumer on a cluster that is already running.
     #[track_caller]
     fn on(cluster: TestCluster) -> Self {
         Self::set(cluster, Some(share()))
     }
 
-    /// Assigns preferred leaders round-robin, with the next two brokers as followers.
+    /// Creates the test topic and starts its producer and consumer. Preferred leaders are assigned
+    /// round-robin, with the next two brokers as followers.
     #[track_caller]
     fn set(cluster: TestCluster, share: Option<Share>) -> Self {
         let brokers = cluster.brokers();
@@ -128,7 +132,8 @@ impl Stage {
         self.reader = ok(reader);
     }
 
-    /// Waits until every producer has `MORE` new acknowledgements on every partition.
+    /// Waits until every producer has received `MORE` further acknowledgements on every partition,
+    /// which shows that writes are progressing.
     #[track_caller]
     fn flows(&mut self) {
         for producer in &mut self.producers {
@@ -137,7 +142,8 @@ impl Stage {
         }
     }
 
-    /// Waits until every producer has `MORE` new acknowledgements on `partitions`.
+    /// Waits until every producer has received `MORE` further acknowledgements on `partitions`,
+    /// which shows that writes are progressing.
     #[track_caller]
     fn flows_to(&mut self, partitions: &[i32]) {
         for producer in &mut self.producers {
@@ -157,7 +163,8 @@ impl Stage {
         self.cluster.await_leader(&self.topic, partition, Some(but))
     }
 
-    /// Waits until the node is in the ISR of all its partitions (`wanted`), or of none.
+    /// Waits until `node` is in the ISR of all its partitions if `wanted` is true, or of none if it
+    /// is false.
     #[track_caller]
     fn await_in_sync(&self, node: i32, wanted: bool) {
         let what = format!("node {node} in sync: {wanted}");
@@ -173,8 +180,9 @@ impl Stage {
         self.cluster.brokers().into_iter().find(|id| *id != leader).expect("three brokers")
     }
 
-    /// Stops the load, reads everything back and checks the history. Returns the longest time
-    /// without an acknowledgement among clients that refresh metadata immediately.
+    /// Stops the producers, reads all records back and checks them against the acknowledged writes.
+    /// Returns the longest time without an acknowledgement, among the clients that refresh metadata
+    /// immediately.
     #[track_caller]
     fn finish(mut self) -> Silence {
         self.flows();

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
-/// A seeded random generator, so that both brokers receive the same bytes.
+/// A seeded random generator, so that Kafka and Keld receive the same bytes.
 struct Dice(u64);
 
 impl Dice {

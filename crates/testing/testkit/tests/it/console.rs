@@ -480,7 +480,7 @@ pub(crate) fn ask(address: &str, head: &str, body: &str) -> (String, String) {
     (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
 }
 
-/// The header with the CSRF token.
+/// Returns the HTTP header with the CSRF token that the console at `address` requires.
 fn token(address: &str) -> String {
     let (status, told) =
         ask(address, &format!("GET /console/api/session HTTP/1.1\r\nHost: {address}"), "");

@@ -32,7 +32,7 @@ struct Group {
     node: TestNode,
     topic: String,
     name: String,
-    /// Members that were killed, and when.
+    /// The time at which each killed group member was killed, by member name.
     dead: BTreeMap<String, i64>,
 }
 
@@ -117,7 +117,7 @@ impl Group {
         self.dead.insert(member.to_owned(), (now_ms() + 1) * 1_000);
     }
 
-    /// The group's current protocol.
+    /// Returns the rebalance protocol that the group currently uses.
     fn protocol(&self) -> String {
         let listed = ask(&self.node.bootstrap(), ListGroupsRequest::default());
         let groups = listed.expect("an answer").groups;

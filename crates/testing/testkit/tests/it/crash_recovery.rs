@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
-/// Each producer has its own connection and partition.
+/// The number of concurrent producers. Each has its own connection and partition.
 const PRODUCERS: i32 = 6;
 
 /// Acknowledged values by partition and offset.

@@ -22,9 +22,9 @@ mod tree;
 
 use engine::{Pair, Report};
 
-/// Minimum number of requests in the script.
+/// The minimum number of requests that the test must send to both Kafka and Keld.
 const REQUESTS_MIN: usize = 3000;
-/// Minimum number of requests in the authorization script.
+/// The minimum number of requests that the authorization test must send to both Kafka and Keld.
 const RIGHTS_REQUESTS_MIN: usize = 200;
 
 #[test]

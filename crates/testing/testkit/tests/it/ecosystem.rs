@@ -18,7 +18,8 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Allows for JVMs on a busy machine, and for a killed JVM's session or transaction to time out.
+/// The timeout for waiting on a JVM application, long enough for a busy machine and for a killed
+/// JVM's session or transaction to time out.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 fn rounds() -> usize {

@@ -255,7 +255,7 @@ fn keys_and_certificates() {
     });
 }
 
-/// Written by Java's `keytool`, with the password `secret`.
+/// Sample keystore files written by Java's `keytool`, with the password `secret`.
 const STORES: [&[u8]; 2] = [
     include_bytes!("../../../../runtime/security/src/pkcs12/keystore.p12"),
     include_bytes!("../../../../runtime/security/src/pkcs12/truststore.p12"),

@@ -20,7 +20,7 @@ pub(crate) fn alone(id: &str) -> TestNode {
     alone_with(id, NodeOptions::default())
 }
 
-/// Like `alone`, with options.
+/// Starts a single-node cluster with the cluster ID `id` and with `options`.
 #[track_caller]
 pub(crate) fn alone_with(id: &str, options: NodeOptions) -> TestNode {
     let started = || {
@@ -54,7 +54,8 @@ pub(crate) fn link(node: &TestNode, words: &str) -> Value {
     link_at(&node.bootstrap(), words)
 }
 
-/// Like `link`, for an address.
+/// Runs `keld link` with the arguments `words` against the broker at address `at`, and returns the
+/// JSON output.
 #[track_caller]
 pub(crate) fn link_at(at: &str, words: &str) -> Value {
     let said = shell(&format!("keld link {words} -b $AT -o json"), &[("AT", at)]);
@@ -309,7 +310,8 @@ fn end(driver: &mut Driver, topic: &str, partition: i32) -> i64 {
     driver.call("offset", at).as_i64().expect("an offset")
 }
 
-/// Problems at the source are reported, and an unrelated topic never causes a truncation.
+/// Tests that a cluster link reports problems at its source, and that an unrelated source topic
+/// never makes it truncate a mirror.
 fn troubles(source: &TestNode, mirror: &TestNode, driver: &mut Driver) {
     let names = [unique("expired"), unique("anew"), unique("taken")];
     let [expired, anew, taken] = &names;

@@ -12,7 +12,8 @@ use std::io::Write as _;
 use std::process::Command;
 use worker::Worker;
 
-/// How the first broker is stopped.
+/// How a node is stopped before the other implementation, Kafka or Keld, takes over its data
+/// directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum End {
     Stopped,
@@ -39,7 +40,7 @@ fn kafka_takes_over_from_a_killed_keld_under_load() {
     move_from(Broker::Keld, End::Killed);
 }
 
-/// The state that must survive each migration.
+/// The cluster state that must survive each migration between Kafka and Keld.
 struct World {
     topic: String,
     configured: String,

@@ -122,7 +122,8 @@ fn values(node: &TestNode, topic: &str) -> Vec<Value> {
     lines.iter().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-/// The number of senders of debug events, and how much each sends.
+/// The number of clients that send debug events. `BODIES` and `BODY_EVENTS` set how much each
+/// sends.
 const CHATTERERS: usize = 4;
 const BODIES: usize = 15;
 const BODY_EVENTS: usize = 400;

@@ -11,7 +11,8 @@ use std::time::Duration;
 const QUORUM: &str = "org.apache.kafka.tools.MetadataQuorumCommand";
 const CONFIG: &str = "org.apache.kafka.tools.ConfigCommand";
 
-/// Allows for elections and a JVM start on a busy machine.
+/// The timeout for waiting on the quorum, long enough for elections and a JVM start on a busy
+/// machine.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 struct Quorum {
@@ -20,7 +21,8 @@ struct Quorum {
 }
 
 impl Quorum {
-    /// Controllers that know each other's addresses; not formatted.
+    /// Prepares controller nodes that know each other's addresses, without formatting their
+    /// storage.
     fn prepared(kinds: &[Broker], property: &str, is_voter_list: bool) -> Self {
         let tools = Tools::start().unwrap_or_else(|error| panic!("start the tools: {error:#}"));
         let prepare = |kind: &Broker| TestNode::prepared(*kind, NodeOptions::default());
@@ -136,7 +138,7 @@ impl Quorum {
         self.decide_all(&[&format!("log.retention.ms={value}")]);
     }
 
-    /// Waits until the quorum reports `value`.
+    /// Waits until the quorum reports `value` as the cluster-wide default of `log.retention.ms`.
     #[track_caller]
     fn decided(&mut self, value: &str) {
         self.decided_all(&[&format!("log.retention.ms={value}")]);
@@ -203,7 +205,8 @@ impl Quorum {
         stopped.unwrap_or_else(|error| panic!("stop {id}: {error:#}"));
     }
 
-    /// A change can succeed even if its request times out, so this checks the voter set.
+    /// Runs the tool command `line` to add or remove a voter. The change can succeed even if its
+    /// request times out, so success is judged by applying `is_done` to the voter set.
     #[track_caller]
     fn change_voters(&mut self, line: &str, is_done: impl Fn(&[usize]) -> bool) {
         eventually_within(line, PATIENCE, || {

@@ -24,7 +24,7 @@ pub(crate) fn batch(bytes: usize) -> Bytes {
     batch_at(crate::support::TIMESTAMP, bytes)
 }
 
-/// Like `batch`, with a timestamp.
+/// Builds a batch of one record with the given timestamp and a value of `bytes` bytes.
 pub(crate) fn batch_at(timestamp_ms: i64, bytes: usize) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.append(timestamp_ms, Some(b"k"), Some(&vec![b'v'; bytes]), &[]).expect("small");

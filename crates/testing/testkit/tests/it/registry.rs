@@ -20,7 +20,8 @@ use std::time::Duration;
 
 const LISTENERS: &str = "keld.registry.listeners";
 
-/// Longer than the registry's own request timeout.
+/// How long the test waits for an HTTP response, which is longer than the Schema Registry's own
+/// request timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The address of a node's registry, from its startup log.
@@ -183,9 +184,11 @@ fn a_value_may_name_its_schema_in_a_header() {
     assert_eq!(read["headers"], json!([["__value_schema_id", format!("01{guid}")]]));
 }
 
-/// The minimum number of schemas per writer, so that the writers overlap.
+/// The minimum number of schemas that each concurrent writer registers, so that the writers overlap
+/// in time.
 const SCHEMAS: usize = 250;
-/// The maximum, however long the leader failovers take.
+/// The maximum number of schemas that each writer registers, however long the leader failovers
+/// take.
 const SCHEMAS_MAX: usize = 10_000;
 const WRITERS: usize = 4;
 const KILLS: usize = 2;

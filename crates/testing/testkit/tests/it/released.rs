@@ -14,7 +14,8 @@ use tempfile::TempDir;
 /// Ports that the released configurations name, in this order: clients, controller, HTTP.
 const RELEASED_PORTS: [&str; 3] = ["127.0.0.1:33100", "127.0.0.1:33101", "127.0.0.1:33102"];
 
-/// A node on a released directory; killed when dropped.
+/// A node started on a data directory that a released version of Keld wrote. It is killed when
+/// dropped.
 struct Opened {
     folder: TempDir,
     address: String,
@@ -49,7 +50,8 @@ impl Opened {
         panic!("no free port in five attempts");
     }
 
-    /// The node's contents, one fact per line, as read by `tests/released/read.py`.
+    /// Returns a description of the node's data, one fact per line, as printed by
+    /// `tests/released/read.py`.
     fn facts(&self) -> BTreeSet<String> {
         let mut read = Command::new(setup::python().expect("Python"));
         read.arg(setup::tests_directory().join("released/read.py")).arg(&self.address);
@@ -123,7 +125,8 @@ fn command(folder: &Path, addresses: &[String; 3]) -> Child {
     command.stderr(output).spawn().expect("the node starts")
 }
 
-/// Opens a directory and compares its contents with the facts recorded by its release.
+/// Starts a node on a data directory that a released version wrote, and checks that it serves the
+/// contents recorded at that release.
 fn opens_whole(version: u32, name: &str, topic: &str) {
     let node = Opened::start(version, name);
     let expected = fs::read_to_string(released(version, &format!("{name}.expected")));

@@ -69,31 +69,34 @@ const REPLICAS: Script =
 const VERIFIED_SHARES: Script =
     Script("kafka-verifiable-share-consumer", "org.apache.kafka.tools.VerifiableShareConsumer");
 
-/// How two outputs are compared.
+/// How the outputs of Kafka's script and Keld's implementation of it are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Compare {
-    /// Status, standard output and standard error.
+    /// Compares the exit status, standard output and standard error exactly.
     All,
-    /// Like `All`, ignoring line order, because Kafka prints in hash order.
+    /// Compares the exit status and both output streams, ignoring line order, because Kafka prints
+    /// in hash order.
     Lines,
-    /// Like `Lines`, ignoring indentation, which in Kafka depends on hash order.
+    /// Compares the exit status and both output streams, ignoring line order and indentation, which
+    /// in Kafka depend on hash order.
     Entries,
-    /// The status and the first line of each stream. Later lines hold help, a Java stack trace or
-    /// Keld's hint. If Kafka prints only a Java exception, Keld may omit the class name or print
-    /// its hint.
+    /// Compares the exit status and the first lines of standard output and standard error. Later
+    /// lines hold help, a Java stack trace or Keld's hint. If Kafka prints only a Java exception,
+    /// Keld may omit the class name or print its hint.
     Message,
     /// Like [`Message`](Self::Message), ignoring word order, because Kafka prints an unordered set.
     Words,
-    /// The status and standard output, ignoring line order. Kafka logs to standard error.
+    /// Compares the exit status and standard output, ignoring line order. Standard error is
+    /// skipped, because Kafka logs there.
     Logged,
-    /// The status and standard output, ignoring numbers, which vary between runs.
+    /// Compares the exit status and standard output, ignoring numbers, which vary between runs.
     Measured,
 }
 
 type Step = steps::Step<&'static Script, Compare>;
 
-/// A command line. `{b}` is the address, `{f}` a directory of files and `{n}` the implementation's
-/// letter.
+/// Builds a test step that runs `script` with the arguments `line`. In them, `{b}` is the broker's
+/// address, `{f}` a directory of files, and `{n}` a letter that tells Kafka's run from Keld's.
 fn step(script: &'static Script, line: &str) -> Step {
     Step::new(script, line, Compare::All)
 }
@@ -334,7 +337,8 @@ fn groups() -> Vec<Step> {
     ]
 }
 
-/// Setting offsets creates the share groups.
+/// Returns the test commands for `kafka-share-groups`. The groups are created by setting their
+/// offsets.
 fn share_groups() -> Vec<Step> {
     let group = |rest: &str| step(&SHARE_GROUPS, &format!("--bootstrap-server {{b}} {rest}"));
     let wrong = |rest: &str| group(rest).by(Compare::Message);
@@ -547,7 +551,8 @@ fn streams() -> Vec<Step> {
 /// Kafka's or Keld's implementation of the scripts.
 enum Program {
     Kafka(Tools),
-    /// The directory with the symlinks.
+    /// Keld's implementation, run through the symlinks in this directory that are named after
+    /// Kafka's scripts.
     Keld(PathBuf),
 }
 
@@ -939,7 +944,8 @@ pub(crate) fn coordinator_records() -> Vec<KeyAndValue> {
     keyed_records(&messages_of("coordinator_records"), |_| true)
 }
 
-/// Compares the two metadata shells on the whole tree and on parts of it.
+/// Checks that Kafka's and Keld's `kafka-metadata-shell` print the same for the whole metadata tree
+/// and for parts of it.
 fn shells_agree(programs: &mut [Program; 2], node: &TestNode, folder: &Path) {
     let log = node.log_dir().join("__cluster_metadata-0/00000000000000000000.log");
     let log = log.to_string_lossy().into_owned();

@@ -2,7 +2,8 @@
 
 use keld_testkit::{ToolOutput, eventually};
 
-/// A command. `T` says which tool it is for, `C` how the outputs are compared.
+/// A command line to run against both Kafka and Keld. `T` identifies the tool, and `C` says how the
+/// outputs are compared.
 #[derive(Clone, Debug)]
 pub(crate) struct Step<T, C> {
     pub(crate) tool: T,

@@ -18,7 +18,8 @@ const TOOL: &str = "org.apache.kafka.tools.streams.StreamsGroupCommand";
 
 const PARTITIONS: usize = 3;
 
-/// The words of one partition are read by one task, and counted by another.
+/// The number of tasks in the word count application. Each partition has one task that reads words
+/// and one that counts them.
 const TASKS: usize = 2 * PARTITIONS;
 
 struct Application {

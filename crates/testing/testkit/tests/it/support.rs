@@ -28,7 +28,8 @@ pub(crate) fn start(client: Client, bootstrap: &str) -> Driver {
     }
 }
 
-/// A base of timestamps in the past that brokers accept.
+/// A past time, in milliseconds since the epoch, on which tests base record timestamps that brokers
+/// accept.
 pub(crate) const TIMESTAMP: i64 = 1_700_000_000_000;
 
 /// Records with every shape that a client can send: keys and values absent, empty, binary, text,

@@ -26,20 +26,21 @@ const COMPATIBILITY: &str = "org.apache.kafka.tools.ClientCompatibilityTest";
 const VERIFIABLE_PRODUCER: &str = "org.apache.kafka.tools.VerifiableProducer";
 const VERIFIABLE_CONSUMER: &str = "org.apache.kafka.tools.VerifiableConsumer";
 
-/// How two outputs of one command are compared.
+/// How the outputs of one command, run against Kafka and against Keld, are compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Compare {
-    /// Status and output.
+    /// Compares the exit status and the output exactly.
     Output,
-    /// Status and output, lines in any order.
+    /// Compares the exit status and the output, ignoring line order.
     Lines,
-    /// The status only, because the output depends on the node and the time.
+    /// Compares only the exit status, because the output depends on the node and the time.
     Status,
 }
 
 type Step = steps::Step<&'static str, Compare>;
 
-/// A command line. `{b}` is the address and `{f}` a directory for files.
+/// Builds a test step that runs the Java class `main` with the arguments `line`. In them, `{b}` is
+/// the broker's address and `{f}` a directory for files.
 fn step(main: &'static str, line: &str) -> Step {
     Step::new(main, line, Compare::Output)
 }
@@ -153,7 +154,8 @@ fn records_and_offsets() -> Vec<Step> {
     ]
 }
 
-/// One of the seven records in `first` was deleted, so a consumer must not wait for more than six.
+/// Returns the consumer group test commands. An earlier step deleted one of the seven records in
+/// topic `first`, so a consumer must not wait for more than six.
 fn groups() -> Vec<Step> {
     let b = "--bootstrap-server {b}";
     let group = |rest: &str| step(GROUP, &format!("{b} {rest}"));
@@ -390,7 +392,7 @@ fn proofs(outputs: &[ToolOutput]) {
     assert!(found(CLUSTER, keld_testkit::CLUSTER_ID), "ClusterTool");
 }
 
-/// DumpLogSegments and the metadata shell on the files that Keld left.
+/// Runs Kafka's `DumpLogSegments` and metadata shell on the files that a Keld node wrote.
 fn files(node: &TestNode, tools: &mut Tools) {
     let log = |partition: &str, ending: &str| {
         let path = node.log_dir().join(partition).join(format!("00000000000000000000.{ending}"));

@@ -27,7 +27,8 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
     post(MOVES_STOP, "cluster moves --cancel", &[], |call| Box::pin(cancel_moves(call))),
 ];
 
-/// The free-space threshold comes from the node's environment.
+/// Runs the cluster health check, with the free disk space threshold from the node's environment
+/// variable `KELD_FREE_MIN`.
 async fn check_health(call: Call) -> Handled {
     let free_min = match std::env::var(FREE_PERCENT_VARIABLE) {
         Err(_) => FREE_PERCENT_MIN,

@@ -78,7 +78,7 @@ async fn set_level(call: Call) -> Handled {
     compatibility_level(call, level).await
 }
 
-/// Sets the level if one is given, and otherwise reads it.
+/// Sets the Schema Registry compatibility level if `level` is given, and otherwise reads it.
 async fn compatibility_level(call: Call, level: Option<String>) -> Handled {
     let subject: Option<String> = call.params.optional("subject")?;
     let registry = registry(&call).await?;

@@ -202,7 +202,7 @@ fn check(options: &Options) -> Result<&'static str, Failure> {
     Err(Failure::usage(wrong))
 }
 
-/// The entries that the options describe, by resource.
+/// Returns the ACL entries that the command-line options describe, by resource.
 fn requested(options: &Options) -> Result<ByResource, Failure> {
     let resources = resources(options)?;
     if resources.is_empty() {

@@ -1,4 +1,4 @@
-//! `kafka-terminal-consumer`: records to standard output.
+//! `kafka-console-consumer`: records to standard output.
 
 mod printer;
 

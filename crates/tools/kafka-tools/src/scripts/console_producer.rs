@@ -1,4 +1,4 @@
-//! `kafka-terminal-producer`: produces one record per line of standard input.
+//! `kafka-console-producer`: produces one record per line of standard input.
 
 mod lines;
 
@@ -60,7 +60,7 @@ pub(super) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with producer configs."),
 ];
 
-/// New names of deprecated options.
+/// The deprecated command-line options, each with the name that replaces it.
 const DEPRECATED: [(&str, &str); 3] = [
     ("producer-property", "command-property"),
     ("producer.config", "command-config"),
@@ -125,7 +125,8 @@ async fn send_all(
     }
 }
 
-/// Options override properties, which override the options' defaults.
+/// Merges command-line options into the producer properties in `settings`. An option that was given
+/// overrides its property. An option's default applies only if the property is unset.
 fn merge(settings: &mut Properties, options: &Options) {
     for (option, name, default) in [
         ("timeout", "linger.ms", "1000"),

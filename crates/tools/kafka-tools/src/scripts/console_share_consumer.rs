@@ -1,4 +1,4 @@
-//! `kafka-terminal-share-consumer`: prints a share group's records to standard output.
+//! `kafka-console-share-consumer`: prints a share group's records to standard output.
 
 use std::time::Duration;
 

@@ -56,19 +56,23 @@ const DECODERS: [&str; 7] = [
 /// Inconsistencies collected during the dump and printed at the end.
 #[derive(Default)]
 struct Findings {
-    /// By index file: offset in the index, offset in the log.
+    /// Offset index entries that disagree with the log, by index file: the offset in the index and
+    /// the offset in the log.
     mismatches: BTreeMap<PathBuf, Vec<(i64, i64)>>,
-    /// By time index: timestamp in the index, timestamp in the log.
+    /// Time index entries that disagree with the log, by index file: the timestamp in the index and
+    /// the timestamp in the log.
     timestamps: BTreeMap<PathBuf, Vec<(i64, i64)>>,
-    /// By time index: a timestamp and the one before it.
+    /// Time index entries that are out of order, by index file: the entry's timestamp and the
+    /// previous entry's.
     disorder: BTreeMap<PathBuf, Vec<(i64, i64)>>,
-    /// By time index: the indexed offset and the last offset of the batch found instead.
+    /// Time index entries whose offset is not in the log, by index file: the indexed offset and the
+    /// last offset of the batch found instead.
     missing: BTreeMap<PathBuf, Vec<(i64, i64)>>,
-    /// By log: an offset and the one that follows.
+    /// Non-consecutive offsets, by log file: an offset and the next one found.
     gaps: BTreeMap<PathBuf, Vec<(i64, i64)>>,
 }
 
-/// Dump options.
+/// The options of `kafka-dump-log` that control what is checked and printed.
 #[derive(Clone, Copy, Debug)]
 struct DumpOptions {
     deep: bool,

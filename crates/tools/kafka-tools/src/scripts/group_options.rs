@@ -39,13 +39,15 @@ pub(super) const TOPIC: OptionSpec =
     value("topic", "topic", "Topic, or topic:0,1 for specific partitions (repeatable).");
 pub(super) const ALL_TOPICS: OptionSpec =
     flag("all-topics", "All topics for which the group has committed offsets.");
-/// A relative reset strategy, for groups that commit offsets (consumer and streams groups).
+/// The option `--by-duration`, which resets offsets to a duration before now. Only the scripts for
+/// consumer and streams groups have it.
 pub(super) const BY_DURATION: OptionSpec =
     value("by-duration", "duration", "Reset to a duration before now: PnDTnHnMnS.");
 pub(super) const SHIFT_BY: OptionSpec =
     value("shift-by", "count", "Shift offsets by this number, which may be negative.");
 
-/// The total option count of a script with `own` options of its own.
+/// Returns how many options a group script has in total: the shared ones plus `own` script-specific
+/// ones.
 pub(super) const fn all(own: usize) -> usize {
     SHARED_SPECS.len() + own
 }
@@ -77,7 +79,7 @@ pub(super) fn check_option_actions(options: &Options, places: &[(&str, &[&str])]
     }
 }
 
-/// Rejects `--dry-run` with the actions that would ignore it and delete.
+/// Rejects `--dry-run` together with a delete action, which would ignore it and really delete.
 pub(super) fn check_dry_run(options: &Options) -> Outcome {
     match ["delete", "delete-offsets"].into_iter().find(|action| options.has(action)) {
         Some(action) if options.has("dry-run") => Err(Failure::usage(format!(

@@ -6,8 +6,8 @@ use keld_ops::failure::{Failure, Outcome};
 pub(super) const PURPOSE: &str = "This tool reads JMX metrics from a JVM. Keld has no JVM, and serves its metrics at \
          http://HOST:9464/metrics.";
 
-/// The original tool's options, accepted so that existing command lines get the hint instead of a
-/// usage error.
+/// The options of Kafka's `kafka-jmx`. They are accepted so that existing command lines get Keld's
+/// hint about metrics instead of a usage error.
 pub(super) const SPECS: &[OptionSpec] = &[
     value("object-name", "name", "No effect."),
     value("attributes", "name", "No effect."),

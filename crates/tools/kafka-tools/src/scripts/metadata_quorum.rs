@@ -228,7 +228,8 @@ fn print_status(
     Ok(())
 }
 
-/// `{"id": 1, "directoryId": "…", "endpoints": ["CONTROLLER://host:port"]}`
+/// Formats a quorum replica as
+/// `{"id": 1, "directoryId": "…", "endpoints": ["CONTROLLER://host:port"]}`.
 fn replica(described: &DescribeQuorumResponse, state: &ReplicaState) -> String {
     let directory = match state.replica_directory_id {
         Uuid::ZERO => "null".to_owned(),

@@ -23,7 +23,8 @@ use keld_terminal::streams::Terminal;
 /// New offsets by partition.
 pub(super) type Plan = BTreeMap<TopicPartition, i64>;
 
-/// The reset strategies. Exactly one must be given.
+/// The command-line options that choose the new offsets in `--reset-offsets`. Exactly one must be
+/// given.
 pub(super) const SCENARIOS: [&str; 8] = [
     "to-offset",
     "shift-by",
@@ -301,7 +302,7 @@ pub(super) async fn input_offsets(admin: &Admin, group: &GroupId) -> Result<Plan
     Ok(offsets.collect())
 }
 
-/// Parses `topic:0,1`.
+/// Parses an argument such as `topic:0,1` into the partitions that it names.
 pub(super) fn parse_partitions(argument: &str) -> Result<Vec<TopicPartition>, Failure> {
     let parts: Vec<&str> = argument.split(':').collect();
     let [topic, partitions] = parts[..] else {

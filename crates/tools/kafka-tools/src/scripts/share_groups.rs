@@ -26,10 +26,12 @@ pub(super) const SPECS: &[OptionSpec] = &with::<2, { all(2) }>([TOPIC, ALL_TOPIC
 
 const ACTIONS: [&str; 5] = ["list", "describe", "delete", "reset-offsets", "delete-offsets"];
 const STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
-/// The reset strategies. Exactly one must be given.
+/// The command-line options that choose the new offsets in `--reset-offsets`. Exactly one must be
+/// given.
 const SCENARIOS: [&str; 6] =
     ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
-/// The reset scopes. Exactly one must be given.
+/// The command-line options that select the partitions for `--reset-offsets`. Exactly one must be
+/// given.
 const SCOPES: [&str; 3] = ["topic", "all-topics", "from-file"];
 
 pub(super) async fn run(terminal: &mut Terminal, env: &Env, options: &Options) -> Outcome {

@@ -119,7 +119,8 @@ fn failed(what: impl std::fmt::Display, reason: impl std::fmt::Display) -> Failu
     Failure::failed(format!("{what}: {reason}. Enable debug logging for additional detail."))
 }
 
-/// Like `failed`, for a request that failed as a whole.
+/// Returns a function that wraps the client error of a whole request in Kafka's error message, with
+/// `what` as its start.
 fn request_failed(what: &str) -> impl Fn(ClientError) -> Failure {
     move |error| match error {
         ClientError::Api { error, .. } => failed(what, kafka_message(&error)),

@@ -30,9 +30,10 @@ const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 #[derive(Debug)]
 pub(super) struct TargetCluster {
     pub(super) admin: Admin,
-    /// Present only if the directory declares schemas.
+    /// The Schema Registry client. Present only if the applied directory declares schemas.
     pub(super) registry: Option<SchemaRegistry>,
-    /// Present only if the directory declares pipes or classes.
+    /// The client for the cluster's pipes. Present only if the applied directory declares pipes or
+    /// event classes.
     pub(super) pipes: Option<Pipes>,
 }
 

@@ -27,7 +27,7 @@ pub(super) struct DesiredState {
     pub(super) owned: Owned,
 }
 
-/// A topic's declaration.
+/// A topic's desired state, as its file declares it for `keld apply`.
 #[derive(Default, Debug)]
 pub(super) struct Topic {
     pub(super) partitions: Option<usize>,

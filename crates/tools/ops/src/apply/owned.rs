@@ -35,12 +35,14 @@ impl Kind {
     }
 }
 
-/// The owned names and name prefixes.
+/// The resource names and name prefixes in the `owned` file, which `keld apply --prune` may delete
+/// when no file declares them.
 #[derive(Clone, Debug)]
 pub(super) struct Owned(Vec<(Kind, String)>);
 
 impl Default for Owned {
-    /// Without an `owned` file every topic is owned, for backward compatibility.
+    /// Without an `owned` file, `--prune` may delete any undeclared topic, for backward
+    /// compatibility.
     fn default() -> Self {
         Self(vec![(Kind::Topic, "*".to_owned())])
     }

@@ -17,7 +17,7 @@ type Settings = BTreeMap<String, String>;
 /// A change to a pipe or to the criticality classes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct PipeChange {
-    /// The display name.
+    /// The name of the changed pipe or event classes, as shown in the plan.
     pub(super) what: String,
     pub(super) verb: &'static str,
     /// The changed settings, with secrets hidden.

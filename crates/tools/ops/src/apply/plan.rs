@@ -30,9 +30,9 @@ pub(super) struct ClusterState {
     pub(super) others: Vec<TopicName>,
     /// Cluster-wide broker configs. A secret's value is `None`.
     pub(super) brokers: BTreeMap<String, Option<String>>,
-    /// The state of the declared subjects.
+    /// The current state of each Schema Registry subject that the applied directory declares.
     pub(super) subjects: BTreeMap<String, schemas::Present>,
-    /// All subjects.
+    /// The names of all subjects in the Schema Registry, declared or not.
     pub(super) all_subjects: Vec<String>,
     /// Each user's SCRAM mechanisms and iteration counts.
     pub(super) passwords: BTreeMap<String, Vec<(i8, i32)>>,
@@ -41,7 +41,8 @@ pub(super) struct ClusterState {
     pub(super) user_quotas: BTreeMap<String, Quotas>,
     /// Quotas by client ID.
     pub(super) client_quotas: BTreeMap<String, Quotas>,
-    /// How pipes and classes differ from the files.
+    /// How the cluster's pipes and event classes differ from those that the applied directory
+    /// declares.
     pub(super) pipes: Differences,
     /// The brokers' `super.users`, such as `User:admin`. They are never pruned.
     pub(super) super_users: BTreeSet<String>,
@@ -55,7 +56,7 @@ pub(super) struct Present {
     pub(super) settings: BTreeMap<String, Option<String>>,
 }
 
-/// Planning options.
+/// The options that control which changes `keld apply` plans.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct PlanOptions {
     /// Whether to delete undeclared resources.

@@ -17,7 +17,7 @@ use crate::files;
 use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
 use crate::subjects::{Format, may_follow};
 
-/// A subject's declaration.
+/// A Schema Registry subject's desired state, as its files declare it for `keld apply`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(super) struct Subject {
     pub(super) schema: Option<Schema>,
@@ -27,7 +27,7 @@ pub(super) struct Subject {
 /// A schema with its references.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Schema {
-    /// The file name.
+    /// The name of the file that declares the schema.
     pub(super) file: String,
     format: Format,
     text: String,
@@ -39,7 +39,7 @@ pub(super) struct Schema {
 struct Reference {
     name: String,
     subject: String,
-    /// `None` means the latest version.
+    /// The referenced version of the subject. `None` means the latest.
     version: Option<i32>,
 }
 

@@ -1,6 +1,6 @@
 //! A change of one setting.
 
-/// A setting's old and new values. `None` is the default.
+/// A setting's old and new values. A value of `None` means that the setting is at its default.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Setting {
     pub(super) name: String,

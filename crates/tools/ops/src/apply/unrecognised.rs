@@ -19,7 +19,8 @@ const RESOURCE_DIRECTORIES: [&str; 5] = ["topics", "users", "clients", "schemas"
 /// Files that are read at the top level.
 const FILES: [&str; 3] = ["owned", "brokers.properties", "classes.properties"];
 
-/// Other top-level entries that are expected, in lower case.
+/// The lower-case names of top-level entries that `keld apply` does not read, but accepts without
+/// reporting them as unrecognised.
 const EXPECTED: [&str; 4] = ["secrets", "readme", "readme.md", "readme.txt"];
 
 /// Entries that tools create in any directory. Names that start with `.git` are ignored too.

@@ -25,7 +25,7 @@ const QUOTAS_OF_CLIENTS: [&str; 4] =
 /// Quota values by Kafka's quota names.
 pub(super) type Quotas = BTreeMap<String, f64>;
 
-/// A user's declaration.
+/// A user's desired state, as the user's file declares it for `keld apply`.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(super) struct User {
     pub(super) password: Option<Password>,
@@ -164,7 +164,8 @@ pub(super) fn quotas(settings: &BTreeMap<String, String>) -> Result<Quotas, Fail
     settings.iter().map(read).collect()
 }
 
-/// `[deny.]OPERATION,...[@HOST]=KIND:NAME,...`
+/// Parses one line of a user's file into ACLs. The `key` and `value` have the form
+/// `[deny.]OPERATION,...[@HOST]=KIND:NAME,...`.
 fn parse_acls(user: &str, key: &str, value: &str) -> Result<BTreeSet<Acl>, Failure> {
     let (operations, host) = key.split_once('@').unwrap_or((key, WILDCARD));
     let (permission, operations) = match operations.strip_prefix("deny.") {

@@ -17,14 +17,14 @@ use super::{HEAD, Head, Kind, MAGIC, SavedTopic};
 /// Read buffer size.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// A larger file is evicted from the page cache during verification, so that it does not displace
-/// data that brokers on the same machine serve.
+/// An archive file larger than this many bytes is evicted from the page cache during verification,
+/// so that it does not displace data that brokers on the same machine serve.
 const KEPT_BYTES_MAX: u64 = 1 << 30;
 
 /// An unreadable range of the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    /// Byte position in the file.
+    /// The byte position in the archive file at which the unreadable range starts.
     pub at: u64,
     /// Partition, first offset, next offset and count of the lost records, if the header is intact.
     lost: Option<(i32, i64, i64, u32)>,
@@ -61,13 +61,13 @@ pub(crate) enum Entry {
 /// The offset range and size of a partition in an archive.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SavedRange {
-    /// The first offset.
+    /// The offset of the partition's first saved record.
     pub first: i64,
-    /// The offset after the last.
+    /// The offset that follows the partition's last saved record.
     pub next: i64,
     /// The number of records.
     pub records: u64,
-    /// Their size.
+    /// The total size of the partition's saved records, in bytes.
     pub bytes: u64,
 }
 
@@ -80,7 +80,7 @@ pub struct Contents {
     pub partitions: BTreeMap<i32, SavedRange>,
     /// Whether the last save completed.
     pub is_complete: bool,
-    /// The unreadable ranges.
+    /// The byte ranges of the archive file that are corrupt or truncated.
     pub damages: Vec<Damage>,
     /// The byte position after the last intact frame.
     pub(super) whole: u64,
@@ -109,11 +109,11 @@ impl Contents {
     }
 }
 
-/// Reads frames sequentially.
+/// Reads the checksummed frames of a topic archive file in order.
 #[derive(Debug)]
 pub(crate) struct Reader {
     file: BufReader<File>,
-    /// Where the next frame begins.
+    /// The byte position in the archive file at which the next frame begins.
     pub(crate) at: u64,
     pub(crate) length: u64,
     /// The header of the last intact frame.

@@ -17,7 +17,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct Writer {
     file: BufWriter<File>,
-    /// Where the next frame begins.
+    /// The byte position in the archive file at which the next frame will be written.
     at: u64,
     passing: PageCacheEvictor,
 }

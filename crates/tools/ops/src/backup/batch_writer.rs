@@ -54,12 +54,14 @@ pub(crate) struct BatchWriter {
     cursors: BTreeMap<i32, PartitionCursor>,
     /// The size limit for merged batches.
     bytes_max: usize,
-    /// Each partition's latest batch, held back because it may be the last.
+    /// Each partition's latest batch, not sent yet because a partition's final batch must be sent
+    /// with `acks=all`.
     held: BTreeMap<i32, RecordBatch>,
     in_flight: VecDeque<InFlight>,
     pub(crate) records: u64,
     pub(super) bytes: u64,
-    /// The first changed offset of each partition, as an (old, new) pair.
+    /// For each partition whose records got other offsets than in the archive: the first such
+    /// record's old and new offset.
     pub(super) moved: BTreeMap<i32, (i64, i64)>,
 }
 
@@ -180,7 +182,7 @@ impl BatchWriter {
         Ok(())
     }
 
-    /// Sends the last batches once everything before them is written.
+    /// Sends each partition's final batch with `acks=all`, once all earlier batches are written.
     pub(crate) async fn finish(&mut self) -> Outcome {
         self.fast.flush().await;
         self.settle().await?;

@@ -11,8 +11,8 @@ use keld_types::TopicName;
 /// Maximum size of a merged batch. Larger ones gain little, and consumers must fetch batches whole.
 const BYTES_MAX: usize = 256 << 10;
 
-/// The most bytes by which a record's offset delta, timestamp delta and length can grow when
-/// merged.
+/// The most bytes by which a record can grow when its batch is merged with others, because its
+/// offset delta, timestamp delta and length are varints.
 const GROWTH_MAX: usize = 14;
 
 /// The merged batch size limit for a topic, or 0 if its configs cannot be read.

@@ -26,14 +26,15 @@ use crate::kafka_messages::kafka_message;
 use crate::monitor::{Monitor, PhaseProgress};
 use crate::text::{grouped_plural, plural};
 
-/// Set only after loading, because `LogAppendTime` would overwrite the saved timestamps.
+/// The topic config that a restore sets only after loading the records, because `LogAppendTime`
+/// would overwrite their saved timestamps.
 pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 /// A request to restore a topic.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct LoadRequest {
-    /// The file written by a save.
+    /// The path of the archive file to restore the topic from.
     pub file: PathBuf,
     /// The target topic. Default: the saved name.
     pub topic: Option<String>,
@@ -56,11 +57,12 @@ pub struct LoadReport {
     pub topic: String,
     /// The number of records written.
     pub records: u64,
-    /// Their size.
+    /// The total size of the restored records, in bytes.
     pub bytes: u64,
     /// Whether every record has its original offset.
     pub same_offsets: bool,
-    /// The first changed offset of each partition, as an (old, new) pair.
+    /// For each partition whose records got other offsets than in the archive: the first such
+    /// record's old and new offset.
     #[serde(skip)]
     pub changed_offsets: BTreeMap<i32, (i64, i64)>,
     /// The duration of the copy.

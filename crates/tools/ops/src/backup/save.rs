@@ -54,7 +54,7 @@ pub struct SaveReport {
     pub took: Option<Duration>,
 }
 
-/// A frame for the file.
+/// A checksummed group of one partition's batches, queued to be written to the archive file.
 struct Frame {
     partition: i32,
     batches: Vec<RecordBatch>,
@@ -200,7 +200,7 @@ struct Written {
 struct Copying<'a> {
     env: &'a Env,
     admin: &'a Admin,
-    /// Offsets and bytes so far.
+    /// How many offsets and how many bytes have been saved so far, for progress reports.
     done: Arc<(AtomicU64, AtomicU64)>,
 }
 

@@ -194,7 +194,8 @@ impl PlanExecutor<'_> {
         copied_bytes
     }
 
-    /// Verifies the resulting assignments and elects the preferred leaders.
+    /// Checks that the reassigned partitions have their planned replicas, and elects their
+    /// preferred leaders.
     async fn settle(&self, moves: &[Move], report: &mut ExecutionReport) -> Result<(), Failure> {
         let found = self.describe(moves, report).await?;
         let mut elections = Vec::new();

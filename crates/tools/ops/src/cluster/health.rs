@@ -35,25 +35,25 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The result of a health check.
 #[derive(Clone, Debug, Serialize)]
 pub struct HealthReport {
-    /// Whether all findings are only notes.
+    /// Whether the health check found no warning and no critical problem.
     pub healthy: bool,
     /// The cluster ID.
     pub cluster_id: String,
     /// The number of registered brokers.
     pub brokers: usize,
-    /// The number of those that are fenced.
+    /// The number of registered brokers that are fenced.
     pub fenced: usize,
     /// The number of topics.
     pub topics: usize,
     /// The number of partitions.
     pub partitions: usize,
-    /// `None` if the metadata quorum could not be described.
+    /// The state of the metadata quorum. `None` if it could not be described.
     pub quorum: Option<QuorumStatus>,
     /// The findings, most severe first.
     pub findings: Vec<Finding>,
 }
 
-/// The input of the diagnosis.
+/// The cluster state that the health checks examine.
 #[derive(Debug)]
 struct Symptoms {
     snapshot: ClusterSnapshot,

@@ -82,7 +82,7 @@ pub struct FeatureLevel {
     feature: String,
     supported_min: i16,
     supported_max: i16,
-    /// 0 if the feature is disabled.
+    /// The feature's finalized level in the cluster, or 0 if the feature is disabled.
     finalized: i16,
 }
 
@@ -108,11 +108,11 @@ pub struct LogDirUsage {
     directory: String,
     error: Option<String>,
     replicas: usize,
-    /// The total size of its replicas.
+    /// The total size in bytes of the replicas in this log directory.
     bytes: i64,
-    /// Free bytes on its volume.
+    /// The free space in bytes on the log directory's volume.
     usable: i64,
-    /// The size of its volume in bytes.
+    /// The total size in bytes of the log directory's volume.
     total: i64,
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Assignment {
     pub(super) replicas: Vec<BrokerId>,
     pub(super) leader: Option<BrokerId>,
     pub(super) in_sync: Vec<BrokerId>,
-    /// The size of a replica.
+    /// The size of one replica of the partition, in bytes.
     pub(super) bytes: u64,
 }
 
@@ -44,12 +44,12 @@ pub(super) struct Move {
     pub(super) partition: TopicPartition,
     pub(super) from: Vec<BrokerId>,
     pub(super) to: Vec<BrokerId>,
-    /// The size of a replica.
+    /// The size of one replica of the moved partition, in bytes.
     pub(super) bytes: u64,
 }
 
 impl Move {
-    /// Brokers that get a replica.
+    /// Returns the brokers that gain a replica of the partition through this move.
     pub(super) fn added(&self) -> impl Iterator<Item = BrokerId> {
         self.to.iter().copied().filter(|id| !self.from.contains(id))
     }

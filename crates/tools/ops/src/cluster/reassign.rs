@@ -22,7 +22,7 @@ const RATE_ASSUMED: u64 = 100_000_000;
 /// A request to drain a broker.
 #[derive(Clone, Copy, Debug)]
 pub struct DrainRequest {
-    /// The broker. If it is down, its replicas are rebuilt on others.
+    /// The broker to drain. If it is down, its replicas are rebuilt on other brokers.
     pub broker: BrokerId,
     /// Whether to move only the leaders, which copies no data.
     pub leaders_only: bool,
@@ -47,22 +47,23 @@ pub struct ReassignmentPlan {
 pub struct PlanReport {
     /// Preferred leader changes, which run first.
     pub leaders: Vec<PlannedChange>,
-    /// The other changes.
+    /// The planned partition reassignments, apart from the preferred leader changes that run first.
     pub moves: Vec<PlannedChange>,
     /// The total bytes to copy.
     pub bytes: u64,
-    /// The estimated duration.
+    /// The estimated duration of the reassignments, in seconds.
     pub seconds: u64,
     /// The copy rate per broker on which the estimate is based.
     pub bytes_per_second: u64,
-    /// Whether that rate is a throttle. Otherwise it is an assumption.
+    /// Whether the copy rate in the estimate is a requested throttle. Otherwise the rate is an
+    /// assumption.
     pub throttled: bool,
 }
 
 /// The planned change of one partition.
 #[derive(Clone, Debug, Serialize)]
 pub struct PlannedChange {
-    /// The topic.
+    /// The topic of the partition to reassign.
     pub topic: String,
     /// The partition index.
     pub partition: i32,
@@ -139,7 +140,7 @@ impl ReassignmentPlan {
         !self.is_empty() || self.throttle.is_some()
     }
 
-    /// Describes the plan.
+    /// Returns the planned reassignments with their total size and estimated duration.
     pub fn report(&self) -> PlanReport {
         let ids = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
         let describe = |change: &Move| PlannedChange {

@@ -24,7 +24,8 @@ pub struct ReassignmentProgress {
     removing: Vec<i32>,
     /// The size of the largest replica.
     bytes: u64,
-    /// `None` if there is nothing to copy.
+    /// The percentage of the partition's data that its new replicas have copied. `None` if there is
+    /// nothing to copy.
     copied_percent: Option<u64>,
 }
 

@@ -13,9 +13,9 @@ use crate::positions::bounds;
 pub struct DeadLetterQueue {
     group: String,
     topic: String,
-    /// Records in the topic.
+    /// The number of records in the dead-letter topic.
     letters: i64,
-    /// Records not yet redriven.
+    /// The number of dead-letter records that have not been republished to their source topics yet.
     waiting: i64,
 }
 

@@ -49,11 +49,11 @@ pub struct Diagnosis {
 /// A cause of lag and its suggested next step.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
-    /// A machine-readable category.
+    /// A machine-readable name for this cause of consumer lag.
     pub kind: &'static str,
     /// The cause, in one sentence.
     pub what: String,
-    /// The suggested command.
+    /// The command that the user should run next to investigate or fix the lag.
     pub next: String,
     /// The affected partitions.
     #[serde(serialize_with = "partition_names")]
@@ -82,7 +82,7 @@ pub struct OpenTransaction {
     pub hangs: bool,
 }
 
-/// The input of the diagnosis.
+/// The observations of a group from which the causes of its lag are diagnosed.
 #[derive(Debug)]
 struct Symptoms {
     group: GroupId,

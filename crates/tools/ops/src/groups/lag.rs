@@ -21,12 +21,14 @@ const CONCURRENT_GROUPS_MAX: usize = 8;
 pub struct LagOptions {
     /// With `ReadCommitted`, lag ends at the last stable offset.
     pub isolation: IsolationLevel,
-    /// The longest wait for commits between the two samples that give the trend.
+    /// The longest time to wait for new commits between the two offset samples from which the lag
+    /// trend is computed.
     pub watch: Duration,
 }
 
 impl LagOptions {
-    /// The default wait in seconds. Consumers auto-commit every 5 s by default.
+    /// The default time in seconds to wait for new commits when measuring the lag trend. Consumers
+    /// auto-commit every 5 s by default.
     pub const DEFAULT_WATCH_SECONDS: u32 = 6;
 
     /// Measures up to the high watermark, and waits at most `seconds` for commits.
@@ -84,7 +86,8 @@ impl Measurement {
         self.now.partitions.keys().filter_map(|partition| self.behind_s(partition)).max()
     }
 
-    /// The sum over all partitions.
+    /// Returns the records consumed and produced between the two samples, summed over all of the
+    /// group's partitions.
     fn rates(&self) -> Rates {
         self.partition_rates.values().copied().fold(Rates::default(), Rates::plus)
     }

@@ -247,7 +247,7 @@ impl Rates {
         }
     }
 
-    /// Adds two measurements.
+    /// Adds up the consumed and produced record counts of two measurements.
     pub(super) fn plus(self, other: Self) -> Self {
         Self {
             read: self.read.saturating_add(other.read),

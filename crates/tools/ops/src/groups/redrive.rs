@@ -34,19 +34,21 @@ pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";
 const ORIGIN_PREFIX: &str = "__dlq.errors.";
 /// The timeout for fetching a record from its source topic.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time for which a killed run blocks the next one. Brokers allow no less by default.
+/// The session timeout of the consumer group that tracks a redrive, and so the time for which a
+/// killed redrive blocks the next one. Brokers allow no less by default.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
-/// The wait for a rebalance, or for a concurrent run.
+/// How long a redrive waits before checking again, during a group rebalance or while a concurrent
+/// redrive owns the remaining partitions.
 const IDLE_WAIT: Duration = Duration::from_millis(200);
-/// Dead-letter records per commit.
+/// The maximum number of dead-letter records republished between two offset commits.
 const BATCH_RECORDS: usize = 500;
-/// Bytes per fetch.
+/// The maximum number of bytes per fetch during a redrive of dead-letter records.
 const READ_BYTES: i32 = 1 << 20;
 
 /// The number of records republished to one topic.
 #[derive(Clone, Debug, Serialize)]
 pub struct RedrivenTopic {
-    /// The source topic.
+    /// The original topic to which the dead-letter records were republished.
     pub topic: String,
     /// The number of records.
     pub records: u64,
@@ -59,7 +61,7 @@ pub struct RedriveReport {
     pub dead_letter_topic: TopicName,
     /// The topics that received records.
     pub topics: Vec<RedrivenTopic>,
-    /// A warning origin records that could not be republished.
+    /// A warning about the records that could not be republished, if there were any.
     pub warning: Option<String>,
 }
 
@@ -127,16 +129,18 @@ struct Redrive<'a> {
     group: &'a str,
     client: &'a Client,
     admin: &'a Admin,
-    /// Reads the records of which the dead-letter topic has no copy.
+    /// The consumer that fetches an original record from its source topic when the dead-letter
+    /// record has no copy of it.
     sources: Consumer,
     producer: Producer,
-    /// The timestamp of the previous batch. No two batches share one.
+    /// The timestamp given to the previous batch of republished records. No two batches share one.
     last_timestamp: i64,
     /// Position and content hash of the records handled so far. A leader change can write a
     /// dead-letter record twice.
     seen: BTreeSet<(TopicPartition, Offset, u64)>,
     sent: BTreeMap<TopicName, u64>,
-    /// Records that their topics no longer have.
+    /// The number of original records that could not be republished because their source topics no
+    /// longer have them.
     gone: u64,
 }
 
@@ -190,8 +194,9 @@ impl Redrive<'_> {
         Ok(member)
     }
 
-    /// The member only holds partitions and commits. A rebalance waits for its next poll, so
-    /// partitions change hands between batches. False if the broker refuses the session timeout.
+    /// Republishes the dead-letter records of the partitions assigned to `member`, which only holds
+    /// partitions and commits offsets. A rebalance waits for its next poll, so partitions change
+    /// hands between batches. Returns false if the broker refuses the session timeout.
     async fn drain_as(&mut self, member: &mut Consumer, ends: &Ends) -> Result<bool, Failure> {
         loop {
             let assigned = member.assignment();
@@ -307,7 +312,8 @@ impl Redrive<'_> {
 /// The end offsets of the dead-letter topic when the command started.
 type Ends = BTreeMap<TopicPartition, Offset>;
 
-/// The consumer group whose offsets record the progress of redriving.
+/// Returns the ID of the consumer group whose offsets record how far the dead-letter records of the
+/// share group `group` have been republished.
 pub(super) fn progress_group(group: &str) -> GroupId {
     GroupId::new(format!("{group}.redrive"))
 }

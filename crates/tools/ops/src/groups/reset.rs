@@ -17,7 +17,7 @@ pub const RESET_PREVIEW_NOTE: &str = "nothing was changed; add --execute to set 
 /// Selects the offsets to reset.
 #[derive(Clone, Debug)]
 pub struct ResetRequest {
-    /// The group.
+    /// The ID of the group whose offsets are reset.
     pub group: GroupId,
     /// The topics. Empty selects every partition that has a committed offset.
     pub topics: Vec<TopicName>,
@@ -147,7 +147,7 @@ pub async fn target(
 enum Target {
     /// A position in the syntax of `keld consume -o`.
     Position(Start),
-    /// This many milliseconds ago.
+    /// Resets to the time this many milliseconds before now.
     Ago(i64),
 }
 

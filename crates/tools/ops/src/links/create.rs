@@ -15,16 +15,16 @@ use crate::arguments::{admin, client_config};
 use crate::failure::Failure;
 use crate::files;
 
-/// How long the command waits for the first mirrors.
+/// How long creating a cluster link waits for its first mirror topics to appear.
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The timeout of requests to the source.
+/// The timeout of requests to the cluster link's source cluster.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A link to create. Name lists are comma-separated, and `*` matches any characters.
 #[derive(Clone, Debug)]
 pub struct NewLink {
-    /// The link name.
+    /// The name of the cluster link to create.
     pub link: String,
     /// The source's bootstrap servers. Overrides `source_properties`.
     pub from: Option<String>,
@@ -38,7 +38,7 @@ pub struct NewLink {
     pub groups: String,
     /// The principals whose ACLs are copied.
     pub acls: String,
-    /// The prefix of mirror names.
+    /// The prefix added to a source topic's name to form the name of its mirror topic.
     pub prefix: String,
     /// The replication factor of the mirrors, if not the cluster's default.
     pub replication_factor: Option<i16>,

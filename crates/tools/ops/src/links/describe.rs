@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::query;
 use crate::failure::Failure;
 
-/// Topics that became writable within this time belong to one failover.
+/// Mirror topics that became writable within this time of each other count as one failover.
 const SAME_FAILOVER: Duration = Duration::from_secs(60);
 
 /// A link in a list.
@@ -52,7 +52,8 @@ pub async fn list(admin: &Admin) -> Result<Vec<LinkSummary>, Failure> {
     Ok(summaries)
 }
 
-/// One reason why a link that has not failed as a whole is still incomplete.
+/// Returns one reason why a cluster link is not mirroring everything, although the link as a whole
+/// has not failed.
 fn first_problem(status: &LinkStatus) -> Option<String> {
     let topics = status.topic_problems.iter().filter(|(_, it)| it.kind == ProblemKind::Failed);
     let topics = topics.map(|(name, it)| format!("{name}: {}", it.message));
@@ -69,7 +70,7 @@ fn is_stalled(partition: &PartitionReport) -> bool {
 /// A link's state and lag, by topic and partition.
 #[derive(Clone, Debug, Serialize)]
 pub struct LinkDetails {
-    /// The link name.
+    /// The name of the cluster link.
     pub link: String,
     state: String,
     #[serde(rename = "what")]
@@ -83,14 +84,15 @@ pub struct LinkDetails {
     groups_s: Option<f64>,
     unsynced_groups: Vec<UnsyncedGroup>,
     silent_brokers: Vec<i32>,
-    /// The mirrors, and the topics that could not become one.
+    /// The link's mirror topics, and the selected source topics that could not be mirrored.
     pub topics: Vec<MirrorSummary>,
     failovers: Vec<TopicFailover>,
     partitions: Vec<MirrorPartition>,
     /// The link's topic patterns.
     #[serde(skip)]
     pub topic_patterns: String,
-    /// The brokers' merged reports, from which the other fields are derived.
+    /// The link's status, merged from the reports of all brokers. The other details of the link are
+    /// derived from it.
     #[serde(skip)]
     pub status: LinkStatus,
 }

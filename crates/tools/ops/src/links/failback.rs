@@ -14,9 +14,11 @@ use crate::failure::Failure;
 use crate::report::Done;
 use crate::text::shell_quote;
 
-/// How long a broker may take to compare a topic. Longer than its own timeout for the source.
+/// How long a broker may take to compare a local topic with the source cluster's. Longer than the
+/// broker's own timeout for requests to the source.
 const COMPARE_TIMEOUT: Duration = Duration::from_secs(25);
-/// How long a comparison that gave no verdict is retried. A new link takes a moment to connect.
+/// How long to retry an inconclusive comparison of a topic with the source cluster's. A new cluster
+/// link takes a moment to connect.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -27,7 +29,8 @@ const REPLACE: &str = "to replace the topic with a mirror of the source's, delet
 pub struct FailbackPlan {
     link: String,
     topics: BTreeSet<TopicName>,
-    /// A warning for each topic that was forced without a comparison.
+    /// A warning for each topic that is forced to become a mirror although it could not be compared
+    /// with the source cluster's.
     pub warnings: Vec<String>,
 }
 
@@ -110,7 +113,8 @@ pub async fn plan_failback(
     Ok(FailbackPlan { link: link.to_owned(), topics, warnings })
 }
 
-/// Has the leaders of `topic` compare it with the source's.
+/// Asks the partition leaders of `topic` to compare its log with that of the same topic on the
+/// link's source cluster.
 async fn compare(admin: &Admin, link: &str, topic: &TopicName) -> Result<History, Failure> {
     let partitions = query::partition_count(admin, topic).ok_or_else(|| {
         Failure::failed(format!("topic {topic} does not exist")).with_hint("see `keld topic list`")

@@ -19,13 +19,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const MESSAGE_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// The time after which an unchanged progress message is repeated.
 const MESSAGE_INTERVAL_MAX: Duration = Duration::from_secs(30);
-/// The blockers that one message names; the rest are counted.
+/// The maximum number of obstacles to a promotion that one progress message names. The rest are
+/// only counted.
 const BLOCKERS_MAX: usize = 5;
 
 /// Selects mirrors of a link.
 #[derive(Clone, Debug)]
 pub struct MirrorSelection {
-    /// The link name.
+    /// The name of the cluster link whose mirror topics are selected.
     pub link: String,
     /// The mirror topics. Empty selects all.
     pub topics: Vec<TopicName>,
@@ -134,7 +135,8 @@ struct Waiting<'a> {
 }
 
 impl Waiting<'_> {
-    /// Polls until nothing blocks the promotion, reporting what does. Returns the status that proves it.
+    /// Polls the link's status until nothing blocks the promotion of its mirrors, and reports each
+    /// obstacle meanwhile. Returns the status that shows the mirrors to be complete.
     async fn until_complete(
         &self,
         promotion: &mut Promotion,

@@ -12,7 +12,8 @@ use keld_types::{BrokerId, TopicName};
 use crate::failure::Failure;
 use crate::text::shell_quote;
 
-/// How long a broker may take to report. A dead broker must not hold up a failover.
+/// How long a broker may take to report a cluster link's status. A dead broker must not hold up a
+/// failover.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cluster-wide broker defaults, which hold the options of links.
@@ -66,7 +67,8 @@ pub(super) fn partition_count(admin: &Admin, topic: &TopicName) -> Option<i32> {
     i32::try_from(admin.client().metadata().topics.get(topic)?.partitions.len()).ok()
 }
 
-/// Asks every broker for the lines that it returns under `option`.
+/// Queries every broker for the config `option`, under which brokers return lines of cluster link
+/// status.
 pub(super) async fn ask_brokers(
     admin: &Admin,
     option: &str,

@@ -19,17 +19,19 @@ use crate::arguments::{admin, client_config};
 use crate::failure::Failure;
 use crate::text::plural;
 
-/// Partitions that are read at the same time.
+/// The maximum number of partitions compared concurrently.
 const READERS_MAX: usize = 4;
-/// The most records held in memory while the batch boundaries of the two logs differ.
+/// The maximum number of records held in memory while the batch boundaries of a mirror and its
+/// source differ.
 const BUFFERED_RECORDS_MAX: usize = 1_000_000;
-/// Offsets per digest range: this many are read because of one changed byte.
+/// The number of offsets that one log digest covers. If the digests of a mirror and its source
+/// differ, even by one byte, that whole range is read and compared.
 const DIGEST_RANGE: i64 = 16_384;
 
 /// Selects the mirrors to verify, and says how to reach their source.
 #[derive(Clone, Debug)]
 pub struct VerifyRequest {
-    /// The link name.
+    /// The name of the cluster link whose mirror topics are verified.
     pub link: String,
     /// The mirror topics. Empty selects all.
     pub topics: Vec<TopicName>,
@@ -56,7 +58,8 @@ pub struct PartitionComparison {
     topic: String,
     partition: i32,
     records: i64,
-    /// The first record that differs, or is on one side only.
+    /// The offset of the first record that differs between the mirror and its source, or that only
+    /// one of them has.
     differs_at: Option<i64>,
     /// Offsets that the source still retains and the mirror has deleted.
     missing_at_start: i64,
@@ -188,7 +191,7 @@ struct Pair {
 }
 
 impl Pair {
-    /// Compares the offsets that both logs have.
+    /// Compares the records at the offsets that both the mirror and its source have.
     async fn compare(self) -> Result<PartitionComparison, Failure> {
         let logs = [
             SharedLog::new(self.source.client(), self.there.clone()),
@@ -229,7 +232,8 @@ impl Pair {
         Ok(done(records, damage.map(|digest| digest.next)))
     }
 
-    /// Reads a range of both logs. Returns its record count and the first offset that differs.
+    /// Reads a range of offsets from both the mirror and its source. Returns its record count and
+    /// the first offset that differs.
     async fn read(
         &self,
         logs: &[SharedLog; 2],
@@ -312,7 +316,7 @@ async fn compare(
 
 type Records = BTreeMap<Offset, Record>;
 
-/// Reads both sides until their batches end at the same offset again.
+/// Reads the mirror and its source until their batches end at the same offset again.
 async fn read_until_aligned(sides: &mut [Side; 2]) -> Result<[Records; 2], Interruption> {
     let mut records = [Records::new(), Records::new()];
     let mut ends = [Offset::ZERO; 2];
@@ -337,7 +341,8 @@ async fn read_until_aligned(sides: &mut [Side; 2]) -> Result<[Records; 2], Inter
     }
 }
 
-/// The first offset at which the sides differ. A compacted topic may lack records on either side.
+/// Returns the first offset at which the records of a mirror and its source differ. If the topic is
+/// compacted, either may lack records.
 fn difference(one: &Records, other: &Records, start: Offset, is_compacted: bool) -> Option<Offset> {
     let offsets: BTreeSet<&Offset> = one.keys().chain(other.keys()).collect();
     let differs = |offset: &&&Offset| match (one.get(**offset), other.get(**offset)) {

@@ -67,7 +67,7 @@ pub struct PipeSummary {
     to: String,
     state: &'static str,
     written: u64,
-    /// Includes events dropped by sampling.
+    /// The number of events dropped by load shedding or by sampling.
     shed: u64,
     errors: u64,
     #[serde(rename = "what_is_wrong")]
@@ -153,7 +153,7 @@ pub struct PipeDetails {
     pub errors_topic: String,
     /// The status on each node.
     pub nodes: Vec<NodeStatus>,
-    /// The event counts.
+    /// The pipe's event counts, by node and event class.
     pub counts: Vec<ClassCounts>,
     /// The source and the destination.
     #[serde(skip)]
@@ -170,7 +170,7 @@ pub struct ConnectorDoc {
     /// The setting that selects the type, and its description.
     #[serde(skip)]
     pub title: String,
-    /// The settings.
+    /// The documentation of each setting that the source or sink type accepts.
     pub settings: Vec<SettingDoc>,
 }
 
@@ -186,9 +186,9 @@ pub struct SettingDoc {
 /// The result of [`explain`].
 #[derive(Clone, Debug)]
 pub enum Explanation {
-    /// The name is a pipe.
+    /// The name belongs to a pipe, whose details this holds.
     Pipe(Box<PipeDetails>),
-    /// The name is a source type, a sink type or both.
+    /// The name belongs to a source type, a sink type or both, whose documentation this holds.
     Connectors(Vec<ConnectorDoc>),
 }
 

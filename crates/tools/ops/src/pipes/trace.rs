@@ -11,7 +11,8 @@ use serde_json::Value;
 pub struct Trace {
     /// The input, followed by the output of each transform.
     pub steps: Vec<TraceStep>,
-    /// The item's `topic` and `class`, or its `sink`, and its `key`. Empty if a transform dropped it.
+    /// Where the pipe would write the record: its `topic` and event `class`, or its `sink`, along
+    /// with its `key`. Empty if a transform dropped the record.
     #[serde(flatten)]
     pub destination: BTreeMap<&'static str, String>,
 }
@@ -19,7 +20,8 @@ pub struct Trace {
 /// A transform and its output.
 #[derive(Clone, Debug, Serialize)]
 pub struct TraceStep {
-    /// The transform. Empty for the input.
+    /// The transform that produced this step. Empty for the first step, which shows the unchanged
+    /// input.
     pub step: String,
     /// The item after the transform.
     #[serde(rename = "value", serialize_with = "json_or_string")]

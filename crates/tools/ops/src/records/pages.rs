@@ -30,10 +30,11 @@ const PAGE_FETCH_BYTES: i32 = 256 * 1024;
 /// Fetch size in bytes with a filter. A larger response would delay the broker's other clients.
 const SEARCH_BYTES: i32 = 1 << 20;
 
-/// Approximate maximum window size in bytes. Progress is reported after each window.
+/// The approximate maximum size in bytes of a window, the range of a partition that is scanned in
+/// one step. Progress is reported after each window.
 const WINDOW_BYTES: u64 = 64 << 20;
 
-/// The growth factor between successive windows.
+/// The factor by which the offset range scanned in one step grows while no record matches.
 const GROWTH: i64 = 8;
 
 /// The number of records decoded before yielding to other tasks.
@@ -48,7 +49,7 @@ struct PartitionScan {
     name: TopicPartition,
     /// The offsets not scanned yet.
     left: Range<i64>,
-    /// The length of the next window.
+    /// The number of offsets to scan in the partition's next step.
     length: i64,
     /// Matches not returned yet, in offset order.
     found: VecDeque<ConsumerRecord>,
@@ -89,7 +90,8 @@ impl Source {
         Some(SharedLog::sharing(self.connections.get(connection)?, partition.clone(), bytes))
     }
 
-    /// Scans a partition's next window, unless it still has buffered matches.
+    /// Scans a partition's next range of offsets, unless matches from an earlier range are still
+    /// buffered.
     async fn scan_window(
         &self,
         mut part: PartitionScan,
@@ -171,7 +173,7 @@ impl Source {
     }
 }
 
-/// The length of the next window, given the size in bytes of this one.
+/// Returns how many offsets to scan next, given that the range `window` held `bytes` bytes.
 fn next_window_length(window: &Range<i64>, bytes: u64) -> i64 {
     let length = (window.end - window.start).max(1);
     let each = (bytes / length.unsigned_abs()).max(1);
@@ -327,11 +329,12 @@ impl Records {
 /// The encoding of a sample of keys and values.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Encoding {
-    /// None starts with a schema ID.
+    /// No sampled key or value starts with a schema ID.
     Plain,
-    /// At least one was decoded with a registered schema.
+    /// At least one sampled key or value was decoded with a registered schema.
     Schema,
-    /// Some start with a schema ID, but could not be decoded for this reason.
+    /// Some sampled keys or values start with a schema ID, but could not be decoded, for the given
+    /// reason.
     Undecodable(String),
 }
 

@@ -14,7 +14,7 @@ use crate::schemas::{Schemas, ValueFormat};
 /// A record query.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RecordQuery {
-    /// The topic.
+    /// The name of the topic to read records from.
     pub topic: String,
     /// One partition, or `None` for all.
     pub partition: Option<i32>,
@@ -72,7 +72,7 @@ pub fn detached(mut record: ConsumerRecord) -> ConsumerRecord {
 /// Renders records for display.
 #[derive(Debug)]
 pub(super) struct RecordRenderer {
-    /// `None` in raw mode.
+    /// The cache of schemas for decoding keys and values. `None` if records are shown raw.
     schemas: Option<Mutex<SchemaCache>>,
     bytes_max: usize,
 }

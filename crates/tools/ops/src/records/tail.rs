@@ -16,7 +16,7 @@ use crate::search::Search;
 /// The time for which arriving records are batched.
 const BATCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The idle time after which an empty chunk is returned.
+/// If no record arrives for this long, the live tail returns an empty chunk.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of records per chunk. Older ones are skipped.

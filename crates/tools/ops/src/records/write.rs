@@ -13,9 +13,9 @@ use crate::schemas::{Schemas, ValueFormat};
 /// The parts of a record to encode from JSON with their subject's latest schema.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SchemaEncoding {
-    /// Encode the key with `TOPIC-key`.
+    /// Whether to encode the key with the latest schema of the subject `TOPIC-key`.
     pub key: bool,
-    /// Encode the value with `TOPIC-value`.
+    /// Whether to encode the value with the latest schema of the subject `TOPIC-value`.
     pub value: bool,
 }
 

@@ -18,14 +18,14 @@ use crate::failure::Failure;
 /// Maximum responses per partition being scanned or queued. Each is at most 8 MiB.
 const AHEAD_MAX: usize = 2;
 
-/// The number of unfiltered fetches after a broker ignored the filter. A busy broker delays each
-/// filtered fetch before it declines.
+/// How many fetches are sent without the record filter after a broker has ignored it. A busy broker
+/// delays each filtered fetch before it declines to filter.
 const UNTOLD: u32 = 32;
 
 /// The scan result of one fetch response.
 #[derive(Debug)]
 pub struct ScannedFetch {
-    /// The partition.
+    /// The partition whose fetched records were scanned.
     pub partition: TopicPartition,
     /// The offset after the scanned range.
     pub next: i64,

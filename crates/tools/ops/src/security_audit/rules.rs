@@ -15,7 +15,7 @@ pub enum Level {
     Critical,
     /// Access is broader than it should be.
     Warning,
-    /// Informational.
+    /// An informational finding, which does not make the cluster count as insecure.
     Note,
 }
 
@@ -33,13 +33,13 @@ impl Level {
 /// An exposure: the resource, the exposed audience, the permitted actions and the fix.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub struct Finding {
-    /// The severity.
+    /// The severity of the security exposure.
     pub level: Level,
-    /// The exposed resource.
+    /// A description of the resource that the audit found exposed.
     pub open: String,
     /// The clients that have access.
     pub to: String,
-    /// The actions that they can perform.
+    /// The actions that clients can perform on the exposed resource.
     pub may: String,
     /// Config lines or commands that fix the exposure.
     #[serde(rename = "do")]
@@ -61,9 +61,9 @@ enum Authentication {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum AnonymousAccess {
     Everything,
-    /// Any resource without an ACL.
+    /// Anonymous clients may access any resource that has no ACL.
     WithoutAcl,
-    /// Only the access that ACLs grant.
+    /// Anonymous clients have only the access that ACLs grant them.
     Granted,
 }
 

@@ -212,7 +212,8 @@ async fn copy_records(
 /// Translates a partition's offsets to those of its copy, which starts at 0 and has no gaps.
 #[derive(Debug, Default)]
 struct OffsetTranslator {
-    /// The offsets to translate, each with its result once known.
+    /// The original partition's offsets to translate, each with its offset in the copy once that is
+    /// known.
     wanted: BTreeMap<i64, Option<i64>>,
     /// The number of records copied so far.
     next: i64,
@@ -223,7 +224,7 @@ impl OffsetTranslator {
         Self { wanted: wanted.map(|offset| (offset, None)).collect(), next: 0 }
     }
 
-    /// Accounts for a copied batch.
+    /// Translates the wanted offsets that a copied batch covers, and counts its records.
     fn pass(&mut self, batch: &RecordBatch) -> Outcome {
         let header = batch.header();
         let (base, end) = (header.base_offset.get(), header.next_offset().get());

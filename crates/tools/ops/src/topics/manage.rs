@@ -23,11 +23,11 @@ pub fn names(names: &[String]) -> Result<Vec<TopicName>, Failure> {
 /// A request to create topics with the same settings.
 #[derive(Clone, Debug)]
 pub struct CreateRequest {
-    /// The topics.
+    /// The names of the topics to create.
     pub names: Vec<TopicName>,
-    /// Default: the broker's `num.partitions`.
+    /// The number of partitions of each topic. `None` uses the broker's `num.partitions`.
     pub partitions: Option<i32>,
-    /// Default: the broker's `default.replication.factor`.
+    /// The replication factor of each topic. `None` uses the broker's `default.replication.factor`.
     pub replicas: Option<i16>,
     /// Topic configs as `KEY=VALUE`.
     pub configs: Vec<String>,
@@ -38,7 +38,7 @@ pub struct CreateRequest {
 /// A topic that was created.
 #[derive(Clone, Debug, Serialize)]
 pub struct CreatedTopic {
-    /// The name.
+    /// The name of the created topic.
     pub topic: String,
     /// The number of partitions.
     pub partitions: i32,
@@ -119,7 +119,7 @@ pub struct PartitionInfo {
     epoch: i32,
     replicas: Vec<i32>,
     isr: Vec<i32>,
-    /// `None`, like `end`, if the leader is unavailable.
+    /// The partition's log start offset. `None` if its leader is unavailable.
     start: Option<i64>,
     end: Option<i64>,
 }
@@ -179,7 +179,7 @@ pub async fn grow(admin: &Admin, topic: &TopicName, partitions: i32) -> Result<D
 /// A topic that was deleted.
 #[derive(Clone, Debug, Serialize)]
 pub struct DeletedTopic {
-    /// The name.
+    /// The name of the deleted topic.
     pub topic: String,
     result: &'static str,
 }

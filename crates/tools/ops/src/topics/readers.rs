@@ -53,7 +53,7 @@ pub async fn list(admin: &Admin, topic: &TopicName) -> Result<Vec<TopicReader>, 
     Ok(find(admin, topic).await?.into_iter().map(describe).collect())
 }
 
-/// The note shown with an empty list.
+/// Returns the note that is shown when no group consumes `topic`.
 pub fn none_found(topic: &TopicName) -> String {
     format!("no group consumes topic {topic} or has committed offsets for it")
 }
@@ -65,7 +65,7 @@ pub(super) struct Reader {
     /// The number of members assigned partitions of the topic.
     pub(super) members: usize,
     partitions: usize,
-    /// `None` if the brokers do not report it.
+    /// The group's lag on the topic, in offsets. `None` if the brokers do not report it.
     lag: Option<i64>,
 }
 

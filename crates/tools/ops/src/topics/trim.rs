@@ -15,7 +15,7 @@ use crate::text::plural;
 /// A request to delete a topic's oldest records.
 #[derive(Clone, Debug)]
 pub struct TrimRequest {
-    /// The topic.
+    /// The topic whose oldest records are deleted.
     pub topic: TopicName,
     /// The partitions to trim. Empty means all.
     pub partitions: Vec<i32>,
@@ -30,7 +30,7 @@ pub struct PartitionTrim {
     partition: i32,
     /// The log start offset before the trim.
     first: i64,
-    /// The log start offset after it.
+    /// The partition's log start offset after the trim.
     first_then: i64,
     deleted: i64,
 }
@@ -83,7 +83,7 @@ impl TrimPlan {
         &self.partitions
     }
 
-    /// Deletes the records.
+    /// Deletes each partition's records below its planned new log start offset.
     pub async fn execute(&self, admin: &Admin) -> Outcome {
         for (partition, result) in admin.delete_records(&self.offsets).await? {
             result.map_err(|error| {

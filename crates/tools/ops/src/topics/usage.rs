@@ -14,7 +14,8 @@ use serde::Serialize;
 use crate::diagnostics;
 use crate::failure::Failure;
 
-/// The default sampling time for the rates.
+/// The default time in seconds between the two samples from which topics' write and growth rates
+/// are computed.
 pub const SAMPLE_SECONDS: u32 = 2;
 
 /// A request to measure topics.
@@ -22,9 +23,10 @@ pub const SAMPLE_SECONDS: u32 = 2;
 pub struct UsageRequest {
     /// The topics. Empty means all.
     pub names: Vec<TopicName>,
-    /// Whether "all" includes internal topics.
+    /// Whether internal topics are included when all topics are measured.
     pub include_internal: bool,
-    /// The sampling time for the rates. 0 omits them.
+    /// The time in seconds between the two samples from which write and growth rates are computed.
+    /// With 0 the rates are omitted.
     pub sample_seconds: u32,
 }
 
@@ -40,7 +42,7 @@ pub struct UsageReport {
 /// A topic's size and growth.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct TopicUsage {
-    /// The name.
+    /// The name of the measured topic.
     pub topic: String,
     /// The number of partitions.
     pub partitions: usize,
@@ -50,7 +52,8 @@ pub struct TopicUsage {
     pub records_per_s: Option<i64>,
     /// The size of all replicas, if any broker reports it.
     pub bytes: Option<i64>,
-    /// The growth rate. It is negative if retention deleted segments during sampling.
+    /// The topic's growth in bytes per second, if it was sampled. It is negative if retention
+    /// deleted segments during sampling.
     pub bytes_per_s: Option<i64>,
 }
 

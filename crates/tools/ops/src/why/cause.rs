@@ -5,9 +5,9 @@ use serde::Serialize;
 /// A cause of delay and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Cause {
-    /// A machine-readable category.
+    /// A machine-readable name for this cause of delay.
     pub kind: &'static str,
-    /// The problem.
+    /// A description of the problem that causes the delay.
     pub what: String,
     /// The suggested fix.
     pub next: String,

@@ -12,11 +12,12 @@ use super::samples::{ClientSample, QuotaSample, Samples};
 use crate::groups::OpenTransaction;
 use crate::text::{plural, shell_quote};
 
-/// The minimum percentage of samples with a waiting producer for waits to be reported.
+/// Producer delay is reported only if a producer was waiting for a commit in at least this
+/// percentage of a partition's samples.
 const AWAITED_PERCENT_MIN: i64 = 5;
 
-/// The minimum percentage of waits that a disk or follower must account for to be named as the
-/// cause.
+/// A disk or follower is named as the cause of producer delay only if it was behind in at least
+/// this percentage of the samples in which a producer waited.
 const REASON_PERCENT_MIN: i64 = 50;
 
 /// The minimum idle time of an open transaction that is reported as blocking consumers.

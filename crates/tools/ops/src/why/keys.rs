@@ -8,7 +8,7 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use crate::failure::Failure;
 
-/// The number of records sampled.
+/// The number of records sampled to find a hot key.
 const RECORDS: i64 = 1_000;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -23,11 +23,12 @@ pub(super) struct PartitionSample {
     pub(super) index: i32,
     pub(super) leader: i32,
     pub(super) written: i64,
-    /// The number of samples. In `awaited` of them a producer was waiting for a commit.
+    /// How many times the leader sampled the partition's state. `awaited` counts the samples in
+    /// which a producer was waiting for a commit.
     pub(super) looks: i64,
     pub(super) awaited: i64,
-    /// The number of those waits in which the local disk was behind. `replicas` counts the same per
-    /// follower.
+    /// The number of samples in which a producer was waiting and the leader's disk was behind.
+    /// `replicas` counts the same for each follower.
     pub(super) disk: i64,
     pub(super) replicas: BTreeMap<i32, i64>,
     /// Out-of-sync replicas, with the duration in milliseconds if known.
@@ -47,7 +48,8 @@ pub(super) struct ClientSample {
     pub(super) requests: i64,
     pub(super) bytes: i64,
     pub(super) took_ms: i64,
-    /// The throttle time. `quota` and `limit` identify the quota that caused it.
+    /// How long the client was throttled, in milliseconds. `quota` and `limit` identify the quota
+    /// that caused it.
     pub(super) paused_ms: i64,
     pub(super) quota: String,
     pub(super) limit: i64,

@@ -35,14 +35,16 @@ type InstanceKey = (Option<String>, String, String);
 
 #[derive(Debug)]
 struct Entry {
-    /// Serves one request at a time. It is `None` once the instance is closed.
+    /// The consumer instance, locked so that it serves one request at a time. `None` once it is
+    /// closed.
     instance: Arc<AsyncMutex<Option<Instance>>>,
     last_used: Monotonic,
 }
 
 type InstanceGuard = OwnedMappedMutexGuard<Option<Instance>, Instance>;
 
-/// Unknown fields are an error: a misspelled `auto.commit.enable` would leave auto-commit on.
+/// The body of a request to create a consumer instance. Unknown fields are an error, because a
+/// misspelled `auto.commit.enable` would leave auto-commit on.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct CreateRequest {
@@ -100,7 +102,8 @@ struct AssignedPartition<'a> {
     partition: i32,
 }
 
-/// Unknown fields are an error: without `offsets`, every returned record is committed.
+/// The body of a request to commit offsets. Unknown fields are an error, because a misspelled
+/// `offsets` would commit every returned record.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct CommitRequest {
@@ -180,7 +183,8 @@ impl Entry {
 }
 
 impl Consumers {
-    /// Locks the table after removing expired instances, which close in the background.
+    /// Locks the map of consumer instances after removing the expired ones, which close in the
+    /// background.
     fn entries(&self, env: &Env) -> MutexGuard<'_, BTreeMap<InstanceKey, Entry>> {
         let now = env.clock.monotonic();
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -13,11 +13,11 @@ use crate::lookup;
 use crate::request::{Request, ok};
 use crate::schemas::SchemaCache;
 
-/// Default and maximum time to wait for records.
+/// The default time for which a fetch waits for records.
 pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
-/// Default and maximum bytes of keys and values in a response.
+/// The default limit on the total size of the keys and values in a fetch response, in bytes.
 const BYTES_DEFAULT: usize = 1 << 20;
 const BYTES_MAX: usize = 64 << 20;
 

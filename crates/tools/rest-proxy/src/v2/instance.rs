@@ -27,7 +27,7 @@ const PATTERN_BYTES_MAX: usize = 8 << 10;
 /// kilobytes.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
-/// A consumer instance.
+/// A Kafka consumer that a client of the v2 REST API has created and drives through HTTP requests.
 #[derive(Debug)]
 pub(super) struct Instance {
     consumer: Consumer,
@@ -112,7 +112,8 @@ impl Instance {
         Ok(page)
     }
 
-    /// Commits explicit offsets. The buffer is kept, because the positions are not involved.
+    /// Commits the given offsets. Records that were fetched but not yet returned stay buffered,
+    /// because the consumer's positions are not involved.
     pub(super) async fn commit_offsets(
         &mut self,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,

@@ -25,7 +25,7 @@ struct Topic<'a> {
 #[derive(Serialize)]
 struct Partition {
     partition: i32,
-    /// -1 if the partition is offline.
+    /// The broker ID of the partition's leader, or -1 if the partition is offline.
     leader: i32,
     replicas: Vec<Replica>,
 }

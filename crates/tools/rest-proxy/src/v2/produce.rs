@@ -32,13 +32,15 @@ struct ProduceRequest<'a> {
     _validate_only: Option<IgnoredAny>,
 }
 
-/// Unknown fields are an error: data that is not wrapped in `value` would become a tombstone.
+/// A record in a v2 produce request. Unknown fields are an error, because data that is not wrapped
+/// in `value` would become a tombstone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record<'a> {
     #[serde(borrow)]
     key: Option<&'a RawValue>,
-    /// `Some(None)` is an explicit `null`.
+    /// The record's value as raw JSON. `None` if the field is missing, and `Some(None)` for an
+    /// explicit `null`.
     #[serde(borrow, default, deserialize_with = "present")]
     value: Option<Option<&'a RawValue>>,
     partition: Option<Integer<i32>>,
@@ -60,7 +62,7 @@ struct ProduceResponse {
 struct RecordResult {
     partition: Option<i32>,
     offset: Option<i64>,
-    /// 2 if a retry may succeed, and 1 otherwise.
+    /// If the record was not produced: 2 if a retry may succeed, and 1 otherwise.
     error_code: Option<u8>,
     error: Option<String>,
 }
@@ -85,7 +87,7 @@ impl From<Result<RecordMetadata, ClientError>> for RecordResult {
 
 /// Converts either the keys or the values of a request to bytes.
 struct Encoder {
-    /// `key` or `value`.
+    /// The part of each record that is encoded: `key` or `value`.
     part: &'static str,
     format: Format,
     serializer: Option<Serializer>,

@@ -18,10 +18,10 @@ use crate::request::{Request, ok, percent_encode};
 struct AclData {
     resource_type: String,
     resource_name: String,
-    /// The default is `LITERAL`.
+    /// How the ACL's resource name is matched. The default is `LITERAL`.
     pattern_type: Option<String>,
     principal: String,
-    /// The default is `*`.
+    /// The client host that the ACL applies to. The default is `*`, for all hosts.
     host: Option<String>,
     operation: String,
     permission: String,

@@ -14,14 +14,16 @@ use crate::error::{RestError, Result};
 use crate::json::Scalar;
 use crate::request::{Request, no_content, ok};
 
-/// The owner of a set of configs. It serializes as the field that identifies it in a response.
+/// The resource that a set of configs belongs to, such as a topic or a broker. It serializes as the
+/// field that identifies the resource in a response.
 #[derive(Clone, Serialize)]
 enum Owner {
     #[serde(rename = "topic_name")]
     Topic(String),
     #[serde(rename = "broker_id")]
     Broker(i32),
-    /// The defaults of all brokers. The value is always `BROKER`.
+    /// The cluster-wide defaults of all brokers. The string is the config type in responses, which
+    /// is always `BROKER`.
     #[serde(rename = "config_type")]
     Cluster(&'static str),
 }
@@ -73,7 +75,8 @@ struct AlterRequest<T> {
     data: Vec<T>,
 }
 
-/// Unknown fields are an error: with a misspelled `value`, the entry would reset the config.
+/// One config change in a request. Unknown fields are an error, because with a misspelled `value`
+/// the entry would reset the config.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Alteration {
@@ -115,7 +118,7 @@ impl Source {
 }
 
 impl Owner {
-    /// The owner that the request's path names.
+    /// Returns the topic, broker or other resource whose configs the request's path addresses.
     async fn from_path(request: &Request) -> Result<Self> {
         Ok(match (request.optional_param("topic"), request.optional_param("broker")) {
             (Some(_), _) => Self::Topic(request.topic()?.to_string()),
@@ -132,7 +135,8 @@ impl Owner {
         }
     }
 
-    /// The `kind` of the owner's configs, the owner's location, and the name of the collection.
+    /// Returns how this resource's configs appear in the v3 API: their `kind` string, the
+    /// resource's URL, and the name of the config collection below it.
     fn layout<'a>(&self, request: &'a Request) -> (&'static str, Location<'a>, &'static str) {
         let cluster = Location::cluster(request);
         match self {
@@ -181,7 +185,8 @@ impl Owner {
 }
 
 impl Alteration {
-    /// An entry with neither `operation` nor `value` resets the config.
+    /// Converts the entry to a config name and operation. An entry with neither `operation` nor
+    /// `value` resets the config.
     fn into_change(self) -> Result<(String, ConfigOperation)> {
         let operation =
             match (self.operation.map(|name| name.to_uppercase()).as_deref(), self.value) {

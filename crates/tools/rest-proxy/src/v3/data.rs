@@ -61,10 +61,10 @@ enum SchemaChoice {
     Latest,
 }
 
-/// Everything in a request that selects a schema.
+/// The fields of a produce request that select the schema for a key or value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Selector {
-    /// `key` or `value`.
+    /// The part of the record that the schema is for: `key` or `value`.
     part: &'static str,
     format: Option<SchemaFormat>,
     subject: Option<String>,
@@ -122,7 +122,8 @@ impl Selector {
             || self.choice != SchemaChoice::Latest
     }
 
-    /// The subject. `record_name` runs only for the strategies that depend on the schema.
+    /// Returns the Schema Registry subject for the key or value. `record_name` is called only for
+    /// the subject name strategies that depend on the schema.
     fn subject(
         &self,
         topic: &TopicName,

@@ -16,7 +16,8 @@ struct Group {
     state: String,
     #[serde(rename = "type")]
     group_type: String,
-    /// Absent for a listed group that cannot be described as a consumer group.
+    /// The details of the consumer group. Absent for a listed group that cannot be described as a
+    /// consumer group.
     #[serde(flatten)]
     details: Option<GroupDetails>,
     consumers: Link,
@@ -27,7 +28,8 @@ struct Group {
 struct GroupDetails {
     is_simple: bool,
     partition_assignor: String,
-    /// Unknown for KIP-848 groups, because the client does not report the protocol of each member.
+    /// Whether the group has members of both the classic and the KIP-848 protocol. `None` for
+    /// KIP-848 groups, because the admin client does not report each member's protocol.
     #[serde(skip_serializing_if = "Option::is_none")]
     is_mixed_consumer_group: Option<bool>,
     coordinator: Link,
@@ -52,14 +54,14 @@ struct Assignment<'a> {
     lag: Link,
 }
 
-/// Describes the group in the path.
+/// Describes the consumer group that the request's URL path names.
 pub(super) async fn describe(request: &Request) -> Result<GroupDescription> {
     let id = GroupId::new(request.param("group"));
     let group = request.admin().describe_groups(std::slice::from_ref(&id)).await?.remove(&id);
     Ok(group.ok_or_else(RestError::group_not_found)??)
 }
 
-/// The location of a consumer of the group in the path.
+/// Returns the URL of `member` within the group that the request's path names.
 pub(super) fn consumer_location<'a>(request: &'a Request, member: &GroupMember) -> Location<'a> {
     Location::group(request, request.param("group")).child(
         "consumers",
@@ -68,7 +70,7 @@ pub(super) fn consumer_location<'a>(request: &'a Request, member: &GroupMember) 
     )
 }
 
-/// The location of a partition's lag in the group in the path.
+/// Returns the URL of the lag of partition `id` for the group that the request's path names.
 pub(super) fn lag_location<'a>(request: &'a Request, id: &TopicPartition) -> Location<'a> {
     let topic = Location::group(request, request.param("group")).child("lags", "lag", &id.topic);
     topic.child("partitions", "partition", id.partition)
@@ -131,7 +133,7 @@ fn assignment_resource<'a>(
         .resource("KafkaConsumerAssignment", assignment)
 }
 
-/// Describes the consumer in the path.
+/// Describes the group member that the request's URL path names.
 async fn describe_member(request: &Request) -> Result<GroupMember> {
     let (group, id) = (describe(request).await?, request.param("consumer"));
     let member = group.members.into_iter().find(|member| member.member_id == id);

@@ -23,7 +23,8 @@ struct Partition {
     #[serde(flatten)]
     id: PartitionId,
     leader: Option<Link>,
-    /// Broker IDs, which released versions returned. Confluent's proxy has a link here.
+    /// The broker IDs of the partition's replicas. Confluent's REST Proxy has a link here, but
+    /// released Keld versions returned IDs.
     replicas: Vec<i32>,
     isr: Vec<i32>,
     reassignment: Link,

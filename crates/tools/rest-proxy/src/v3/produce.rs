@@ -19,7 +19,8 @@ use crate::json::{Integer, Object, Timestamp};
 use crate::request::Request;
 use crate::{lookup, producer};
 
-/// Unknown fields are an error: data that is not wrapped in `value` would become a tombstone.
+/// A record in a v3 produce request. Unknown fields are an error, because data that is not wrapped
+/// in `value` would become a tombstone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Record<'a> {
@@ -53,7 +54,8 @@ struct Produced<'a> {
     topic_name: &'a str,
     partition_id: i32,
     offset: i64,
-    /// Milliseconds since the epoch, which released versions returned. Confluent's proxy has text.
+    /// The record's timestamp in milliseconds since the epoch. Confluent's REST Proxy returns text
+    /// here, but released Keld versions returned a number.
     timestamp: i64,
     key: Option<DataSummary>,
     value: Option<DataSummary>,
@@ -61,7 +63,7 @@ struct Produced<'a> {
 
 #[derive(Serialize)]
 struct RecordResponse<'a> {
-    /// Always 200.
+    /// The status of a successfully produced record, which is always 200.
     error_code: u16,
     #[serde(flatten)]
     record: Produced<'a>,

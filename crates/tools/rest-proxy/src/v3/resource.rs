@@ -15,7 +15,8 @@ pub(super) struct Location<'a> {
     resource_name: Option<String>,
 }
 
-/// One resource. The fields of `T` follow the envelope's.
+/// One resource in a v3 API response: the common fields `kind`, `metadata` and `cluster_id`,
+/// followed by the fields of `T`.
 #[derive(Serialize)]
 pub(super) struct Resource<'a, T> {
     kind: &'static str,
@@ -76,7 +77,8 @@ impl<'a> Location<'a> {
         Self::cluster(request).child("consumer-groups", "consumer-group", id)
     }
 
-    /// The member `id` of `collection`. Its resource name ends in `/element=id`.
+    /// Returns the location of the item `id` in the `collection` below this resource. Its resource
+    /// name ends in `/element=id`.
     pub(super) fn child(&self, collection: &str, element: &str, id: impl Display) -> Self {
         let id = percent_encode(&id.to_string()).to_string();
         Self {

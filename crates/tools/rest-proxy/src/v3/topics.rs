@@ -47,7 +47,7 @@ type ReplicaAssignments = BTreeMap<i32, Vec<Integer<i32>>>;
 #[derive(Deserialize)]
 struct ConfigValue {
     name: String,
-    /// `None` leaves the config at its default.
+    /// The value of the topic config. `None` leaves the config at its default.
     value: Option<Scalar>,
 }
 

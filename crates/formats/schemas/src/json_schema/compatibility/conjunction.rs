@@ -7,7 +7,8 @@ use crate::json_schema::check::{is_metaschema, shape_of};
 use crate::json_schema::documents::Node;
 use std::collections::BTreeSet;
 
-/// Keywords that a conjunction holds apart from a schema's own, or that constrain nothing.
+/// JSON Schema keywords that are not compared as a schema's own constraints: they either combine or
+/// refer to other schemas, which are tracked separately, or constrain nothing.
 const NOT_OWN: [&str; 13] = [
     "$ref",
     "allOf",
@@ -24,10 +25,11 @@ const NOT_OWN: [&str; 13] = [
     "description",
 ];
 
-/// A schema flattened into the parts of its conjunction.
+/// A JSON Schema flattened into a list of constraints that a value must all satisfy.
 #[derive(Clone, Default)]
 pub(super) struct Conjunction<'a> {
-    /// The schemas whose own keywords apply.
+    /// The schemas whose direct keywords, as opposed to references and combinators, a value must
+    /// satisfy.
     pub(super) own: Vec<Node<'a>>,
     pub(super) is_false: bool,
     /// `anyOf` and `oneOf`, each with its alternatives.

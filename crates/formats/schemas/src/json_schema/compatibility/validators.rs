@@ -6,7 +6,7 @@ use crate::json_schema::documents::Node;
 use crate::json_schema::validate::{CompiledSchema, portable_pattern};
 use std::collections::BTreeMap;
 
-/// `None` marks one that does not compile.
+/// A cache of compiled subschemas and patterns. A `None` entry marks one that does not compile.
 #[derive(Default)]
 pub(super) struct Validators {
     by_address: BTreeMap<usize, Option<CompiledSchema>>,

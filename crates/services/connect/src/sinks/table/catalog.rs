@@ -13,7 +13,7 @@ use keld_object_store::ObjectStore;
 use keld_tables::{Commit, Table};
 use keld_types::TopicName;
 
-/// Loads and commits the tables below one location, one table per topic.
+/// Loads and commits the Iceberg tables below one storage location, one table per topic.
 pub(super) struct Catalog {
     storage: Arc<dyn ObjectStore>,
     /// The last version read of each table, with the bytes of its metadata file. It saves reading the
@@ -28,8 +28,8 @@ pub(super) enum CommitOutcome {
     Committed,
     /// Another writer committed first. No version refers to the new data files.
     Conflict,
-    /// The snapshot is not in the current version, but may have been committed and have expired since.
-    /// Its data files must not be deleted.
+    /// The new snapshot is not in the table's current version, but it may have been committed and
+    /// have expired since. Its data files must not be deleted.
     Unknown,
 }
 
@@ -69,7 +69,7 @@ impl Catalog {
         }
     }
 
-    /// The version read last, which may be stale.
+    /// Returns the version of the topic's Iceberg table that was read last, which may be stale.
     pub(super) fn cached(&self, topic: &TopicName) -> Option<Arc<Table>> {
         self.cache.get(topic).map(|(_, table)| Arc::clone(table))
     }
@@ -155,8 +155,9 @@ impl Catalog {
         Ok(table)
     }
 
-    /// Points the version hint at the current version. Some readers trust the hint alone, and a writer
-    /// may have been killed before it updated the hint, or have overwritten a newer one.
+    /// Writes the Iceberg table's current version number to its version hint file. Some query
+    /// engines trust that file alone, and a writer may have been killed before updating it, or have
+    /// overwritten a newer hint.
     pub(super) async fn update_hint(&self, topic: &TopicName) -> Result<(), String> {
         let mut hint = self.hint(topic).await?;
         loop {
@@ -191,8 +192,8 @@ impl Catalog {
         Ok(outcome)
     }
 
-    /// Creates the metadata file and finds out whether that committed. Any amount of time may pass
-    /// between two steps.
+    /// Creates the metadata file of the table's next version and finds out whether that made the
+    /// commit take effect. Tolerates pauses of any length between its storage operations.
     async fn publish(
         &mut self,
         topic: &TopicName,

@@ -12,10 +12,10 @@ use keld_env::{Disk, File, FileKind, OpenMode};
 
 use crate::worker_context::AllowedDirectories;
 
-/// The maximum number of bytes read from one file per round.
+/// The maximum number of bytes read from one tailed file in one pass over all files.
 const READ_BYTES: usize = 256 * 1024;
 
-/// A round ends once this many bytes have been read from all files.
+/// A pass over the tailed files ends once this many bytes have been read in total.
 const ROUND_BYTES: usize = 4 << 20;
 
 /// The number of leading bytes that fingerprint a file, to detect inode reuse.
@@ -56,7 +56,7 @@ pub(super) struct Glob(Vec<Component>);
 #[derive(Clone, Debug)]
 struct Component {
     text: String,
-    /// `None` if the name has no wildcard.
+    /// The matcher for this component of a path pattern. `None` if the component has no wildcard.
     matcher: Option<GlobMatcher>,
 }
 
@@ -106,7 +106,8 @@ impl Component {
         Ok(Self { text: text.to_owned(), matcher: Some(glob.compile_matcher()) })
     }
 
-    /// Hidden files match only a pattern that starts with a dot.
+    /// Whether the file or directory `name` matches this glob component. Hidden files match only a
+    /// pattern that starts with a dot.
     fn matches(&self, name: &str) -> bool {
         (!name.starts_with('.') || self.text.starts_with('.'))
             && self.matcher.as_ref().map_or(self.text == name, |matcher| matcher.is_match(name))
@@ -134,8 +135,9 @@ pub(super) struct ScanResult {
     pub(super) problems: Vec<String>,
 }
 
-/// Scans for a pipe's files. `known` are being tailed. `lost` are the last paths of files from the
-/// previous run, whose directories are searched in case they were renamed.
+/// Scans for the files that a pipe should tail. `known` lists the files already being tailed.
+/// `lost` lists the last paths of files from the previous run, whose directories are searched in
+/// case the files were renamed.
 pub(super) fn scan(
     disk: &dyn Disk,
     globs: &[Glob],

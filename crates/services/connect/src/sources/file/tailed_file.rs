@@ -24,9 +24,9 @@ pub(super) struct FilePosition {
     pub(super) path: String,
     /// The byte position after the last written event.
     end: u64,
-    /// The length of the fingerprint in bytes.
+    /// How many leading bytes of the file form its fingerprint, which detects inode reuse.
     head: usize,
-    /// The checksum of the fingerprint.
+    /// The checksum of the file's leading bytes, which detects inode reuse.
     sum: u64,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct TailedFile {
     aggregator: MultilineAggregator,
     begins: MultilineStart,
     bytes_max: usize,
-    /// The position after the last emitted event.
+    /// The byte position in the file after the last emitted event.
     pub(super) end: u64,
     /// The file's first bytes, which are its fingerprint.
     head: Vec<u8>,
@@ -88,7 +88,7 @@ impl TailedFile {
         followed
     }
 
-    /// An instance without a file, for sample input.
+    /// Creates a tailing state with no file behind it, to split sample input into events.
     pub(super) fn of_sample(begins: MultilineStart, bytes_max: usize) -> Self {
         Self {
             path: String::new(),

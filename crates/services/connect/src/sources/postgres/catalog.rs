@@ -23,12 +23,14 @@ pub(super) const HAS_IDENTITY: &str = "EXISTS (\
 #[derive(Debug)]
 pub(super) struct PublishedTable {
     pub(super) oid: u32,
-    /// Schema-qualified and quoted for SQL.
+    /// The table's name, schema-qualified and quoted for SQL.
     pub(super) name: String,
     pub(super) has_identity: bool,
-    /// False for unlogged and foreign partitions, which write no WAL.
+    /// Whether changes of the table are written to the WAL. False for unlogged and foreign
+    /// partitions.
     pub(super) is_logged: bool,
-    /// Only the owner of a table may add it to a publication.
+    /// Whether the pipe's database user owns the table. Only the owner may add a table to a
+    /// publication.
     pub(super) is_owned: bool,
 }
 
@@ -59,10 +61,11 @@ pub(super) async fn tables(
 pub(super) struct Publication {
     pub(super) comment: String,
     pub(super) is_for_all_tables: bool,
-    /// It belongs to the pipe's user and has no options, column lists, row filters or schemas, like
-    /// the publications that earlier releases created.
+    /// Whether the publication belongs to the pipe's user and has no options, column lists, row
+    /// filters or schemas, like the publications that earlier releases created.
     pub(super) is_plain: bool,
-    /// Which of `INSERT`, `UPDATE`, `DELETE` and `TRUNCATE` it leaves out, comma separated.
+    /// The operations among `INSERT`, `UPDATE`, `DELETE` and `TRUNCATE` that the publication does
+    /// not publish, separated by commas.
     pub(super) omitted: String,
 }
 
@@ -107,7 +110,8 @@ pub(super) async fn members(
     Ok(control.texts(&query).await?.into_iter().map(|[name]| name).collect())
 }
 
-/// Those of `names`, given as SQL, that a publication covers neither directly nor through partitions.
+/// Returns the tables in `names`, written as SQL identifiers, that a publication covers neither
+/// directly nor through their partitions.
 pub(super) async fn unpublished(
     control: &mut PgConnection,
     publication: &str,

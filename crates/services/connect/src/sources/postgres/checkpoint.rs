@@ -9,10 +9,11 @@ use serde_json::Value;
 use crate::interface::SourceContext;
 use crate::positions::{PositionScope, Positions, to_value};
 
-/// The key of the [`WalPosition`].
+/// The key under which the source stores its [`WalPosition`] in the positions topic.
 const POSITION_KEY: &str = "place";
 
-/// The key of all other state. Earlier releases did not write it.
+/// The key under which the source stores its state other than the WAL position: the slot, the
+/// server and the pending snapshots. Earlier releases did not write it.
 const SOURCE_KEY: &str = "source";
 
 /// How far changes have been written to topics.
@@ -22,7 +23,7 @@ pub(super) struct WalPosition {
     pub(super) end: u64,
     /// The commit LSN of a partly written transaction.
     pub(super) at: u64,
-    /// How many changes of that transaction are written.
+    /// How many changes of the partly written PostgreSQL transaction are already in topics.
     pub(super) changes: u64,
 }
 
@@ -48,17 +49,19 @@ pub(super) struct SlotClaim {
 pub(super) struct Checkpoint<'a> {
     pub(super) ctx: &'a SourceContext,
     positions: Positions,
-    /// `None` until the initial snapshot is complete.
+    /// How far the WAL has been written to topics. `None` until the initial snapshot is complete.
     pub(super) position: Option<WalPosition>,
     pub(super) claim: Option<SlotClaim>,
-    /// Transactions that committed before this LSN may predate the insert-only publication. `pgoutput`
-    /// fails on them if it is asked for that publication.
+    /// The LSN from which the pipe's insert-only publication is known to exist. Transactions that
+    /// committed earlier may predate it, and `pgoutput` fails on them if asked for that
+    /// publication.
     pub(super) split_lsn: u64,
     /// OIDs of tables that still need a snapshot.
     pub(super) pending: BTreeSet<u32>,
     /// Counts additions to `pending`, so that a snapshot exported before one of them is discarded.
     pub(super) snapshot_requests: u64,
-    /// Why the last snapshot could not start, as the end of a warning. Empty if it did.
+    /// Why the last table snapshot could not start, worded to end a warning message. Empty if it
+    /// started.
     pub(super) snapshot_error: String,
 }
 

@@ -22,7 +22,8 @@ use super::slot::{OwnerLabel, companion_name, parse_lsn};
 use super::trigger;
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection, sqlstate};
 
-/// How often the split checks whether older transactions have ended.
+/// How often to check whether older PostgreSQL transactions have ended, while the single
+/// publication of an earlier release is split in two.
 const TRANSACTION_POLL: Duration = Duration::from_millis(200);
 
 /// A warning names at most this many tables.
@@ -31,14 +32,15 @@ const NAMED_TABLES_MAX: usize = 20;
 /// The publications that a pipe reads from.
 pub(super) struct Publications {
     full: String,
-    /// `None` if the pipe does not manage its publication.
+    /// The name of the publication that publishes only inserts and truncates. `None` if the pipe
+    /// does not manage its publications.
     inserts: Option<String>,
     owner: OwnerLabel,
     /// Warnings that hold until the pipe restarts.
     notes: Vec<String>,
 }
 
-/// `FOR TABLE` with the given names, or nothing.
+/// Returns the SQL clause `FOR TABLE` with `names`, or an empty string if there are none.
 fn for_tables(names: impl Iterator<Item = String>) -> String {
     let names = names.collect::<Vec<_>>().join(", ");
     if names.is_empty() { names } else { format!("FOR TABLE {names}") }
@@ -184,7 +186,8 @@ impl Publications {
         self.inserts.as_ref().unwrap_or(&self.full)
     }
 
-    /// The value of `publication_names`.
+    /// Returns the value of the `pgoutput` option `publication_names` as an SQL literal. With
+    /// `is_before_split` it omits the insert-only publication, which may not have existed yet.
     pub(super) fn names(&self, is_before_split: bool) -> String {
         let inserts = self.inserts.iter().filter(|_| !is_before_split);
         let names: Vec<String> = inserts.chain([&self.full]).map(|name| quoted(name)).collect();
@@ -319,7 +322,8 @@ impl Publications {
         Ok(tables)
     }
 
-    /// Adds a table to the full publication and requests its snapshot.
+    /// Adds a table to the publication of all operations, including updates and deletes, and
+    /// requests a snapshot of its rows.
     async fn add(
         &self,
         control: &mut PgConnection,

@@ -16,7 +16,7 @@ use super::checkpoint::{Checkpoint, SlotClaim};
 use crate::positions::to_value;
 use crate::postgres::{PgConfig, PgConnection};
 
-/// PostgreSQL truncates longer identifiers.
+/// The maximum length of a PostgreSQL identifier in bytes. The server truncates longer ones.
 const NAME_BYTES_MAX: usize = 63;
 
 /// How long to wait for the server to release the slot of a closed connection.
@@ -30,27 +30,28 @@ pub(super) fn parse_lsn(text: &str) -> Result<u64, String> {
     lsn.ok_or_else(|| format!("PostgreSQL returned an invalid LSN: {text}"))
 }
 
-/// The name of the slot and publication of a pipe, unless another pipe has it.
+/// Returns the preferred name for a pipe's replication slot and publication, which is used unless
+/// another pipe has taken it.
 pub(super) fn default_name(pipe: &str) -> String {
     let letters = pipe.to_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     format!("keld_{letters}").chars().take(NAME_BYTES_MAX).collect()
 }
 
-/// At most 53 bytes: the start of `name` and a hash of `seed`.
+/// Returns a name of at most 53 bytes, made of the start of `name` and a hash of `seed`.
 fn hashed(name: &str, seed: &str) -> String {
     let hash = digest::digest(&digest::SHA256, seed.as_bytes());
     let hash: String = hash.as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect();
     format!("{name:.44}_{hash}")
 }
 
-/// The name of another object of the slot's pipe. No slot name has a hyphen, so it cannot be another
-/// pipe's name.
+/// Returns the name `SLOT-SUFFIX` for a database object that belongs to the same pipe as the
+/// replication slot. No slot name has a hyphen, so it cannot collide with another pipe's slot name.
 pub(super) fn companion_name(slot: &str, suffix: &str) -> String {
     let name = format!("{slot}-{suffix}");
     if name.len() <= NAME_BYTES_MAX { name } else { format!("{}-{suffix}", hashed(slot, slot)) }
 }
 
-/// The comment on a publication that a pipe manages.
+/// The SQL `COMMENT` that marks a publication as managed by a pipe.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct OwnerLabel {
     #[serde(rename = "keld.pipe")]
@@ -66,7 +67,7 @@ impl OwnerLabel {
         serde_json::from_str(comment).ok()
     }
 
-    /// The statement that labels a publication.
+    /// Returns the SQL statement that stores this owner label as the comment of `publication`.
     pub(super) fn statement(&self, publication: &str) -> String {
         let comment = to_value(self);
         format!(
@@ -154,7 +155,8 @@ impl Slot {
         Err(format!("slot name {unique} belongs to another pipe: give this pipe another name"))
     }
 
-    /// The label on either publication of a slot.
+    /// Reads the owner label from the comment of either publication that belongs to the replication
+    /// slot `name`.
     async fn label(control: &mut PgConnection, name: &str) -> Result<Option<OwnerLabel>, String> {
         let comments = format!(
             "SELECT obj_description(oid, 'pg_publication') FROM pg_publication \
@@ -165,7 +167,8 @@ impl Slot {
         Ok(control.texts(&comments).await?.iter().find_map(|[comment]| OwnerLabel::parse(comment)))
     }
 
-    /// Waits briefly until no connection uses the slot. If one still does, the next command says so.
+    /// Waits briefly until no connection uses the replication slot. If one still does, this
+    /// succeeds anyway, and the next command on the slot reports the error.
     pub(super) async fn await_release(
         &self,
         env: &Env,
@@ -197,7 +200,7 @@ impl Slot {
         Ok(())
     }
 
-    /// Creates the slot.
+    /// Creates the pipe's logical replication slot on the PostgreSQL server.
     pub(super) async fn create(
         &mut self,
         env: &Env,
@@ -213,7 +216,8 @@ impl Slot {
 pub(super) struct SlotSnapshot {
     pub(super) name: String,
     pub(super) lsn: u64,
-    /// The snapshot can be imported while this connection stays open and idle.
+    /// The replication connection that exported the snapshot. Other sessions can import the
+    /// snapshot while it stays open and idle.
     _exporter: PgConnection,
 }
 
@@ -224,7 +228,8 @@ impl SlotSnapshot {
         Self::export(env, config, &slot).await
     }
 
-    /// Creating a slot waits for the transactions that are open, but blocks none.
+    /// Creates the replication slot `slot` and exports its snapshot. This waits for the
+    /// transactions that are open, but blocks none.
     async fn export(env: &Env, config: &PgConfig, slot: &str) -> Result<Self, String> {
         let mut exporter = PgConnection::open(env, config, true).await?;
         exporter.rows("SET idle_in_transaction_session_timeout = 0").await?;

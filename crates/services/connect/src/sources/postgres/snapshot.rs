@@ -18,10 +18,11 @@ use super::publications::Publications;
 use super::{BYTES_MAX, ITEMS_MAX, catalog};
 use crate::postgres::{PgConfig, PgConnection, Row};
 
-/// How often the watchdog looks for sessions that the reader blocks.
+/// How often to check whether the connection that reads a table snapshot holds a lock that another
+/// PostgreSQL session waits for.
 const LOCK_POLL: Duration = Duration::from_millis(250);
 
-/// One snapshot of some tables of a publication.
+/// Reads the existing rows of a publication's tables from one exported PostgreSQL snapshot.
 pub(super) struct SnapshotReader<'a> {
     pub(super) config: &'a PgConfig,
     pub(super) changes: &'a PgOutputDecoder,
@@ -68,7 +69,8 @@ impl SnapshotReader<'_> {
         Ok(postponed)
     }
 
-    /// Returns false if the table was rewritten after the snapshot, in which it would look empty.
+    /// Writes the rows of one table to its topic. Returns false if the table was rewritten after
+    /// the snapshot was taken, since it would look empty in that snapshot.
     async fn read_table(
         &self,
         checkpoint: &mut Checkpoint<'_>,

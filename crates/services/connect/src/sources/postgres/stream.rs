@@ -10,21 +10,23 @@ use super::checkpoint::WalPosition;
 use super::{BYTES_MAX, ITEMS_MAX, Session};
 use crate::postgres::PgConnection;
 
-/// The shortest and longest interval between two ticks. Each tick reconciles the publications and confirms
-/// the LSN. The server must get that unasked: it keeps all WAL after the confirmed LSN, also that of other
-/// tables and databases.
+/// The shortest interval at which the source updates its publications and confirms its LSN to
+/// PostgreSQL. `TICK_MAX` is the longest. The LSN must be confirmed unasked, because the server
+/// keeps all WAL after it, also that of other tables and databases.
 const TICK_MIN: Duration = Duration::from_secs(1);
 const TICK_MAX: Duration = Duration::from_secs(10);
 
-/// Within those bounds, the interval is this many times the duration of the last reconciliation.
+/// The interval between two updates of the publications is this many times the duration of the last
+/// update, within `TICK_MIN` and `TICK_MAX`.
 const TICK_FACTOR: u32 = 20;
 
 /// When [`Session::stream`] returns, unless a snapshot is requested first.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StreamEnd {
-    /// After the last transaction that committed before this LSN.
+    /// Stop streaming after the last transaction that committed before this LSN.
     Lsn(u64),
-    /// Between two transactions after this time, once the server has got past the starting LSN.
+    /// Stop streaming between two transactions after this time, once the server has got past the
+    /// LSN at which streaming started.
     Time(Monotonic),
     Never,
 }

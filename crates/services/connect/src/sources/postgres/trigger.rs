@@ -13,13 +13,15 @@ use super::catalog::HAS_IDENTITY;
 use super::slot::companion_name;
 use crate::postgres::PgConnection;
 
-/// Commands that can create a table, or drop a key directly or with `CASCADE`.
+/// The DDL command tags on which the pipe's event trigger fires: commands that can create a table,
+/// or drop a key directly or with `CASCADE`.
 const TAGS: &str = "'CREATE TABLE', 'ALTER TABLE', 'ALTER TYPE', 'DROP INDEX', 'DROP TYPE', \
                     'DROP DOMAIN', 'DROP COLLATION', 'DROP FUNCTION', 'DROP ROUTINE', \
                     'DROP EXTENSION', 'DROP SCHEMA', 'DROP OWNED', 'DROP TABLE', \
                     'DROP OPERATOR CLASS', 'DROP OPERATOR FAMILY'";
 
-/// Creates the trigger unless it exists, enabled or not. The inner error says why it cannot be created.
+/// Creates the pipe's PostgreSQL event trigger unless it exists, enabled or not. The inner error
+/// says why it cannot be created.
 pub(super) async fn install(
     control: &mut PgConnection,
     full: &str,

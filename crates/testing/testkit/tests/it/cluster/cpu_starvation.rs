@@ -12,7 +12,7 @@ const DUMP: &str = "org.apache.kafka.tools.DumpLogSegments";
 /// Number of busy-loop processes that compete with the three nodes and their clients.
 const SPINNERS: usize = 8;
 
-/// Longer than the session timeout.
+/// How long the nodes are starved of CPU, which is longer than the broker session timeout.
 const TIME: Duration = Duration::from_secs(12);
 
 struct Spinners(Vec<Child>);

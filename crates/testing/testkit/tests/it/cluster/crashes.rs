@@ -11,9 +11,11 @@ use std::time::Duration;
 const STOP_SILENCE_MS: u64 = 3000;
 /// Maximum unavailability after a kill, with a 3 s session timeout.
 const KILL_SILENCE_MS: u64 = 15_000;
-/// An unanswered request blocks its client for at most the 30 s request timeout.
+/// The longest time in milliseconds that a producer may go without an acknowledgement when its
+/// request is never answered. The request times out after 30 s.
 const HELD_SILENCE_MS: u64 = 35_000;
-/// Longer than these clusters' session timeout and maximum replica lag.
+/// A pause that exceeds both the broker session timeout and the maximum replica lag of the test
+/// clusters.
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
 #[test]
@@ -28,8 +30,8 @@ fn the_leader_is_killed() {
     assert!(silence.length_ms < KILL_SILENCE_MS, "{silence:?}");
 }
 
-/// With this many partitions, they go idle in the followers' fetch sessions. A record or a leader
-/// change must wake them.
+/// A topic has so many partitions that they go idle in the followers' fetch sessions. A new record
+/// or a leader change must make the followers fetch them again.
 #[test]
 fn the_leader_of_many_idle_partitions_is_killed() {
     let mut stage = Stage::start(ClusterPlan::keld(3));

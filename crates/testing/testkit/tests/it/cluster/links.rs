@@ -8,7 +8,8 @@ use serde_json::json;
 
 const PARTITIONS: i32 = 3;
 
-/// Waits until these replicas have the source's bytes.
+/// Waits until the replicas of `topic` on the nodes `ids` are byte-identical to the topic on the
+/// cluster link's source.
 #[track_caller]
 fn until_equal(cluster: &TestCluster, ids: &[i32], topic: &str, source: &str) {
     for partition in 0..PARTITIONS {
@@ -69,8 +70,8 @@ fn until_told(link: &str, at: &str, words: &str) {
     });
 }
 
-/// Kafka can run on metadata that contains links, and records that clients write to a mirror under
-/// Kafka are not lost.
+/// Apache Kafka can run on cluster metadata that contains Keld's cluster links, and records that
+/// clients write to a mirror topic under Kafka are not lost.
 #[test]
 fn kafka_takes_over_a_cluster_with_mirrors_and_gives_it_back() {
     let _share = share();

@@ -7,7 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 const ELECT: &str = "org.apache.kafka.tools.LeaderElectionCommand";
 
-/// Serializes these tests. Starting their JVMs in parallel on two CPUs causes session timeouts.
+/// Returns a lock guard that makes the mixed Kafka and Keld cluster tests run one at a time.
+/// Starting their JVMs in parallel on two CPUs causes session timeouts.
 fn turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)

@@ -19,7 +19,7 @@ impl Cut {
     }
 }
 
-/// How long both sides receive client requests before the partition is healed.
+/// How long both sides of a network partition receive client requests before the network is healed.
 const APART: Duration = Duration::from_secs(1);
 
 /// Isolates a partition's leader until after another is elected, then heals the network. Clients

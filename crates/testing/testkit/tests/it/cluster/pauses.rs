@@ -7,10 +7,12 @@ use std::time::Duration;
 
 const PAUSE: Duration = Duration::from_secs(15);
 
-/// A request to a paused leader is answered after the pause or times out after 30 s.
+/// The longest time in milliseconds that a producer may go without an acknowledgement while a
+/// leader is paused. Its request is answered after the pause or times out after 30 s.
 const SILENCE_MS: u64 = 35_000;
 
-/// Client requests do not wait for the controllers.
+/// The longest time in milliseconds that a producer may go without an acknowledgement while
+/// controllers are paused. It is short, because client requests do not wait for controllers.
 const CONTROLLER_SILENCE_MS: u64 = 3000;
 
 /// Pauses a node until other nodes lead its partitions. It then resumes its in-flight work and must

@@ -6,7 +6,7 @@ use crate::support::{numbered, produce, read, start, unique};
 use keld_testkit::{Client, ClusterPlan, TestCluster, eventually, in_own_network};
 use serde_json::json;
 
-/// A controller, node 1, and two brokers, nodes 2 and 3.
+/// Returns a plan for a cluster with one controller (node 1) and two brokers (nodes 2 and 3).
 fn two_brokers() -> ClusterPlan {
     let single =
         ["default.replication.factor", "offsets.topic.replication.factor", "min.insync.replicas"];
@@ -34,7 +34,8 @@ fn await_no_lag(at: &str) {
     });
 }
 
-/// Waits until a promotion that times out names `reason`. None may succeed meanwhile.
+/// Repeats a mirror promotion until it times out with `reason` in its error. No attempt may succeed
+/// meanwhile.
 #[track_caller]
 fn assert_promotion_waits(at: &str, reason: &str) {
     eventually(&format!("promote waits because {reason}"), || {

@@ -14,7 +14,8 @@ struct Move {
 }
 
 impl Move {
-    /// Starts the reassignment. One broker must have no replica of partition 0.
+    /// Starts a reassignment of partition 0 that stalls. One broker must have no replica of that
+    /// partition, to serve as the destination.
     #[track_caller]
     fn held_up(stage: &Stage) -> Self {
         let brokers = stage.cluster.brokers();
@@ -91,7 +92,8 @@ fn the_broker_that_a_partition_moves_to_is_killed() {
     stage.finish();
 }
 
-/// The new replica can lose its partial copy and start again.
+/// A reassignment completes although its destination broker loses its partial copy and must start
+/// again.
 #[test]
 fn the_broker_that_a_partition_moves_to_is_wiped() {
     let mut stage = Stage::start(ClusterPlan::keld_with_dedicated_controller(4));
@@ -105,7 +107,7 @@ fn the_broker_that_a_partition_moves_to_is_wiped() {
     stage.finish();
 }
 
-/// The next controller completes the reassignment.
+/// If the active controller is killed during a partition reassignment, the next one completes it.
 #[test]
 fn the_controller_is_killed_while_a_partition_moves() {
     let mut nodes = vec![NodePlan::new(Broker::Keld, Roles::Controller); 3];

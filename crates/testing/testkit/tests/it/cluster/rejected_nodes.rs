@@ -4,7 +4,8 @@ use super::{Stage, ok};
 use keld_testkit::{Broker, CLUSTER_ID, ClusterPlan, NodePlan, Roles};
 use std::fs;
 
-/// How long such a node tries to register, in milliseconds.
+/// How long a node that the cluster rejects keeps trying to register before it exits, in
+/// milliseconds.
 const PATIENCE_MS: &str = "3000";
 
 fn stranger(properties: &[(&str, &str)]) -> NodePlan {

@@ -7,10 +7,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const PARTITIONS: i32 = 3;
-/// Records per round.
+/// The number of records produced in each round of the share group test.
 const ROUND: usize = 300;
 
-/// Produces a third of a round to each partition.
+/// Produces the records of test round `round`, a third of them to each partition.
 fn produce(driver: &mut Driver, topic: &str, round: usize) {
     for partition in 0..PARTITIONS {
         let numbers = (round * ROUND..(round + 1) * ROUND)

@@ -8,7 +8,8 @@ use std::time::Duration;
 /// How long the network partition lasts after the other nodes have taken over.
 const APART: Duration = Duration::from_secs(1);
 
-/// The scenario's subprocess also counts as a user of `MACHINE`.
+/// Runs `scenario` in a subprocess with its own network namespace. Holds the `MACHINE` lock
+/// meanwhile, so that the CPU starvation scenario does not run.
 #[track_caller]
 fn on_switch(scenario: impl FnOnce()) {
     let _share = share();
@@ -46,8 +47,9 @@ fn is_unplugged(mut stage: Stage, node: i32) {
     stage.finish();
 }
 
-/// With the controller paused, no broker is fenced and no leader is elected. Followers report that
-/// there is no leader, because clients sent to the dead one would not refresh metadata for a while.
+/// While the controller is paused, a killed leader is not fenced and no successor is elected. Its
+/// followers then report that there is no leader, because clients sent to the dead one would not
+/// refresh metadata for a while.
 #[test]
 fn a_killed_leader_is_named_to_nobody_while_the_controller_stands_still() {
     on_switch(|| {

@@ -25,10 +25,10 @@ const LOG_DIRS: &str = "org.apache.kafka.tools.LogDirsCommand";
 const PRODUCER: &str = "org.apache.kafka.tools.ConsoleProducer";
 const VERIFICATION: &str = "org.apache.kafka.tools.ReplicaVerificationTool";
 
-/// Allows for elections and fencing on a busy machine.
+/// The timeout for waiting on the cluster, long enough for elections and fencing on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Three nodes and a JVM with the tools.
+/// A three-node test cluster and a JVM that runs Kafka's command-line tools against it.
 struct Desk {
     cluster: TestCluster,
     tools: Tools,
@@ -36,7 +36,7 @@ struct Desk {
 }
 
 impl Desk {
-    /// Nodes with both roles; the first is the only voter.
+    /// Starts three nodes that are each both broker and controller. The first is the only voter.
     #[track_caller]
     fn started() -> Self {
         let nodes = vec![NodePlan::new(Broker::under_test(), Roles::Both); 3];
@@ -301,8 +301,8 @@ impl Drop for Running {
     }
 }
 
-/// The tool reads every replica of every partition from its start and compares the checksums of all
-/// batches below the high watermark.
+/// Kafka's replica verification tool reads every replica of every partition from its start and
+/// compares the checksums of all batches below the high watermark.
 #[test]
 fn kafkas_replica_verification_finds_equal_replicas() {
     let mut desk = Desk::started();

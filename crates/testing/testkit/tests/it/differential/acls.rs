@@ -33,8 +33,8 @@ use std::net::Ipv4Addr;
 const OPERATOR: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const GUEST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// The first four topics grant the guest READ, WRITE, DESCRIBE and nothing. On `both`, READ is
-/// allowed and also denied.
+/// The topics of the ACL tests. On the first four, the restricted guest user has READ, WRITE,
+/// DESCRIBE and no permission, respectively. On `both`, READ is allowed and also denied.
 const TOPICS: [&str; 6] = ["read", "write", "describe", "hidden", "both", "team.a"];
 
 fn acl(host: Ipv4Addr, resource: (ResourceType, &str), operation: AclOperation) -> Acl {

@@ -154,8 +154,9 @@ pub(crate) fn run(pair: &mut Pair) {
     }
 }
 
-/// Waits until both brokers have applied all changes. Kafka responds before its broker applies a
-/// change. Changes apply in order, so it is enough to wait for one more.
+/// Waits until Kafka and Keld have both applied all config changes. Kafka responds before its
+/// broker applies a change. Changes apply in order, so it is enough to make one more and wait for
+/// that.
 fn settle(pair: &mut Pair) {
     let value = pair.requests().to_string();
     let last = [("flush.ms", SET, Some(value.as_str()))];

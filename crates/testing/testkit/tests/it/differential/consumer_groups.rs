@@ -234,7 +234,8 @@ fn static_members(pair: &mut Pair, version: i16) {
     describe(pair, "static one removed", group);
 }
 
-/// Interactions with classic members and classic groups.
+/// Compares how Kafka and Keld handle the KIP-848 consumer protocol together with classic members
+/// and classic groups.
 fn of_other_protocols(pair: &mut Pair) {
     let version = 1;
     pair.ask("of a classic group", version, |_| reporting("joined-9", "a", 1));

@@ -1,6 +1,7 @@
 //! The list of deliberate differences.
 
-/// One line of `differences.txt` or `rights.txt`.
+/// A deliberate difference between Keld's and Kafka's responses, from one line of `differences.txt`
+/// or `rights.txt`.
 #[derive(Debug)]
 pub(crate) struct Deliberate {
     step: String,
@@ -26,7 +27,8 @@ pub(crate) fn read(text: &str) -> Vec<Deliberate> {
         .collect()
 }
 
-/// Whether an entry matches this difference. Marks the entry as used.
+/// Whether `list` has a deliberate difference from Kafka for the response field `path` in test step
+/// `step`. Marks that entry as used.
 pub(crate) fn covers(list: &mut [Deliberate], step: &str, path: &str) -> bool {
     let found = list.iter_mut().find(|one| matches(&one.step, step) && matches(&one.path, path));
     match found {
@@ -38,7 +40,7 @@ pub(crate) fn covers(list: &mut [Deliberate], step: &str, path: &str) -> bool {
     }
 }
 
-/// Entries that matched no difference.
+/// Returns the listed deliberate differences from Kafka that the test never observed.
 pub(crate) fn unused(list: &[Deliberate]) -> Vec<String> {
     list.iter().filter(|one| !one.used).map(|one| one.line.clone()).collect()
 }

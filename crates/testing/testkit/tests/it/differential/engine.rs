@@ -11,7 +11,8 @@ use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// Fields that depend on the machine or the clock. Only whether they are set is compared.
+/// Response fields that depend on the machine or the clock. Between Kafka and Keld, only whether
+/// they are set is compared.
 const SIGN_ONLY: [&str; 12] = [
     "total_bytes",
     "usable_bytes",
@@ -27,10 +28,11 @@ const SIGN_ONLY: [&str; 12] = [
     "transaction_start_time_ms",
 ];
 
-/// Response timeout. After it the outcome is `Silent`, as when Kafka receives null records.
+/// How long to wait for a response before the request counts as unanswered, as happens when Kafka
+/// receives null records.
 const SILENCE: Duration = Duration::from_secs(8);
 
-/// One of the two brokers, with the IDs and values that it generated.
+/// One of the two brokers being compared, Kafka or Keld, with the IDs and values that it generated.
 pub(crate) struct Side {
     pub(crate) node: TestNode,
     connection: Option<Connection>,
@@ -92,17 +94,19 @@ impl Side {
         }
     }
 
-    /// Stores a broker-generated ID. Comparisons use `name` in its place.
+    /// Stores a broker-generated ID under `name`. When Kafka's and Keld's responses are compared,
+    /// `name` replaces the ID.
     pub(crate) fn keep_uuid(&mut self, name: &str, value: Uuid) {
         self.uuids.insert(name.to_owned(), value);
     }
 
-    /// Stores a broker-generated string.
+    /// Stores a broker-generated string under `name`, for use in later requests.
     pub(crate) fn keep_text(&mut self, name: &str, value: &Str) {
         self.texts.insert(name.to_owned(), value.clone());
     }
 
-    /// Stores a broker-generated number. Comparisons use the number itself.
+    /// Stores a broker-generated number under `name`, for use in later requests. Unlike IDs,
+    /// numbers are compared between Kafka and Keld as they are.
     pub(crate) fn keep_number(&mut self, name: &str, value: impl Into<i64>) {
         self.numbers.insert(name.to_owned(), value.into());
     }
@@ -320,7 +324,8 @@ fn outcome_of(error: &std::io::Error) -> Outcome {
     }
 }
 
-/// Both brokers and the differences found so far.
+/// A Kafka broker and a Keld broker that receive the same requests, and the differences between
+/// their responses so far.
 pub(crate) struct Pair {
     keld: Side,
     kafka: Side,
@@ -330,7 +335,7 @@ pub(crate) struct Pair {
     unexplained: Vec<String>,
 }
 
-/// The result of the script.
+/// The result of comparing Kafka's and Keld's responses to all test requests.
 pub(crate) struct Report {
     pub(crate) requests: usize,
     pub(crate) unexplained: Vec<String>,
@@ -338,7 +343,8 @@ pub(crate) struct Report {
 }
 
 impl Pair {
-    /// Starts both brokers with additional `properties` and a list of deliberate differences.
+    /// Starts a Kafka broker and a Keld broker with additional `properties`. `differences` lists
+    /// where their responses may differ.
     pub(crate) fn start(properties: &[(&str, &str)], differences: &str) -> Self {
         Self {
             keld: Side::start(Broker::under_test(), properties),
@@ -363,7 +369,7 @@ impl Pair {
         self.requests
     }
 
-    /// Both brokers, one after the other.
+    /// Returns the Kafka broker and the Keld broker, to act on each in turn.
     pub(crate) fn sides(&mut self) -> [&mut Side; 2] {
         [&mut self.keld, &mut self.kafka]
     }
@@ -378,7 +384,7 @@ impl Pair {
         self.different
     }
 
-    /// Sends a request to both and compares.
+    /// Sends the same request to Kafka and Keld, and compares their responses.
     pub(crate) fn ask<R: Into<Request>>(
         &mut self,
         name: &str,
@@ -388,7 +394,8 @@ impl Pair {
         self.ask_then(name, version, build, |_, _| ());
     }
 
-    /// Sends a request to both brokers, stores the generated values and compares the responses.
+    /// Sends a request to Kafka and Keld, stores the values that each generated, and compares the
+    /// responses.
     pub(crate) fn ask_then<R: Into<Request>>(
         &mut self,
         name: &str,
@@ -399,8 +406,8 @@ impl Pair {
         self.ask_patiently(name, version, build, |_| false, keep);
     }
 
-    /// Sends a request to both brokers, retries while a response is `busy`, and compares the final
-    /// responses.
+    /// Sends a request to Kafka and Keld, retries while a response satisfies `busy`, and compares
+    /// the final responses.
     pub(crate) fn ask_patiently<R: Into<Request>>(
         &mut self,
         name: &str,

@@ -19,14 +19,15 @@ use keld_wire::messages::offset_fetch_request::{
 use keld_wire::messages::{DeleteGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
 use keld_wire::{Response, Str};
 
-/// Number of histories of each kind.
+/// How many random request sequences of each kind are sent to both Kafka and Keld.
 const HISTORIES: u64 = 50;
-/// Number of steps per history.
+/// The number of steps in each random request sequence.
 const STEPS: usize = 16;
 /// Topics, and how many partitions each has.
 const TOPICS: [(&str, i32); 2] = [("history-one", 3), ("history-two", 2)];
 
-/// One history: its name, its random generator and both brokers.
+/// One random request sequence in progress: its name, its random generator, and the Kafka and Keld
+/// brokers that receive it.
 struct History<'a> {
     pair: &'a mut Pair,
     dice: Seeded,
@@ -96,10 +97,10 @@ impl History<'_> {
     }
 }
 
-/// Runs one history.
+/// A function that sends one random request sequence to both Kafka and Keld.
 type Tell = fn(&mut History<'_>);
 
-/// Encodes partitions of both topics as a bit mask.
+/// Encodes the assigned partitions of the two test topics as a bit mask.
 fn as_number<'a>(side: &Side, assigned: impl Iterator<Item = (Uuid, &'a [i32])>) -> i64 {
     let mut number = 0;
     for (id, partitions) in assigned {

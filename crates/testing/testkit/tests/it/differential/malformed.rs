@@ -2,7 +2,8 @@
 
 use super::engine::Pair;
 
-/// A request header of version 1 with a body; `key` and `version` as given.
+/// Builds a length-prefixed request frame from the API `key`, the `version`, a fixed correlation ID
+/// and the bytes in `rest`.
 fn frame(key: i16, version: i16, rest: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
     body.extend_from_slice(&key.to_be_bytes());
@@ -17,7 +18,7 @@ fn with_length(body: &[u8]) -> Vec<u8> {
     [&length.to_be_bytes(), body].concat()
 }
 
-/// A null client id and `rest`.
+/// Returns `rest` prefixed with an encoded null client ID, which ends a request header.
 fn body(rest: &[u8]) -> Vec<u8> {
     [&[0xff, 0xff], rest].concat()
 }

@@ -33,7 +33,8 @@ use keld_wire::{ApiKey, Records, Response, Str};
 /// The topic for all transaction requests.
 const TOPIC: &str = "transacted";
 
-/// The last API versions in which the producer adds partitions explicitly.
+/// The last Produce version with which a producer adds partitions to its transaction explicitly.
+/// `END_ANNOUNCED` is the same for EndTxn.
 const PRODUCE_ANNOUNCED: i16 = 11;
 const END_ANNOUNCED: i16 = 4;
 
@@ -94,7 +95,7 @@ pub(crate) fn add_offsets(side: &Side, id: &str, group: &str) -> AddOffsetsToTxn
     }
 }
 
-/// Version 6 identifies topics by ID.
+/// The first TxnOffsetCommit version that identifies topics by ID.
 const BY_TOPIC_ID: i16 = 6;
 
 fn commit_offset(
@@ -291,7 +292,8 @@ fn introductions(pair: &mut Pair) {
     }
 }
 
-/// Producers add partitions explicitly, as before `transaction.version` 2.
+/// Compares transactions whose producers add partitions explicitly, as before `transaction.version`
+/// 2.
 fn announced(pair: &mut Pair) {
     let id = "announced";
     pair.ask_then("announced", 4, |_| introduce(id), keep_producer);
@@ -376,7 +378,8 @@ fn announced(pair: &mut Pair) {
     pair.ask("commit what is aborted", END_ANNOUNCED, |side| end(side, id, true));
 }
 
-/// Writes add partitions implicitly, and each commit or abort bumps the epoch.
+/// Compares transactions in which writes add partitions implicitly, and each commit or abort bumps
+/// the producer epoch.
 fn written(pair: &mut Pair) {
     let id = "written";
     pair.ask_then("written", 5, |_| introduce(id), keep_producer);

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-/// Fields that name an element of a list.
+/// The response fields that identify an element of a list, so that lists can be compared regardless
+/// of order.
 const KEYS: [&str; 15] = [
     "api_key",
     "name",
@@ -24,7 +25,7 @@ const KEYS: [&str; 15] = [
     "transactional_id",
 ];
 
-/// A value of the `Debug` form.
+/// A value parsed from Rust's pretty `Debug` output.
 #[derive(Debug)]
 enum Tree {
     Leaf(String),
@@ -32,7 +33,7 @@ enum Tree {
     List(Vec<Tree>),
 }
 
-/// Paths with values of a value's pretty `Debug` form.
+/// Parses pretty `Debug` output into a map from each field's path to its value.
 pub(crate) fn flatten(debug: &str) -> BTreeMap<String, String> {
     let lines: Vec<&str> = debug.lines().map(str::trim).collect();
     let mut at = 0;

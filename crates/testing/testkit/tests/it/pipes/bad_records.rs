@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::TcpStream;
 
-/// Larger than `max.message.bytes` of the test's topics.
+/// The size of an oversized test record, which exceeds `max.message.bytes` of the test's topics.
 const LARGE_BYTES: usize = 20_000;
 
 /// Waits until the pipe's topic has the two small events, and its dead-letter topic the whole large one.

@@ -8,10 +8,11 @@ use keld_testkit::{Program, TestNode, eventually_within};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Allows for a Connect worker to start on a busy machine.
+/// The timeout for waiting on Debezium, long enough for a Kafka Connect worker to start on a busy
+/// machine.
 const PATIENCE: Duration = Duration::from_secs(150);
 
-/// Types, and a value of each.
+/// PostgreSQL column types, each with a sample value as an SQL literal.
 const COLUMNS: [(&str, &str); 19] = [
     ("text", "'żółw \"a\"'"),
     ("boolean", "true"),

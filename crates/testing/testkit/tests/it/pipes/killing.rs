@@ -14,7 +14,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-/// Lines between file rotations.
+/// The number of lines that the test writes to its log file between two rotations.
 const ROTATION: u64 = 1500;
 
 /// Writes numbered lines and rotates the file until `is_over`. Returns the line count. `copied`

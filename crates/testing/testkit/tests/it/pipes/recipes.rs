@@ -9,7 +9,8 @@ use std::time::Duration;
 use tracing_subscriber::prelude::*;
 
 const SOURCE: &str = include_str!("recipes.rs");
-/// Later pages use the pipe that the first one creates.
+/// The concatenated manual pages about pipes. Their order matters, because later pages use the pipe
+/// that the first one creates.
 const PAGE: &str = concat!(
     include_str!("../../../../../../docs/events.md"),
     include_str!("../../../../../../docs/pipes/classes.md"),
@@ -63,7 +64,7 @@ fn rsyslog(folder: &Path, line: &str) -> Killed {
     child
 }
 
-/// The page's Rust example.
+/// Runs the Rust example of the manual pages about pipes, which sends events to `url`.
 fn program(url: &str) -> Result<(), String> {
     let events = keld_events::Events::to(url, "shop")?;
     let subscriber = tracing_subscriber::registry().with(events.layer());

@@ -16,7 +16,8 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-/// A request: its head, and its values.
+/// An HTTP request that the test server received: its request line and headers, and the JSON values
+/// in its body.
 type Asked = (String, Vec<Value>);
 
 /// Reads one request and responds.

@@ -53,7 +53,8 @@ impl Reader {
     }
 }
 
-/// The number of rounds of records. Those of the second half have one more field.
+/// The number of rounds in which the test produces records. Records in the second half of the
+/// rounds have one more field.
 const ROUNDS: usize = 10;
 const RECORDS: usize = 400;
 

@@ -171,7 +171,8 @@ fn commits_cover_only_returned_records(proxy: &Proxy) {
     }
 }
 
-/// Follows the links from a group's consumers to their assignments. Each resource is at its `self`.
+/// Follows the REST API's links from a group's consumers to their assignments, and checks that each
+/// resource is served at its own `self` URL.
 fn follow_links(proxy: &Proxy, consumers: &str) {
     let follow = |url: &Value| {
         let url = url.as_str().expect("a URL");

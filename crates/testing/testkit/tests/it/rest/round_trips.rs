@@ -11,7 +11,7 @@ use std::hash::{BuildHasher as _, RandomState};
 
 const CASES: usize = 200;
 
-/// SplitMix64.
+/// A seeded random number generator that uses the SplitMix64 algorithm.
 struct Random(u64);
 
 impl Random {

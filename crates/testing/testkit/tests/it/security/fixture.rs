@@ -211,7 +211,7 @@ pub(crate) fn provider() -> (String, String) {
     provider_of("1")
 }
 
-/// Like `provider`, with a key ID.
+/// Returns an identity provider's keys and a token that it signed, using the key ID `key_id`.
 pub(super) fn provider_of(key_id: &str) -> (String, String) {
     let issuer = Issuer::new(key_id);
     (issuer.keys(), issuer.token("anna"))

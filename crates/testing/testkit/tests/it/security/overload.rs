@@ -23,7 +23,8 @@ use std::time::{Duration, Instant};
 
 /// The node's total memory limit.
 const NODE_BYTES_MAX: u64 = 256 << 20;
-/// The default request memory budget for that memory limit.
+/// The default memory budget for requests, in bytes, on a node limited to `NODE_BYTES_MAX` of
+/// memory.
 const REQUEST_BYTES_MAX: &str = "67108864";
 /// Latency up to this value is acceptable, however low the baseline is.
 const UNNOTICED: Duration = Duration::from_millis(25);

@@ -16,7 +16,8 @@ const LIFETIME_MS: i64 = 1500;
 /// Tolerance for the difference between the node's clock and the wall clock.
 const DRIFT_MS: i64 = 100;
 
-/// A mechanism, and its only message.
+/// The name of a SASL mechanism, and the single message that a client sends to authenticate with
+/// it.
 struct Login(&'static str, String);
 
 impl Login {

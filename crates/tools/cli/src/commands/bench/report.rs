@@ -16,7 +16,7 @@ pub(super) struct ClusterResult {
     pub(super) records: u64,
     pub(super) bytes: u64,
     pub(super) seconds: f64,
-    /// The p50, p99, p99.9 and maximum latency. `None` if no latency was result.
+    /// The p50, p99, p99.9 and maximum latency in milliseconds. `None` if no latency was measured.
     pub(super) latencies_ms: Option<[f64; 4]>,
 }
 

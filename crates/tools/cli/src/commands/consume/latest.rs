@@ -12,10 +12,12 @@ use super::Reading;
 use keld_ops::failure::{Failure, Outcome};
 use keld_ops::records::detached;
 
-/// The growth factor between successive ranges.
+/// The factor by which each offset range is longer than the previous one, as `keld consume --last`
+/// reads a partition backwards.
 const GROWTH: i64 = 8;
 
-/// Minimum length of every range after the first, which did not yield enough matches.
+/// The minimum number of offsets that `keld consume --last` reads in each further range, once its
+/// first range did not yield enough matches.
 const STRETCH_MIN: i64 = 1_000;
 
 /// Minimum number of buffered records before older ones are discarded.

@@ -20,7 +20,7 @@ pub const CLIENT_QUOTAS: [&str; 4] =
     ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
 const IP_QUOTAS: [&str; 1] = ["connection_creation_rate"];
 
-/// Whether this module handles the entity type.
+/// Whether `kind` is a `kafka-configs` entity type that has quotas, such as `users`.
 pub(super) fn is_quota_entity_type(kind: &str) -> bool {
     matches!(kind, USERS | CLIENTS | IPS)
 }
@@ -215,7 +215,7 @@ pub(super) async fn alter(
     Ok(())
 }
 
-/// Reads `iterations=8192,password=secret`.
+/// Parses a SCRAM credential setting such as `iterations=8192,password=secret`.
 fn password(hash: ScramHash, text: &str) -> Result<ScramChange, Failure> {
     let mechanism = hash.mechanism();
     // Unlike Kafka, do not echo the input: it may contain the password.

@@ -1,4 +1,4 @@
-//! A record as `kafka-terminal-consumer` prints it.
+//! A record as `kafka-console-consumer` prints it.
 
 use keld_client::ConsumerRecord;
 use keld_config::Properties;

@@ -16,20 +16,20 @@ use keld_ops::failure::Failure;
 pub(super) enum RecordDecoder {
     /// Primitive keys and values.
     Plain {
-        /// The key type.
+        /// The primitive type as which record keys are decoded.
         key: Type,
-        /// The value type.
+        /// The primitive type as which record values are decoded.
         value: Type,
     },
-    /// `__consumer_offsets`
+    /// Decodes the records of the topic `__consumer_offsets`.
     Offsets,
-    /// `__transaction_state`
+    /// Decodes the records of the topic `__transaction_state`.
     Transactions,
-    /// `__share_group_state`
+    /// Decodes the records of the topic `__share_group_state`.
     ShareState,
-    /// `__cluster_metadata`
+    /// Decodes the records of the KRaft metadata log, `__cluster_metadata`.
     Metadata,
-    /// `__remote_log_metadata`
+    /// Decodes the tiered storage records of the topic `__remote_log_metadata`.
     RemoteLogMetadata,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Contents {
 }
 
 impl RecordDecoder {
-    /// Records as strings.
+    /// The decoder that prints keys and values as strings.
     pub(super) const STRINGS: Self = Self::Plain { key: Type::String, value: Type::String };
 
     /// The decoder that the options select. If there are several, Kafka's precedence applies.
@@ -265,7 +265,8 @@ fn metadata(record: &Record) -> Result<String, String> {
     Ok(java_json::text(&shown))
 }
 
-/// `PartitionRecord` as `PARTITION_RECORD`.
+/// Converts a name from camel case to upper snake case: `PartitionRecord` becomes
+/// `PARTITION_RECORD`.
 fn constant(name: &str) -> String {
     let mut out = String::with_capacity(name.len() + 4);
     for letter in name.chars() {

@@ -60,7 +60,8 @@ fn write_text(out: &mut String, text: &str) {
     out.push('"');
 }
 
-/// `Double.toString`: scientific below a thousandth and from ten million.
+/// Formats a number like Java's `Double.toString`, which uses scientific notation below 0.001 and
+/// from ten million on.
 fn java_double(value: f64) -> String {
     let size = value.abs();
     if value == 0.0 || (1e-3..1e7).contains(&size) {

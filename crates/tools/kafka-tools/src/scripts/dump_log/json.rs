@@ -62,7 +62,7 @@ fn others(terminal: &mut Terminal, file: &str, choice: DumpOptions) -> Outcome {
     done
 }
 
-/// `name: value name: value` as an object.
+/// Parses a line of the form `name: value name: value` into a JSON object.
 fn fields(line: &str) -> Map<String, Value> {
     let mut fields = Map::new();
     let mut name = None;

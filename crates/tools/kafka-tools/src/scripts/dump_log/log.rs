@@ -75,7 +75,7 @@ const ZEROS_AHEAD_MAX: u64 = 3 << 20;
 /// Reads batches sequentially and stops before an incomplete one.
 pub(in crate::scripts) struct BatchReader {
     file: File,
-    /// The number of bytes to read.
+    /// How many bytes of the segment file to read in total.
     pub(super) length: u64,
     /// The position after the last complete batch.
     pub(super) position: u64,

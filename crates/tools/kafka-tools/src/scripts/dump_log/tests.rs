@@ -165,7 +165,8 @@ fn producer_snapshots_are_dumped() {
     );
 }
 
-/// Every record of every decoder is compared with Kafka's tool in `keld-testkit`.
+/// Checks that each record decoder decodes a record or reports why it cannot. The full comparison
+/// with Kafka's tool, for every record type, is in `keld-testkit`.
 #[test]
 fn decoders_read_records_or_say_why_not() {
     let log = |key: Option<&[u8]>, value: &[u8]| {

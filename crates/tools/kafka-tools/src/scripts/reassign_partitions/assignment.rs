@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_env::Env;
 use keld_types::BrokerId;
 
-/// The index of the first leader in the broker list, and the initial follower shift.
+/// The starting points of Kafka's replica assignment algorithm: the index of the first partition's
+/// leader in the broker list, and the initial distance from a leader to its followers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Starts {
     pub(super) leader: usize,
@@ -90,7 +91,8 @@ mod tests {
         assigned.iter().map(|ids| ids.iter().map(|id| id.get()).collect()).collect()
     }
 
-    /// The examples of Kafka's documentation of this algorithm.
+    /// Checks rack-aware replica assignment against the examples in Kafka's documentation of the
+    /// algorithm.
     #[test]
     fn brokers_with_racks_are_assigned_as_kafka_does() {
         let six =

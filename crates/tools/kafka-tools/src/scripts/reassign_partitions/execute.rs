@@ -19,7 +19,8 @@ use keld_terminal::streams::Terminal;
 /// The default timeout for starting log directory moves.
 pub(super) const TIMEOUT_MS: u64 = 10_000;
 
-/// Backoff between attempts to start them. The replica must exist on the broker first.
+/// The backoff between attempts to start a replica's move to another log directory. The replica
+/// must exist on the broker first.
 const TRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Throttles and constraints for executing a plan.

@@ -27,7 +27,7 @@ impl std::fmt::Display for Replica {
 /// A reassignment plan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Plan {
-    /// In the file's order.
+    /// Each partition with its target replicas, in the order of the reassignment file.
     pub(super) partitions: Vec<(TopicPartition, Vec<BrokerId>)>,
     /// The directory of each replica for which the file names one.
     pub(super) directories: BTreeMap<Replica, String>,

@@ -9,8 +9,8 @@ use keld_types::{GroupId, PartitionIndex, TopicName, TopicPartition};
 use super::Plan;
 use keld_ops::failure::Failure;
 
-/// Returns the offsets of `group`, or `None` if it has none. With `single` the group column is
-/// optional.
+/// Parses the CSV `text` of `--from-file` and returns the offsets of `group`, or `None` if it has
+/// none. If only a `single` group is being reset, the group column is optional.
 pub(super) fn parse(text: &str, group: &GroupId, single: bool) -> Result<Option<Plan>, Failure> {
     let mut plan: Option<Plan> = None;
     let text = text.replace("\r\n", "\n");

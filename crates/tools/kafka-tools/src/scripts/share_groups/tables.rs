@@ -116,7 +116,7 @@ pub(super) fn member_table(description: &GroupDescription, verbose: bool) -> Str
     text
 }
 
-/// `topic:0,1;other:2`.
+/// Formats assigned partitions by topic, as in `topic:0,1;other:2`.
 fn assignment(partitions: &[TopicPartition]) -> String {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {

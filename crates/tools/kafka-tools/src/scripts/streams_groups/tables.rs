@@ -12,7 +12,7 @@ const COLUMN_WIDTH_MIN: usize = 15;
 /// A group's offsets and lag in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct PartitionLag {
-    /// The next record to read, if one is committed.
+    /// The group's committed offset in the partition, if it has one.
     pub(super) current: Option<i64>,
     pub(super) leader_epoch: Option<i32>,
     pub(super) end: i64,
@@ -162,6 +162,7 @@ pub(super) fn member_table(description: &StreamsGroupDescription, verbose: bool)
     text
 }
 
+/// Formats a member's Streams tasks by role and subtopology, as in
 /// `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: 1:[1]; `.
 fn tasks(prefix: &str, tasks: &StreamsTasks) -> String {
     let of_role = |role: &str, tasks: &TaskIds| {

@@ -49,8 +49,9 @@ pub(in crate::scripts) const SPECS: &[OptionSpec] = &[
     value("command-config", "file", "Properties file with consumer configs."),
 ];
 
-/// The cycle of acknowledgement types. `next` holds the position in the cycle for renewed records,
-/// which are delivered again.
+/// The repeating sequence of acknowledgement types that the consumer applies to records. `next`
+/// remembers the position in that sequence for each record whose lock was renewed, since it is
+/// delivered again.
 struct Pattern {
     kinds: Vec<AcknowledgeType>,
     next: BTreeMap<(TopicPartition, i64), usize>,

@@ -30,9 +30,9 @@ impl Level {
 /// A problem and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
-    /// The severity.
+    /// The severity of the problem that the health check found.
     pub level: Level,
-    /// The problem.
+    /// A description of the problem that the health check found.
     pub what: String,
     /// The suggested fix.
     #[serde(rename = "do")]

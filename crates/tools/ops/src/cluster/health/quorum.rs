@@ -10,8 +10,8 @@ use super::finding::{Finding, Level, is_unauthorized, unauthorized};
 use crate::cluster::snapshot::ClusterSnapshot;
 use crate::text::plural;
 
-/// A voter or broker that lags for longer is reported. This is twenty times the fetch interval on
-/// an idle log.
+/// The lag in milliseconds behind the metadata log's leader above which a voter or broker is
+/// reported. It is twenty times the fetch interval on an idle log.
 const BEHIND_MS_MAX: i64 = 10_000;
 
 type Described = Result<DescribeQuorumResponse, ClientError>;
@@ -124,7 +124,7 @@ pub struct QuorumStatus {
     pub high_watermark: i64,
     /// The voters, including the leader.
     pub voters: Vec<ReplicaLag>,
-    /// The observers.
+    /// The nodes that replicate the metadata log without voting, with their lag.
     pub observers: Vec<ReplicaLag>,
 }
 

@@ -12,8 +12,9 @@ use keld_types::{BrokerId, TopicPartition};
 
 use super::{Layout, Loads, Move};
 
-/// The minimum cost reduction of a move. A perfectly balanced broker costs 2, and the last few
-/// percent are not worth the copying.
+/// The minimum amount by which a replica move must lower the imbalance cost to be planned. That
+/// cost sums the squares of each broker's replica count and bytes relative to the mean, so a
+/// balanced broker costs 2. The last few percent are not worth the copying.
 const GAIN_MIN: f64 = 0.02;
 
 /// Maximum number of moves per plan. The rest is left to another run.
@@ -44,7 +45,8 @@ impl Mean {
         self.cost(real(loads.replicas(id)), real(loads.bytes(id)))
     }
 
-    /// The cost reduction of moving a replica of `bytes`.
+    /// Returns how much moving a replica of `bytes` bytes between the brokers `from` and `to`
+    /// lowers the cluster's imbalance cost.
     fn gain(self, loads: &Loads, from: BrokerId, to: BrokerId, bytes: u64) -> f64 {
         let changed = |id: BrokerId, by: f64| {
             self.cost(real(loads.replicas(id)) + by, real(loads.bytes(id)) + by * real(bytes))
@@ -53,12 +55,13 @@ impl Mean {
     }
 }
 
-/// Exact up to 2⁵³, which is ample: shares are compared with a tolerance of a few percent.
+/// Converts a count to `f64`. It is exact up to 2⁵³, which is ample, since broker loads are
+/// compared with a tolerance of a few percent.
 fn real(number: u64) -> f64 {
     number as f64
 }
 
-/// The cost of a layout, for tests.
+/// Returns the imbalance cost of a replica layout, which rebalancing minimizes. For tests.
 #[cfg(test)]
 pub(super) fn cost(layout: &Layout) -> f64 {
     let loads = Loads::of(layout);

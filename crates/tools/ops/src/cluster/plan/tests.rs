@@ -14,8 +14,8 @@ fn name(index: usize) -> TopicPartition {
     TopicPartition::new(TopicName::new("t"), PartitionIndex::new(index))
 }
 
-/// Brokers 1 to `brokers`, in `racks` racks (none: no racks), and partitions of these replicas and
-/// sizes, all in sync and led by their first.
+/// Builds a layout of the brokers 1 to `brokers` in `racks` racks (0 for no racks). Each partition
+/// is given as its replicas and size. All replicas are in sync, and the first one leads.
 fn layout(brokers: i32, racks: i32, partitions: &[(Vec<i32>, u64)]) -> Layout {
     let brokers: Vec<i32> = (1..=brokers).collect();
     let rack = |id: i32| (racks > 0).then(|| format!("r{}", id % racks.max(1)));

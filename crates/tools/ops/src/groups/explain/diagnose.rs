@@ -9,7 +9,8 @@ use super::{Finding, OpenTransaction, Symptoms, Unread};
 use crate::groups::progress::{PartitionOffsets, Rates, partition_rates};
 use crate::text::{plural, shell_quote};
 
-/// Maximum members or partitions name_list in a message. JSON output lists all partitions.
+/// The maximum number of members or partitions named in a message. JSON output lists all
+/// partitions.
 const NAMED_MAX: usize = 3;
 
 /// The minimum share of a hot partition, in percent.

@@ -18,7 +18,7 @@ const OFFSETS_TOPIC: &str = "__consumer_offsets";
 /// The only OffsetFetch version that has `require_stable` and the single-group layout.
 const OFFSET_FETCH_VERSION: i16 = 7;
 
-/// A group's offsets that wait for a transaction.
+/// A group's offsets that were committed within a transaction that is still open.
 #[derive(Clone, Debug)]
 pub(super) struct PendingOffsets {
     pub(super) partitions: BTreeSet<TopicPartition>,
@@ -39,7 +39,8 @@ impl PendingOffsets {
     }
 }
 
-/// Sends one OffsetFetch request. The client's own would retry until the transaction ends.
+/// Finds the partitions with offsets in an open transaction, using a single OffsetFetch request.
+/// The admin client's own call would retry until the transaction ends.
 async fn unstable_partitions(
     admin: &Admin,
     group: &GroupId,

@@ -14,10 +14,12 @@ use keld_types::{IsolationLevel, Offset, TopicPartition};
 use super::READ_BYTES;
 use crate::failure::Outcome;
 
-/// A batch of dead-letter records that starts at the committed offset.
+/// A batch of dead-letter records that is announced in the committed offset before it is
+/// republished, so that an interrupted run can be completed without duplicates. It starts at that
+/// offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Intent {
-    /// The offset after its last record.
+    /// The offset that follows the batch's last dead-letter record.
     pub(super) until: Offset,
     /// The timestamp of the produced records, in milliseconds since 1970.
     pub(super) timestamp: i64,

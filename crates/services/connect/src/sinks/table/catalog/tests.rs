@@ -13,7 +13,7 @@ fn topic() -> TopicName {
     TopicName::new("t")
 }
 
-/// Runs a test with two writers of the same table, whose directory it also gets.
+/// Runs `test` with two writers of the same Iceberg table and with the table's directory.
 fn with_writers<F>(test: impl FnOnce(Catalog, Catalog, PathBuf) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
@@ -31,7 +31,8 @@ where
     runtime.block_on(test(writer(), writer(), root.path().join("t"))).expect("the test passes");
 }
 
-/// Prepares a commit of one row at `second`, with a history of one second.
+/// Prepares a commit of one row at the time `second`, which keeps replaced snapshots for one
+/// second.
 fn prepare(table: &Table, second: i64) -> Commit {
     let mut columns = table.columns();
     let span = OffsetRange { partition: 0, first: second, next: second + 1 };
@@ -54,7 +55,8 @@ async fn append(writer: &mut Catalog, seconds: std::ops::RangeInclusive<i64>) {
     }
 }
 
-/// Asserts that the hint names the current version, which has the rows `1..=count` and no others.
+/// Asserts that the table's version hint file names the current version, which has the rows
+/// `1..=count` and no others.
 async fn assert_rows(writer: &mut Catalog, count: u64) {
     writer.evict(&topic());
     let table = writer.current(&topic()).await.expect("loaded");
