@@ -12,7 +12,8 @@ use keld_types::{BrokerId, TopicName};
 use crate::failure::Failure;
 use crate::text::shell_quote;
 
-/// How long a broker may take to report. A dead broker must not hold up a failover.
+/// How long a broker may take to report a cluster link's status. A dead broker must not hold up a
+/// failover.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The cluster-wide broker defaults, which hold the options of links.
