@@ -47,18 +47,7 @@ pub(crate) fn unused(list: &[Deliberate]) -> Vec<String> {
 
 /// Whether `text` matches `pattern`, where `*` matches any text.
 fn matches(pattern: &str, text: &str) -> bool {
-    let mut pieces = pattern.split('*');
-    let first = pieces.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else { return false };
-    let mut pieces: Vec<&str> = pieces.collect();
-    let Some(last) = pieces.pop() else { return rest.is_empty() };
-    for piece in pieces {
-        match rest.find(piece) {
-            Some(at) => rest = &rest[at + piece.len()..],
-            None => return false,
-        }
-    }
-    rest.ends_with(last)
+    keld_links::NameFilter::new(&[pattern.to_owned()], &[]).has(text)
 }
 
 #[cfg(test)]
