@@ -6,12 +6,12 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
 
+use crate::command_lines::Tools;
 use crate::node_identity::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
-use crate::raw::{Client, NodeAddress, NodeReplicas};
+use crate::raw_driver::{Client, NodeAddress, NodeReplicas};
 use crate::server::{Server, now, pause};
-use crate::subject::Program;
-use crate::tools::Tools;
+use crate::system_under_test::Program;
 
 /// Timeout for the nodes to discover each other.
 const TIMEOUT: Duration = Duration::from_mins(2);

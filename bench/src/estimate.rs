@@ -7,7 +7,7 @@ use crate::measurement::Measurement;
 use crate::runner::order;
 use crate::scenario::{Case, Plan, Scenario};
 use crate::stats::median;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 
 /// The key in a measurement's `environment` map that holds the run's wall time in seconds,
 /// including setup and cleanup.

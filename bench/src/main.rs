@@ -3,22 +3,24 @@
 //! `cargo xtask bench` builds everything and calls `keld-bench run`, which starts the other
 //! subcommands as child processes. The `scenario` module explains how the parts fit together.
 
+mod ack_timeline;
 mod admin;
 mod cluster;
+mod command_lines;
 mod console;
-mod environment;
 mod estimate;
 mod http;
+mod machine_noise;
 mod measurement;
 mod metric;
-mod node;
+mod node_footprint;
 mod node_identity;
 mod null_broker;
 mod prefault;
 mod process;
 mod procfs;
 mod profile;
-mod raw;
+mod raw_driver;
 mod report;
 mod runner;
 mod scenario;
@@ -26,12 +28,10 @@ mod scenarios;
 mod server;
 mod stats;
 mod streams;
-mod subject;
 mod summary;
 mod sync_methods;
+mod system_under_test;
 mod testbed;
-mod timeline;
-mod tools;
 mod warm_up;
 
 use std::net::SocketAddr;
@@ -41,10 +41,10 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::{Args, Parser, Subcommand};
 
+use crate::command_lines::Tools;
 use crate::estimate::Estimates;
 use crate::runner::Runner;
 use crate::scenario::{Plan, Scenario};
-use crate::tools::Tools;
 
 /// The default number of rounds for full and quick runs.
 const ROUNDS: u32 = 5;
@@ -74,7 +74,7 @@ enum Verb {
         out: PathBuf,
     },
     /// Run the raw driver, which sends prepared requests on plain sockets
-    Raw(raw::Arguments),
+    Raw(raw_driver::Arguments),
     /// Run a keld-streams application
     Streams(streams::Arguments),
     /// Produce input records for a streams application
@@ -156,7 +156,7 @@ fn main() -> ExitCode {
         Verb::Run(arguments) => run(arguments),
         Verb::NullBroker { address } => null_broker::serve(address),
         Verb::Report { out } => report::write(&out),
-        Verb::Raw(arguments) => raw::run(arguments),
+        Verb::Raw(arguments) => raw_driver::run(arguments),
         Verb::Streams(arguments) => streams::run(&arguments),
         Verb::StreamsFill(arguments) => streams::fill(&arguments),
         Verb::Console(arguments) => console::run(&arguments),
@@ -170,7 +170,7 @@ fn main() -> ExitCode {
         Verb::Memory { bytes } => prefault::hold(bytes),
         Verb::Node(NodeArguments { keld, kafka, runs, out }) => {
             let options = Options { keld, kafka_jars: kafka, runs, out };
-            node::run(&options).and_then(|()| report::write(&options.out))
+            node_footprint::run(&options).and_then(|()| report::write(&options.out))
         }
     };
     match result {

@@ -4,7 +4,7 @@ use anyhow::Context;
 use serde_json::{Map, Value, json};
 
 use crate::metric::Metrics;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 
 /// The result of one benchmark run, which is stored as one JSON line in the raw results.
 #[derive(Clone, PartialEq, Debug)]

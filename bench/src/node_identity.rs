@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use keld_env::os::free_port;
 
-use crate::subject::Program;
+use crate::system_under_test::Program;
 
 /// The replication factor, if there are enough nodes.
 const REPLICAS: usize = 3;

@@ -70,7 +70,7 @@ struct Shared {
 
 impl Shared {
     fn new(address: SocketAddr) -> anyhow::Result<Self> {
-        let batch = crate::raw::record_batch(BATCH_RECORDS, 1024, 1)?;
+        let batch = crate::raw_driver::record_batch(BATCH_RECORDS, 1024, 1)?;
         let batches = rustix::fs::memfd_create("batches", MemfdFlags::CLOEXEC)?;
         let mut file = std::fs::File::from(batches);
         for _ in 0..BATCHES_MAX {
@@ -495,7 +495,7 @@ mod tests {
             let common = ["keld-bench", "raw", words[0], "--bootstrap", &address, "--topic", "t"];
             let arguments = crate::Arguments::parse_from(common.iter().chain(&words[1..]));
             let crate::Verb::Raw(arguments) = arguments.verb else { panic!("not raw") };
-            let line = crate::raw::line(arguments).unwrap();
+            let line = crate::raw_driver::line(arguments).unwrap();
             crate::testbed::last_object(&serde_json::Value::Object(line).to_string()).unwrap()
         };
         let produced = run(&["produce", "--records", "63", "--requests", "40", "--depth", "5"]);

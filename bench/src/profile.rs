@@ -19,12 +19,12 @@ use inferno::flamegraph;
 use serde_json::json;
 
 use crate::cluster::Cluster;
+use crate::command_lines::Tools;
 use crate::prefault::MemoryReserve;
-use crate::raw::{NewTopic, Replicas};
+use crate::raw_driver::{NewTopic, Replicas};
 use crate::scenarios::BackgroundClient;
 use crate::server::{Server, complete, pause};
-use crate::subject::{Program, Subject};
-use crate::tools::Tools;
+use crate::system_under_test::{Program, Subject};
 
 /// The raw results, one line per profile.
 pub(crate) const FILE: &str = "profile.jsonl";

@@ -9,9 +9,9 @@
 
 mod case_result;
 mod headlines;
+mod non_scenario_tables;
 mod plot;
 mod profiles;
-mod standalone;
 mod table;
 
 use std::fs;
@@ -86,8 +86,11 @@ fn blocks(directory: &Path, all: &[ScenarioResult]) -> anyhow::Result<Vec<(Strin
         ("matched-headlines".to_owned(), headlines::matched(all)),
     ];
     blocks.extend(all.iter().map(|result| (result.scenario.id.to_owned(), table::render(result))));
-    blocks.extend((!node.is_empty()).then(|| ("node".to_owned(), standalone::node(&node))));
-    blocks.extend((!tools.is_empty()).then(|| ("tools".to_owned(), standalone::tools(&tools))));
+    blocks
+        .extend((!node.is_empty()).then(|| ("node".to_owned(), non_scenario_tables::node(&node))));
+    blocks.extend(
+        (!tools.is_empty()).then(|| ("tools".to_owned(), non_scenario_tables::tools(&tools))),
+    );
     blocks.extend(json_lines(&directory.join(crate::profile::FILE))?.iter().map(profiles::block));
     Ok(blocks)
 }

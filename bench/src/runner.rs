@@ -8,16 +8,16 @@ use std::time::Instant;
 use anyhow::Context;
 use serde_json::{Map, Value, json};
 
-use crate::environment::{self, NoiseMonitor};
+use crate::command_lines::Tools;
 use crate::estimate::{Estimates, WALL_TIME_KEY};
+use crate::machine_noise::{self, NoiseMonitor};
 use crate::measurement::Measurement;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Plan, Scenario};
 use crate::server::now;
-use crate::subject::Subject;
 use crate::summary;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
-use crate::tools::Tools;
 
 /// Maximum number of attempts to get a valid run.
 const ATTEMPTS_MAX: u32 = 3;
@@ -56,7 +56,7 @@ impl Runner {
         session: String,
     ) -> anyhow::Result<Self> {
         fs::create_dir_all(&out).with_context(|| format!("make {}", out.display()))?;
-        let fixed = environment::fixed(&tools);
+        let fixed = machine_noise::fixed(&tools);
         let testbed = Testbed::new(plan, tools);
         let estimates = Estimates::read(plan, &out);
         Ok(Self {

@@ -18,7 +18,7 @@
 //! directly.
 
 use crate::metric::Metrics;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
 /// The options that determine how thoroughly the benchmarks measure: volume, repetitions, time

@@ -7,15 +7,16 @@ mod cluster_restart;
 mod compaction;
 mod compression;
 mod console;
-mod events;
 mod failover;
 mod fan_out;
+mod fixed_rate_producer;
 mod groups;
 mod idempotence;
 mod idle;
 mod latency;
 mod links;
 mod many_partitions;
+mod pipes;
 mod produce;
 mod produce_fsync;
 mod producers;
@@ -30,7 +31,6 @@ mod support;
 mod tls;
 mod transactions;
 mod tuned_kafka;
-mod writer;
 
 pub(crate) use support::BackgroundClient;
 
@@ -66,7 +66,7 @@ pub(crate) fn all() -> Vec<Scenario> {
         schemas::SCENARIO,
         console::SCENARIO,
         links::SCENARIO,
-        events::SCENARIO,
+        pipes::SCENARIO,
         soak::SCENARIO,
     ]
 }

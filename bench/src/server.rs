@@ -11,10 +11,10 @@ use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
+use crate::command_lines::Tools;
 use crate::node_identity::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
-use crate::subject::Program;
-use crate::tools::Tools;
+use crate::system_under_test::Program;
 
 /// ApiVersions v0, correlation id 7, no client id: the smallest request every broker answers.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];

@@ -4,7 +4,7 @@ use crate::measurement::Measurement;
 use crate::metric::metric;
 use crate::scenario::{Case, Comparison};
 use crate::stats::{Ratio, Spread};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 
 /// Formats one measurement for the terminal, showing only the metrics that `case` lists.
 pub(crate) fn of_run(case: &Case, measurement: &Measurement) -> String {

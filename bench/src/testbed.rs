@@ -11,14 +11,14 @@ use serde_json::Value;
 
 use crate::admin::Admin;
 use crate::cluster::Cluster;
+use crate::command_lines::Tools;
 use crate::metric::Metrics;
 use crate::prefault::{MemoryReserve, Probe};
 use crate::procfs::{Cpu, Footprint};
-use crate::raw::{NewTopic, Replicas};
+use crate::raw_driver::{NewTopic, Replicas};
 use crate::scenario::Plan;
 use crate::server::{Server, now, pause};
-use crate::subject::{Program, Subject};
-use crate::tools::Tools;
+use crate::system_under_test::{Program, Subject};
 use crate::warm_up;
 
 /// Timeout for a deleted topic's files to disappear.

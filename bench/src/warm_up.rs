@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::admin::Admin;
 use crate::cluster::Cluster;
+use crate::command_lines::Tools;
 use crate::scenario::Plan;
 use crate::server::now;
-use crate::subject::Program;
+use crate::system_under_test::Program;
 use crate::testbed::run_client;
-use crate::tools::Tools;
 
 /// How long Kafka is warmed up before measurements, for its JIT compiler. The other server programs
 /// have no JIT.

@@ -6,9 +6,9 @@
 
 mod api;
 mod message;
+mod message_index;
 mod names;
-mod shapes;
-mod tables;
+mod record_schema_tables;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -95,17 +95,20 @@ fn generate(groups: &Groups) -> anyhow::Result<BTreeMap<PathBuf, String>> {
             let text = message::module(message).with_context(|| message.name.clone())?;
             files.insert(file, format!("{HEADER}{text}"));
         }
-        let module = tables::module(group, messages);
+        let module = message_index::module(group, messages);
         files.insert(source.join(format!("{group}.rs")), format!("{HEADER}{module}"));
     }
     let apis = api::apis(&groups["messages"])?;
     files.insert(source.join("api_key.rs"), format!("{HEADER}{}", api::key(&apis)));
     files.insert(source.join("request.rs"), format!("{HEADER}{}", api::request(&apis)));
     files.insert(source.join("response.rs"), format!("{HEADER}{}", api::response(&apis)));
-    files.insert(source.join("shapes.rs"), format!("{HEADER}{}", shapes::shapes(groups)));
-    let every = tables::every(groups);
+    files.insert(
+        source.join("shapes.rs"),
+        format!("{HEADER}{}", record_schema_tables::shapes(groups)),
+    );
+    let every = message_index::every(groups);
     files.insert("crates/formats/wire/tests/it/every.rs".into(), format!("{HEADER}{every}"));
-    files.insert("docs/protocol.md".into(), tables::document(&apis, groups));
+    files.insert("docs/protocol.md".into(), message_index::document(&apis, groups));
     Ok(files)
 }
 

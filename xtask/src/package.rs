@@ -14,7 +14,7 @@ mod deb;
 mod image;
 mod install_test;
 mod rpm;
-mod tree;
+mod staging_dir;
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

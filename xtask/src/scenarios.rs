@@ -2,7 +2,7 @@
 //! reports how often each passed.
 //!
 //! Without a filter it runs the `cluster`, `quorum`, `ecosystem` and `security::overload` tests and the
-//! `killed` tests of `keld-streams`. The last three run longer here than in the normal suite. A
+//! `crash_recovery` tests of `keld-streams`. The last three run longer here than in the normal suite. A
 //! failure does not stop a pass.
 
 use crate::cargo::{self, cargo};
@@ -14,7 +14,7 @@ use std::process::Stdio;
 
 /// The default test filters.
 const DEFAULT: [&str; 5] =
-    ["cluster::", "quorum::", "ecosystem::", "security::overload::", "killed::"];
+    ["cluster::", "quorum::", "ecosystem::", "security::overload::", "crash_recovery::"];
 
 /// Runs the multi-node tests the requested number of times and prints how often each passed. Fails
 /// if any test failed.

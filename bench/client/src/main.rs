@@ -16,7 +16,7 @@
 //! -X name=value   a producer property; -C name=value   a consumer property
 //! ```
 
-mod acks;
+mod ack_timeline;
 mod librdkafka;
 mod payload;
 mod transactions;
@@ -82,7 +82,7 @@ fn run() -> Result<()> {
         "latency" => open_loop(&job, true),
         "rate" => open_loop(&job, false),
         "fanout" => fanout(&job),
-        "acks" => acks::run(&job),
+        "acks" => ack_timeline::run(&job),
         "transactions" => transactions::run(&job),
         other => Err(format!("unknown job {other:?}")),
     }

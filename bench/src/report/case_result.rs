@@ -6,8 +6,8 @@ use crate::measurement::Measurement;
 use crate::metric::{Better, Metric, metric};
 use crate::scenario::{Case, Comparison};
 use crate::stats::{Ratio, Spread};
-use crate::subject::Subject;
 use crate::summary;
+use crate::system_under_test::Subject;
 
 /// A benchmark case together with the measurements that are selected for the report.
 pub(crate) struct CaseResult {

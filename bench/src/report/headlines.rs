@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::ScenarioResult;
 use super::case_result::{factor, shown};
-use super::standalone::node_spread;
+use super::non_scenario_tables::node_spread;
 use crate::metric::{Better, Metric, metric};
 use crate::scenario::{Comparison, DEFAULTS};
 

@@ -12,7 +12,7 @@ use std::path::Path;
 use plotters::prelude::RGBColor;
 
 use super::ScenarioResult;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use lines::{Chart, Curve};
 
 /// Metric keys and their quantiles.

@@ -9,7 +9,7 @@ use super::case_result::{CaseResult, Verdict, ratio_text, shown};
 use crate::measurement::Measurement;
 use crate::metric::metric;
 use crate::scenario::Comparison;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 
 /// The keys of the metrics that appear only in the raw results, to keep the report's tables short.
 const DETAILS: [&str; 9] = [

@@ -5,7 +5,7 @@ use super::*;
 use crate::metric::{Metrics, metric};
 use crate::scenario::{Case, DEFAULTS, case};
 use crate::stats::Ratio;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 
 fn one_case() -> Case {
     case("a case", true, &DEFAULTS, &["mb_s", "cpu_s_gb"], |_, _| Ok(Metrics::new()))

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use super::produce::raw_load;
 use super::producers::{Librdkafka, METRICS, RAW_METRICS};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
 /// The authorization and quota scenario.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use crate::metric::Metrics;
-use crate::raw::{Client, Coordinated, names};
+use crate::raw_driver::{Client, Coordinated, names};
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{now, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
 /// The metadata and offsets scenario.

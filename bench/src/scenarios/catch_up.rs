@@ -6,7 +6,7 @@ use super::support::{BackgroundClient, disk_mb_s, fill, forget, segments};
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::now;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, run_client};
 
 /// The catch-up read scenario.

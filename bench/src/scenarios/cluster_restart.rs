@@ -7,10 +7,10 @@ use super::startup::rest;
 use super::support::put;
 use crate::cluster::Cluster;
 use crate::metric::Metrics;
-use crate::raw::{NewTopic, Replicas, WriteProbe, names};
+use crate::raw_driver::{NewTopic, Replicas, WriteProbe, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{now, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
 /// The cluster startup, failover and shutdown scenario.

@@ -8,10 +8,10 @@ use anyhow::ensure;
 use super::support::{bytes_of, segments};
 use crate::metric::Metrics;
 use crate::procfs::Cpu;
-use crate::raw::{Client, NewTopic, Replicas};
+use crate::raw_driver::{Client, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, run_client};
 
 /// The compaction scenario.

@@ -12,7 +12,7 @@ use crate::console::BrowserSession;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
 /// The web console scenario.

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use super::fixed_rate_producer::Writer;
 use super::replication::NODES;
 use super::support::put;
-use super::writer::Writer;
 use crate::cluster::Cluster;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{now, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
 /// The failover scenario.

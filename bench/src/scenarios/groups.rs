@@ -2,10 +2,10 @@
 
 use super::support::{BATCH, put};
 use crate::metric::Metrics;
-use crate::raw::{Client, Coordinated, wait_for_groups};
+use crate::raw_driver::{Client, Coordinated, wait_for_groups};
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::Server;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, describe, run_client};
 use std::time::Duration;
 

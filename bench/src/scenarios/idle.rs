@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::startup::{create, rest};
 use super::support::BATCH;
 use crate::metric::Metrics;
-use crate::raw::{Client, NewTopic, Replicas, names};
+use crate::raw_driver::{Client, NewTopic, Replicas, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
 /// The idle memory and CPU scenario.

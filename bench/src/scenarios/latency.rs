@@ -1,7 +1,7 @@
 //! End-to-end latency, from a record's scheduled send until it is consumed.
 
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
 /// The end-to-end latency scenario.

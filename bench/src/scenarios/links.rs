@@ -11,10 +11,10 @@ use super::support::{BATCH, left, put};
 use crate::metric::Metrics;
 use crate::node_identity::NodeIdentity;
 use crate::procfs::{Cpu, Footprint};
-use crate::raw::{Client, NewTopic, Replicas, names};
+use crate::raw_driver::{Client, NewTopic, Replicas, names};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
-use crate::subject::{Program, Subject};
+use crate::system_under_test::{Program, Subject};
 use crate::testbed::{Testbed, derive, describe, run_client};
 
 /// The cluster links scenario.

@@ -3,7 +3,7 @@
 use super::producers::{Librdkafka, METRICS, RAW_METRICS, Raw};
 use crate::metric::Metrics;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
 /// The largest partition count.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::process::Command;
 
 use crate::metric::Metrics;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 
 /// The keys of the metrics that the result tables of producer benchmarks show.

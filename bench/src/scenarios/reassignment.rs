@@ -9,10 +9,10 @@ use super::startup::rest;
 use super::support::{bytes_of, segments};
 use crate::cluster::Cluster;
 use crate::metric::Metrics;
-use crate::raw::{NewTopic, Replicas};
+use crate::raw_driver::{NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{now, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, describe, run_client};
 
 /// The throttled reassignment scenario.
@@ -104,7 +104,8 @@ fn throttle(cluster: &Cluster) -> anyhow::Result<()> {
         ("follower.replication.throttled.rate", &*rate),
     ];
     for node in cluster.nodes() {
-        crate::raw::Client::connect(node.address())?.alter_broker(node.identity().id(), &rates)?;
+        crate::raw_driver::Client::connect(node.address())?
+            .alter_broker(node.identity().id(), &rates)?;
     }
     let all = [
         ("leader.replication.throttled.replicas", "*"),

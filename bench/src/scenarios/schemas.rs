@@ -12,10 +12,10 @@ use super::startup::rest;
 use super::support::{BATCH, left, put};
 use crate::http::{Connection, get, post};
 use crate::metric::Metrics;
-use crate::raw::{Client, EVENT_SCHEMA, NewTopic, Replicas};
+use crate::raw_driver::{Client, EVENT_SCHEMA, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive, describe, run_client};
 
 /// The schemas scenario.

@@ -6,11 +6,11 @@ use anyhow::Context;
 
 use super::support::BATCH;
 use crate::metric::Metrics;
-use crate::raw::{Client, NewTopic, Replicas};
+use crate::raw_driver::{Client, NewTopic, Replicas};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::server::Server;
 use crate::stats::median;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
 /// The soak scenario.

@@ -7,10 +7,10 @@ use anyhow::Context;
 use super::support::{BATCH, left, put};
 use crate::metric::Metrics;
 use crate::procfs::Cpu;
-use crate::raw::{Client, NewTopic, Replicas, first_acknowledged, names};
+use crate::raw_driver::{Client, NewTopic, Replicas, first_acknowledged, names};
 use crate::scenario::{Case, Comparison, DEFAULTS, Plan, Scenario, case};
 use crate::server::{Server, now, pause};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
 /// The startup and shutdown scenario.

@@ -8,7 +8,7 @@ use crate::admin::Admin;
 use crate::metric::Metrics;
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
 use crate::streams::{PARTITIONS, Task, WORDS};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, run_client};
 
 /// The streams scenario.

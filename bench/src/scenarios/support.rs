@@ -11,7 +11,7 @@ use rustix::fs::{Advice, fadvise};
 
 use crate::metric::Metrics;
 use crate::server::now;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, last_object, run_client};
 
 /// The number of 1 KiB records in a batch just below 64 KiB.

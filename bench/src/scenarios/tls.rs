@@ -4,7 +4,7 @@ use super::producers::{Java, METRICS};
 use super::support::fill;
 use crate::metric::Metrics;
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::Testbed;
 use anyhow::Context;
 use std::net::SocketAddr;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::idempotence::loss;
 use crate::metric::Metrics;
-use crate::raw::{Client, Coordinated};
+use crate::raw_driver::{Client, Coordinated};
 use crate::scenario::{Case, DEFAULTS, Plan, Scenario, case};
 use crate::stats::median;
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 use crate::testbed::{Testbed, derive};
 
 /// The transactions scenario.

@@ -3,7 +3,7 @@
 use super::produce::raw_load;
 use super::producers::{Librdkafka, METRICS, RAW_METRICS};
 use crate::scenario::{Case, Comparison, Plan, Scenario, case};
-use crate::subject::Subject;
+use crate::system_under_test::Subject;
 
 /// The `produce` scenario against a tuned Kafka.
 pub(crate) const SCENARIO: Scenario =

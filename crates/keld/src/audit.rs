@@ -16,7 +16,7 @@ use keld_config::NodeConfig;
 use keld_env::Env;
 use keld_types::{ErrorCode, TopicName};
 
-use crate::own_client::own_client;
+use crate::internal_client::own_client;
 
 const TOPIC: &str = "_keld_audit";
 /// The replication factor of the audit log topic, if there are enough brokers.

@@ -2,7 +2,7 @@
 
 use clap::{Arg, Command};
 
-use crate::{completions, container, demo, dev, manual, start};
+use crate::{completions, container, demo, dev, man_pages, start};
 
 pub(crate) fn all() -> Command {
     let file = || {
@@ -28,7 +28,7 @@ pub(crate) fn all() -> Command {
         dev::command().name("dev"),
         demo::command().name("demo"),
         completions::command().name("completions"),
-        manual::command().name("man"),
+        man_pages::command().name("man"),
         storage,
     ];
     let about = "A Kafka-compatible event streaming platform";

@@ -5,10 +5,10 @@
 
 mod certificates;
 mod environment;
-mod logins;
+mod ignored_settings;
+mod ineffective_options;
 mod options;
-mod report;
-mod security;
+mod sasl_credentials;
 mod settings;
 mod variables;
 
@@ -25,7 +25,7 @@ use keld_cli::SURROUNDINGS;
 use keld_config::Properties;
 
 use self::environment::NodeSpec;
-use self::report::Report;
+use self::ignored_settings::Report;
 use crate::{start, storage};
 
 /// The cluster id if neither a variable nor the volume has one. It is fixed so that nodes agree on it.
@@ -96,8 +96,9 @@ pub(crate) fn run(words: &[String]) -> anyhow::Result<ExitCode> {
 fn properties_file(path: &Path, report: &mut Report) -> anyhow::Result<Properties> {
     for other in BITNAMI_CONFIGS.into_iter().filter(|other| Path::new(other) != path) {
         let Ok(bytes) = fs::read(other) else { continue };
-        let is_secured = Properties::read(bytes)
-            .is_ok_and(|file| file.iter().any(|(name, _)| security::has_security_word(name)));
+        let is_secured = Properties::read(bytes).is_ok_and(|file| {
+            file.iter().any(|(name, _)| ineffective_options::has_security_word(name))
+        });
         let reason = format!("is not read: mount it at {DEFAULT_CONFIG}, or pass --config");
         report.add(other, &reason, is_secured);
     }
@@ -126,7 +127,7 @@ fn text_variables(
         match value.into_string() {
             Ok(value) => drop(variables.insert(name, value)),
             Err(_) if name.starts_with("KAFKA_") => {
-                let is_security = security::is_security_option(&name.to_lowercase());
+                let is_security = ineffective_options::is_security_option(&name.to_lowercase());
                 report.add(&name, "is not valid UTF-8 and has no effect", is_security);
             }
             Err(_) => {}

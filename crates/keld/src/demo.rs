@@ -6,13 +6,13 @@
 //! both reads. With `--shop`, simulated shop events are aggregated into live statistics instead.
 
 mod event;
+mod event_counts;
 mod input;
-mod painter;
 mod publish;
 mod read;
 mod report;
 mod shop;
-mod tally;
+mod terminal_redraw;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -29,13 +29,13 @@ use keld_env::os::free_port;
 use keld_types::TopicName;
 
 use event::Criticality;
+use event_counts::Tally;
 use input::Source;
 use publish::{Line, Publisher};
 use read::{Group, reread};
 use report::{Report, Screen};
-use tally::Tally;
 
-use crate::local::LocalNode;
+use crate::embedded_node::LocalNode;
 use crate::logging::{self, Captured};
 use crate::output::print_status;
 use crate::start;

@@ -9,10 +9,10 @@ use keld_cli::StopSignals;
 use keld_env::Env;
 use keld_env::os::free_port;
 
-use crate::local::{LocalNode, data_directory};
+use crate::embedded_node::{LocalNode, data_directory};
 use crate::local_cluster::{LocalCluster, NODES_MAX, holds_cluster};
+use crate::node_services::{self, Roles};
 use crate::output::print_status;
-use crate::roles::{self, Roles};
 use crate::{logging, start};
 
 /// Runs a broker or a cluster for development, without configuration and with its data in one
@@ -111,7 +111,7 @@ async fn serve(local: LocalNode, env: Env) -> anyhow::Result<()> {
     print_status(format_args!("Or point any Kafka client at {address}. Ctrl-C stops."));
     stop.received().await;
     tokio::select! {
-        () = roles::stop(&node, &pipes, &env) => {}
+        () = node_services::stop(&node, &pipes, &env) => {}
         () = stop.insisted(&*env.clock) => anyhow::bail!("stopped without a clean shutdown"),
     }
     print_status(format_args!("Stopped; data is kept in {}", local.directory.display()));

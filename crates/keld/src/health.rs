@@ -18,7 +18,7 @@ use keld_types::TopicPartition;
 use crate::console::console;
 use crate::otlp::Exporter;
 use crate::pipes::NodePipes;
-use crate::process::{Workers, process_metrics};
+use crate::process_metrics::{Workers, process_metrics};
 
 /// The Prometheus text format that preceded OpenMetrics.
 const PLAIN_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -17,7 +17,7 @@ use keld_config::{NodeConfig, Properties};
 use keld_env::os::free_port;
 use keld_env::{Address, Env, Monotonic};
 
-use crate::local::{NodePorts, properties};
+use crate::embedded_node::{NodePorts, properties};
 use crate::output::print_status;
 use crate::storage::format_for;
 

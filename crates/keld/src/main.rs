@@ -8,24 +8,24 @@ mod container;
 mod daemon;
 mod demo;
 mod dev;
+mod embedded_node;
 mod health;
+mod internal_client;
 mod jaas_file;
-mod local;
 mod local_cluster;
 mod logging;
-mod manual;
-mod notify;
+mod man_pages;
+mod node_services;
 mod otlp;
 mod output;
-mod own_client;
 mod pipes;
-mod process;
+mod process_metrics;
 #[cfg(test)]
-mod reference;
+mod reference_docs;
 mod registry;
-mod roles;
 mod start;
 mod storage;
+mod systemd_notify;
 mod zookeeper_data;
 
 use std::ffi::{OsStr, OsString};
@@ -149,7 +149,7 @@ fn run(mut words: Vec<OsString>) -> anyhow::Result<ExitCode> {
         "dev" => dev::run(&arguments),
         "demo" => demo::run(&arguments),
         "completions" => completions::run(&arguments, commands::all()),
-        "man" => manual::run(&arguments, &commands::all()),
+        "man" => man_pages::run(&arguments, &commands::all()),
         other if keld_cli::is_command(other) || keld_cli::is_kafka_script(other) => {
             logging::start_for_commands();
             Ok(keld_cli::run(words))

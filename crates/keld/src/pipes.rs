@@ -11,7 +11,7 @@ use keld_http::Site;
 use keld_pipes::TOPIC;
 use keld_types::TopicName;
 
-use crate::own_client::own_client;
+use crate::internal_client::own_client;
 
 /// How often to check whether the internal topic that stores the definitions of pipes (built-in
 /// connectors) exists.

@@ -12,7 +12,7 @@ use keld_env::{BoxFuture, Env};
 use keld_http::Site;
 use keld_registry::{Registry, ServerInfo, ValidationError, ValidationSettings, routes};
 
-use crate::own_client::own_client;
+use crate::internal_client::own_client;
 
 /// The registry's listeners for `keld dev`: 127.0.0.1:8081 unless they are configured.
 pub(crate) fn for_development(config: &NodeConfig) -> HttpConfig {

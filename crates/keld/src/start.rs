@@ -18,8 +18,8 @@ use keld_env::os::OsRuntime;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe;
 
-use crate::roles::{self, Roles};
-use crate::{daemon, jaas_file, logging, notify, zookeeper_data};
+use crate::node_services::{self, Roles};
+use crate::{daemon, jaas_file, logging, systemd_notify, zookeeper_data};
 
 /// Threads for blocking work: fsync, recovery, deletion.
 const BLOCKING_THREADS_MAX: usize = 8;
@@ -153,14 +153,14 @@ async fn serve(
     let mut signals = StopSignals::catch()?;
     let clock = Arc::clone(&env.clock);
     let Roles { node, health, registry, pipes } =
-        roles::start(properties, &config, &env, &config.registry).await?;
+        node_services::start(properties, &config, &env, &config.registry).await?;
     let listeners: Vec<String> =
         node.bound().iter().map(|bound| format!("{}://{}", bound.name, bound.address)).collect();
     tracing::info!(
         node = config.node_id.get(), listeners = %listeners.join(","), http = ?health,
         schemas = ?registry, "started"
     );
-    notify::report(notify::State::Ready);
+    systemd_notify::report(systemd_notify::State::Ready);
     tokio::select! {
         () = signals.received() => {}
         () = parent.gone() => {}
@@ -170,9 +170,9 @@ async fn serve(
         }
     }
     tracing::info!("stopping");
-    notify::report(notify::State::Stopping);
+    systemd_notify::report(systemd_notify::State::Stopping);
     tokio::select! {
-        () = roles::stop(&node, &pipes, &env) => tracing::info!("stopped"),
+        () = node_services::stop(&node, &pipes, &env) => tracing::info!("stopped"),
         () = signals.insisted(&*clock) => {
             tracing::warn!("received a second stop signal: stopping without a clean shutdown");
         }

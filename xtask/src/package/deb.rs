@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::tree::{Completions, Tree};
+use super::staging_dir::{Completions, Tree};
 use super::{Content, DIRECTORY, finish, output};
 
 const COMPLETIONS: Completions = Completions { zsh: "usr/share/zsh/vendor-completions/_keld" };

@@ -12,7 +12,7 @@ use std::process::Command;
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
-use super::tree::{Tree, scripts};
+use super::staging_dir::{Tree, scripts};
 use super::{Content, DIRECTORY, finish, output};
 
 /// The node's user and group. Other Kafka images use the same IDs, so their volumes stay writable.

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 use serde_json::Value;
 
-use super::tree::Tree;
+use super::staging_dir::Tree;
 use super::{Content, DIRECTORY, Pack, chart, deb, finish, image, output, rpm};
 use crate::test::print_line;
 

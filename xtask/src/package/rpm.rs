@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::Context;
 
-use super::tree::{Completions, Tree};
+use super::staging_dir::{Completions, Tree};
 use super::{Content, DIRECTORY, output};
 
 const COMPLETIONS: Completions = Completions { zsh: "usr/share/zsh/site-functions/_keld" };

@@ -10,7 +10,7 @@ use plotters::prelude::{
 };
 
 use super::super::ScenarioResult;
-use crate::timeline::{BEFORE, points};
+use crate::ack_timeline::{BEFORE, points};
 
 const WIDTH: u32 = 1000;
 const HEIGHT: u32 = 200;

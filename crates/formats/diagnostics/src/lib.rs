@@ -5,16 +5,16 @@
 //! The crate is sans-IO. The broker samples the data and serves the queries, and `keld why`
 //! interprets the results.
 
-mod history;
+mod metric_history;
 pub mod otlp;
 mod query;
 mod response;
-mod slow;
+mod slow_requests;
 
-pub use history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
+pub use metric_history::{MINUTE_MS, Merge, MetricHistory, MetricSeries};
 pub use query::{DiagnosticsQuery, Subject};
 pub use response::{
     ClientProfile, DiagnosticsResponse, DiskProfile, LatencyMillis, PartitionProfile, Profile,
     QuotaProfile, SlowRequest, TopicSize,
 };
-pub use slow::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog, TOPICS_MAX};
+pub use slow_requests::{LatencyBreakdown, Request, SLOW_MIN, SlowRequestLog, TOPICS_MAX};

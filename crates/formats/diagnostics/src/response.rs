@@ -11,9 +11,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::history::MetricSeries;
+use crate::metric_history::MetricSeries;
 use crate::query::DiagnosticsQuery;
-use crate::slow::Request;
+use crate::slow_requests::Request;
 
 /// One node's response to a [`DiagnosticsQuery`]. Each variant answers the query variant of the
 /// same name.
@@ -289,7 +289,7 @@ fn decode<T: DeserializeOwned>(lines: &[String]) -> Vec<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::slow::LatencyBreakdown;
+    use crate::slow_requests::LatencyBreakdown;
 
     /// Checks that a released query name and its response lines are read and written unchanged.
     fn round_trip(name: &str, released: &[&str]) -> DiagnosticsResponse {

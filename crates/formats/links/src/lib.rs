@@ -3,11 +3,11 @@
 //!
 //! Sans-IO. The broker does the I/O (`crates/node/broker/src/links`); the CLI reads its reports.
 
-mod confirmation;
-mod digest;
 mod epochs;
-mod history;
-mod marks;
+mod failback_check;
+mod leader_confirmation;
+mod log_checksums;
+mod mirror_options;
 mod name_filter;
 mod progress;
 mod promotion;
@@ -16,13 +16,13 @@ mod report;
 mod status;
 mod topics;
 
-pub use confirmation::{
+pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
+pub use failback_check::{History, history_option};
+pub use leader_confirmation::{
     BrokerView, PartitionView, SourceLeader, SourceViews, TopicView, Unconfirmed,
 };
-pub use digest::{Digest, DigestQuery, DigestedBatch, RangeChecksum};
-pub use epochs::{epoch_above, has_epochs_of_mirrors, own_epochs};
-pub use history::{History, history_option};
-pub use marks::{
+pub use log_checksums::{Digest, DigestQuery, DigestedBatch, RangeChecksum};
+pub use mirror_options::{
     MIRROR_EPOCH, MIRROR_LINK, MIRROR_OPTIONS, MIRROR_SOURCE_ID, Marks, is_cluster_internal,
     is_link_option, sets_mark, validate_marks,
 };

@@ -6,13 +6,13 @@
 //! the output exceeds a limit, which stops decompression bombs. Chunks are decompressed directly
 //! into the destination.
 
-mod bound;
 mod gzip;
 mod lz4;
+mod size_limit;
 mod snappy;
 mod zstd;
 
-pub(crate) use bound::OutputBound;
+pub(crate) use size_limit::OutputBound;
 
 use bytes::{Buf, Bytes};
 use std::fmt;

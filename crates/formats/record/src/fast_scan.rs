@@ -187,8 +187,8 @@ fn long_varlong(bytes: &[u8], at: &mut usize, first: u8) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::byte_source::{ByteSource as _, SliceSource};
     use crate::record::{RecordParts, read_metadata};
-    use crate::source::{ByteSource as _, SliceSource};
     use crate::{Header, RecordError};
     use bytes::BytesMut;
     use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof};

@@ -2,11 +2,11 @@
 
 use crate::attributes::TimestampType;
 use crate::batch::RecordBatch;
+use crate::byte_source::{ByteSource, SliceSource, StreamSource};
 use crate::compression::Compression;
 use crate::error::RecordError;
 use crate::header::BatchHeader;
 use crate::record::{Record, RecordBody, record_length};
-use crate::source::{ByteSource, SliceSource, StreamSource};
 use bytes::{Buf, Bytes};
 
 /// Default limit on a batch's decompressed size. It is far above real batches (1 MiB of highly

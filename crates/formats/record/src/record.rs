@@ -10,8 +10,8 @@
 //! | value length (negative: null), value | varint, bytes |
 //! | header count, and for each: key length, key, value length (negative: null), value | varint, bytes |
 
+use crate::byte_source::{ByteSource, SliceSource};
 use crate::error::RecordError;
-use crate::source::{ByteSource, SliceSource};
 use crate::varint::{put_varint, put_varlong, varint_length, varlong_length};
 use bytes::{BufMut, Bytes, BytesMut};
 use keld_types::Offset;

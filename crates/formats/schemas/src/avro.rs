@@ -5,11 +5,11 @@
 //! need no shared ownership, and two types are identical if their indexes are.
 
 mod compatibility;
-mod data;
+mod json_conversion;
 mod normalize;
 mod parse;
+mod print_schema;
 mod validate;
-mod write;
 
 pub use compatibility::incompatibilities;
 
@@ -156,17 +156,17 @@ impl AvroSchema {
 
     /// Returns the schema text as the Java library prints it.
     pub fn canonical(&self) -> String {
-        write::canonical(self)
+        print_schema::canonical(self)
     }
 
     /// Returns the canonical text with the definitions of referenced types inlined.
     pub fn resolved(&self) -> String {
-        write::canonical(&Self { referenced: BTreeSet::new(), ..self.clone() })
+        print_schema::canonical(&Self { referenced: BTreeSet::new(), ..self.clone() })
     }
 
     /// Returns the canonical text with properties and aliases sorted.
     pub fn normalized(&self) -> String {
-        write::canonical(&normalize::sorted(self))
+        print_schema::canonical(&normalize::sorted(self))
     }
 
     /// Returns the normal form that earlier releases stored, with full names and `name` first.
@@ -176,7 +176,7 @@ impl AvroSchema {
 
     /// Returns the normalized text with the definitions of referenced types inlined.
     pub(crate) fn resolved_normalized(&self) -> String {
-        write::canonical(&Self { referenced: BTreeSet::new(), ..normalize::sorted(self) })
+        print_schema::canonical(&Self { referenced: BTreeSet::new(), ..normalize::sorted(self) })
     }
 
     /// Whether the schema is `bytes`, whose values serializers write without a length.

@@ -3,9 +3,9 @@
 mod bundle;
 mod check;
 mod compatibility;
-mod documents;
-mod identity;
+mod ref_resolution;
 mod tags;
+mod unchanged_subschemas;
 mod unevaluated;
 mod validate;
 
@@ -13,7 +13,7 @@ pub use compatibility::incompatibilities;
 
 use crate::SchemaError;
 use crate::json::Json;
-use documents::{Documents, Node};
+use ref_resolution::{Documents, Node};
 use std::sync::{Arc, OnceLock};
 use validate::CompiledSchema;
 

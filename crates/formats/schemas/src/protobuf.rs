@@ -9,10 +9,10 @@ mod encode;
 mod json_mapping;
 mod names;
 mod parse;
+mod print_schema;
 mod tags;
 mod validate;
 pub mod wire;
-mod write;
 
 pub use compatibility::incompatibilities;
 
@@ -210,12 +210,12 @@ impl ProtobufSchema {
 
     /// Returns the file in canonical layout, without comments.
     pub fn canonical(&self) -> String {
-        write::text(&self.file)
+        print_schema::text(&self.file)
     }
 
     /// Returns the canonical text with fully qualified names, sorted wherever order has no meaning.
     pub fn normalized(&self) -> String {
-        write::text(&self.names.normalized(&self.file))
+        print_schema::text(&self.names.normalized(&self.file))
     }
 
     /// Returns the normalized text as a descriptor would give it: with tags in one notation, and
@@ -241,7 +241,7 @@ impl ProtobufSchema {
                 .iter_mut()
                 .for_each(|method| remove_custom_options(&mut method.options));
         }
-        write::text(&file)
+        print_schema::text(&file)
     }
 
     /// Returns the file as a base64 `FileDescriptorProto`, with its tags and custom options.
@@ -307,7 +307,7 @@ fn read(text: &str, imports: &[Import]) -> Result<File, SchemaError> {
     let reason = "expected a .proto file or a base64 file descriptor";
     let bytes = bytes.ok_or_else(|| SchemaError::new("", reason))?;
     // A descriptor can hold arbitrary names, so check that it prints as a valid file.
-    let checked = |file: &File| parse::parse(&write::text(file));
+    let checked = |file: &File| parse::parse(&print_schema::text(file));
     let decoded = descriptor::decode(&bytes, &DescriptorPool::global())?;
     let file = checked(&decoded.file)?;
     if !decoded.has_unknown_options {

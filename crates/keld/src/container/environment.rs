@@ -10,10 +10,10 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use keld_config::{ConfigProviderEnv, NodeConfig, Properties, resolve};
 
-use super::logins::{self, User};
+use super::sasl_credentials::{self, User};
 use super::settings::Settings;
 use super::variables::Variables;
-use super::{certificates, security};
+use super::{certificates, ineffective_options};
 
 /// Variables that set the cluster id, in order of precedence.
 const CLUSTER_IDS: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
@@ -82,7 +82,7 @@ pub(super) fn read(
     choose_data_directory(&mut settings, is_bitnami, bitnami > 0, surroundings.file);
     certificates::of_secrets(&variables, &mut settings)?;
     certificates::of_bitnami(&variables, &mut settings, is_bitnami)?;
-    let users = logins::apply(&variables, &mut settings, is_bitnami)?;
+    let users = sasl_credentials::apply(&variables, &mut settings, is_bitnami)?;
     let cluster_id = cluster_id(&variables, &mut settings);
     report_replaced(&mut settings);
     settings.report.check()?;
@@ -90,7 +90,7 @@ pub(super) fn read(
     let properties = resolve(&settings.properties, surroundings)?;
     let mut config = NodeConfig::from_properties(&properties)
         .context("invalid options in the environment or the properties file")?;
-    security::check(&mut settings, &mut config);
+    ineffective_options::check(&mut settings, &mut config);
     check_security_protocol(&variables, &config, &mut settings);
     settings.report.check()?;
     let mut format_arguments = format_arguments(&variables, &config, &mut settings);

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 
 use keld_config::{Properties, Scope, definition};
 
-use super::report::Report;
-use super::security::{MECHANISMS, is_security_option};
+use super::ignored_settings::Report;
+use super::ineffective_options::{MECHANISMS, is_security_option};
 use super::settings::Settings;
-use super::{certificates, logins};
+use super::{certificates, sasl_credentials};
 use crate::jaas_file;
 
 const PREFIX: &str = "KAFKA_";
@@ -146,7 +146,8 @@ fn classify(name: &str, value: &str) -> Kind {
         return if is_meant { Kind::Malformed } else { Kind::Unrelated };
     };
     let option = name.strip_prefix(BITNAMI_PREFIX).unwrap_or(rest);
-    if READ_ELSEWHERE.contains(&name) || certificates::reads(name) || logins::reads(name) {
+    if READ_ELSEWHERE.contains(&name) || certificates::reads(name) || sasl_credentials::reads(name)
+    {
         Kind::ReadElsewhere
     } else if is_service_link(name, value) {
         Kind::ServiceLink

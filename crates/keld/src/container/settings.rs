@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use keld_config::Properties;
 
-use super::report::Report;
+use super::ignored_settings::Report;
 
 /// The variable that set an option.
 #[derive(Debug)]

@@ -10,8 +10,8 @@ use keld_record::Header;
 use keld_types::{RequiredAcks, TopicName};
 
 use super::event::{Criticality, Event};
+use super::event_counts::Tally;
 use super::input::Source;
-use super::tally::Tally;
 
 /// The maximum number of records awaiting an ack. The producers' buffer memory also limits that
 /// number.

@@ -14,8 +14,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use super::event::Criticality;
+use super::event_counts::Tally;
 use super::partitions;
-use super::tally::Tally;
 
 /// The poll timeout, which is also how often a consumer checks for shutdown.
 const POLL: Duration = Duration::from_millis(100);

@@ -10,9 +10,9 @@ use keld_env::Env;
 use tokio::task::JoinHandle;
 
 use super::event::Criticality;
+use super::event_counts::{Counts, RecentEvent, Tally};
 use super::input::Source;
-use super::painter::{Painter, WIDTH, bar, column};
-use super::tally::{Counts, RecentEvent, Tally};
+use super::terminal_redraw::{Painter, WIDTH, bar, column};
 use crate::output::print_status;
 
 /// The interval between redraws of the demo's live view.
@@ -266,7 +266,7 @@ mod tests {
     use keld_record::{Header, TimestampType};
     use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
-    use super::super::painter::HEIGHT;
+    use super::super::terminal_redraw::HEIGHT;
     use super::*;
 
     #[test]

@@ -3,9 +3,9 @@
 //! Orders are critical, searches normal and clicks debug; each has a topic with matching
 //! durability. A consumer computes statistics from them. One simulated minute takes a second.
 
-mod frame;
-mod site;
+mod dashboard;
 mod statistics;
+mod visitor_simulator;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,13 +19,13 @@ use keld_client::{Client, Consumer, ConsumerConfig, OffsetReset, ProducerRecord}
 use keld_env::Env;
 use keld_types::{PartitionIndex, TopicName, TopicPartition};
 
-use self::frame::{Frame, TopicCounts};
-use self::site::{Event, Site};
+use self::dashboard::{Frame, TopicCounts};
 use self::statistics::Statistics;
-use super::painter::Painter;
+use self::visitor_simulator::{Event, Site};
 use super::publish::producers;
+use super::terminal_redraw::Painter;
 use super::{PARTITIONS, STALL_TIMEOUT, connect, create_topics};
-use crate::local::LocalNode;
+use crate::embedded_node::LocalNode;
 use crate::output::print_status;
 
 /// The topics, from most to least critical.
@@ -193,14 +193,14 @@ impl Shop {
     fn check(&self) -> bool {
         let (orders, cents) = self.statistics.orders();
         let is_complete = orders == self.sent[0] && cents == self.cents;
-        let revenue = frame::money(self.cents);
+        let revenue = dashboard::money(self.cents);
         print_status(match is_complete {
             true => format!("\nEvery order was counted (orders: {orders}, revenue: {revenue})."),
             false => format!(
                 "\nOrders produced: {} ({revenue}). Orders counted: {orders} ({}).\n\
                  This is a bug: please report it with this output.",
                 self.sent[0],
-                frame::money(cents)
+                dashboard::money(cents)
             ),
         });
         is_complete

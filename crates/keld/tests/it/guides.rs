@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use expect_test::expect_file;
 
-use crate::operations::run_script;
+use crate::operations_docs::run_script;
 use crate::{Dev, free_port};
 
 /// A marker printed after each shell example of a manual page, to separate its output from that of

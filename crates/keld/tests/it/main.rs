@@ -1,24 +1,24 @@
 //! Integration tests of the `keld` binary: the demo, the development broker and the CLI.
 
-mod applying;
-mod commands;
+mod apply_command;
+mod backup_restore;
+mod cli_doc_examples;
 mod container;
 mod demo;
-mod everyday;
-mod finding;
+mod exit_behavior;
 mod guides;
-mod keeping;
+mod input_validation;
 mod link_groups;
 mod link_promotion;
-mod nodes;
-mod operations;
+mod metrics_reference;
+mod multi_node_dev;
+mod no_side_effects;
+mod operations_docs;
+mod record_search;
 mod redrive;
-mod reference;
-mod safeguards;
 mod tasks;
 mod topics;
-mod trouble;
-mod words;
+mod user_errors;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::finding::{ok, refused};
+use crate::record_search::{ok, refused};
 use crate::{Dev, KELD, keld, text};
 
 #[test]

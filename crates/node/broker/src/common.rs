@@ -3,7 +3,7 @@
 pub(crate) mod broker_client;
 pub(crate) mod cluster_view;
 pub(crate) mod error_codes;
-pub(crate) mod failure;
+pub(crate) mod fatal_error;
 pub(crate) mod log_rate_limit;
 pub(crate) mod node_context;
-pub(crate) mod traffic;
+pub(crate) mod topic_metrics;

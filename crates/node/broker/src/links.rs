@@ -6,13 +6,13 @@
 //! order, and before it can lead a partition that they affect.
 
 mod acls;
-mod confirm;
-mod digest;
+mod confirm_end_offsets;
+mod divergence_check;
 mod fetcher;
-mod followed;
-mod groups;
-mod history;
 mod link;
+mod log_checksums;
+mod offset_sync;
+mod partition_fetch_state;
 mod reporting;
 mod run;
 mod settings;
@@ -25,7 +25,7 @@ pub(crate) use reporting::{FailoverStats, MirrorStats};
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::{ControllerClient, OFFSETS_TOPIC, TopicCreator};
-use crate::coordinators::coordination::Groups;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::Persister;
 use crate::coordinators::transactions::abort_orphans;
 use crate::data_plane::replicas::partitions::PartitionTable;
@@ -222,12 +222,14 @@ impl Links {
             LinkQuery::Status { link } => self.report(&link).map(LinkResponse::Status),
             LinkQuery::History { link, topic } => {
                 let link = self.state().links.get(&link).cloned()?;
-                Some(LinkResponse::History(history::of_topic(&self.shared, &link, &topic).await))
+                Some(LinkResponse::History(
+                    divergence_check::of_topic(&self.shared, &link, &topic).await,
+                ))
             }
             LinkQuery::Digest(query) => {
                 let TopicPartition { topic, partition } = &query.partition;
                 let replica = self.shared.partitions.partition(topic.as_str(), *partition)?;
-                let work = move || digest::digest(&replica, &query);
+                let work = move || log_checksums::digest(&replica, &query);
                 self.shared.node_context.env.block("digest", work).await.map(LinkResponse::Digest)
             }
         }

@@ -5,10 +5,10 @@ mod observe;
 mod publisher;
 mod wiring;
 
-use crate::common::failure::Failure;
+use crate::common::fatal_error::Failure;
 use crate::common::node_context::{NodeContext, NodeContextWriter, PeerEnvironments};
 use crate::controller_client::replicate_audit_topic;
-use crate::coordinators::coordination::Groups;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::shares::Shares;
 use crate::coordinators::transactions::Transactions;

@@ -1,7 +1,7 @@
 //! The controller's configuration and in-memory state.
 
 use crate::api_error::ApiError;
-use crate::periodic::PeriodicTasks;
+use crate::periodic_schedule::PeriodicTasks;
 use crate::sessions::BrokerSessions;
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_metadata::{ClusterImage, ConfigMap, ConfigResource};

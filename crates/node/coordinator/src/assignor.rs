@@ -10,7 +10,7 @@ mod uniform;
 
 pub(crate) use simple::assign_shared;
 
-use crate::now::Now;
+use crate::current_time::Now;
 use keld_types::{PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

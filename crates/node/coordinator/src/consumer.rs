@@ -12,33 +12,33 @@
 
 mod classic_member;
 mod commit;
-mod context;
 mod describe;
+mod epoch_update;
 mod fence;
 mod heartbeat;
-mod index;
 mod member;
+mod member_index;
 mod migration;
 mod projected_members;
 mod protocol;
 mod reconcile;
 mod record;
 mod regex_subscription;
-mod target;
-mod update;
+mod request_context;
+mod target_assignment;
 mod validate;
 
 pub(crate) use commit::CommitIdentity;
-pub(crate) use context::{GroupContext, GroupError};
+pub(crate) use epoch_update::{Outcome, Revocation};
 pub(crate) use migration::upgraded;
 pub(crate) use record::{AssignmentEpoch, ConsumerRecord, GroupEpoch};
-pub(crate) use update::{Outcome, Revocation};
+pub(crate) use request_context::{GroupContext, GroupError};
 pub(crate) use validate::validate;
 
 use crate::assignor::{Assignment, Assignor};
-use index::Index;
 use keld_types::{MemberId, Offset, PartitionIndex, TopicId, TopicName};
 use member::{Member, MemberState};
+use member_index::Index;
 pub use regex_subscription::NameRegex;
 use regex_subscription::Pattern;
 use std::collections::BTreeMap;
@@ -203,7 +203,7 @@ impl ConsumerGroup {
     /// The assignor that most members request, or else the broker's default.
     fn assignor(&self, offered: &[Assignor]) -> Assignor {
         let info = self.members.values().filter_map(|member| member.info.as_ref());
-        target::preferred(offered, &info.collect::<Vec<_>>())
+        target_assignment::preferred(offered, &info.collect::<Vec<_>>())
     }
 }
 

@@ -14,16 +14,16 @@ mod classic;
 mod cluster;
 mod config;
 mod consumer;
-mod now;
+mod current_time;
+mod mirror_offset_origin;
 mod offsets;
-mod origin;
 mod record;
 mod request;
 mod shard;
+mod shard_output;
 mod share;
 mod share_state;
 mod state_machine;
-mod step;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -34,19 +34,19 @@ pub use assignor::Assignor;
 pub use cluster::{Cluster, GroupSettings, StreamsSettings, Topic, topic_hash};
 pub use config::CoordinatorConfig;
 pub use consumer::NameRegex;
-pub use now::Now;
-pub use origin::OffsetOrigin;
+pub use current_time::Now;
+pub use mirror_offset_origin::OffsetOrigin;
 pub use record::CoordinatorRecord;
 pub use request::{RequestContext, TopicAccess};
 pub use shard::{
     GroupShard, ShareGroupResponse, ShareOffsetDeletion, SharedTopic, StagedOffsets, StoredOffset,
 };
+pub use shard_output::{Reply, ReplyToken, Step};
 pub use share_state::{
     SharePartition, ShareStateConfig, ShareStateOperation, ShareStateReply, ShareStateResult,
     ShareStateShard, ShareStateStep, StateBatch,
 };
 pub use state_machine::CoordinatorMachine;
-pub use step::{Reply, ReplyToken, Step};
 pub use transactions::{
     AddPartitions, EndTransaction, EndedTransaction, Initialize, NEVER_MS, PartitionVerdict,
     PendingMarkers, Producer, TransactionConfig, TransactionInfo, TransactionReply,

@@ -6,7 +6,7 @@
 //! Between a plain and a transactional commit, the later record wins, regardless of when the
 //! transaction marker arrives. Compaction keeps only the later record.
 
-use crate::origin::OffsetOrigin;
+use crate::mirror_offset_origin::OffsetOrigin;
 use keld_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

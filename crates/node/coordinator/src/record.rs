@@ -8,8 +8,8 @@
 //! value = version: int16, value message at that version      (absent: a tombstone)
 //! ```
 
+use crate::mirror_offset_origin::{self, OffsetOrigin};
 use crate::offsets::CommittedOffset;
-use crate::origin::{self, OffsetOrigin};
 use bytes::{Buf, Bytes};
 use keld_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 use keld_wire::coordinator_records::{
@@ -148,7 +148,7 @@ fn parse_offset(value: &Bytes, offset: Offset) -> Result<CommittedOffset, String
         return Err(format!("offset commit value of version {version}"));
     }
     let value: OffsetCommitValue = decode(body, version, "offset commit value")?;
-    let (origin, expiry) = origin::read(&value.unknown_tagged_fields);
+    let (origin, expiry) = mirror_offset_origin::read(&value.unknown_tagged_fields);
     Ok(CommittedOffset {
         record_offset: offset,
         offset: Offset::new(value.offset),
@@ -228,7 +228,7 @@ pub(crate) fn offset_commit(
             OFFSET_COMMIT_VALUE_VERSION_EXPIRING
         }
         expiry => {
-            value.unknown_tagged_fields = origin::write(offset.origin, expiry);
+            value.unknown_tagged_fields = mirror_offset_origin::write(offset.origin, expiry);
             value.leader_epoch = offset.leader_epoch.get();
             value.topic_id = offset.topic_id.uuid();
             OFFSET_COMMIT_VALUE_VERSION

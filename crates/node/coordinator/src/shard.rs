@@ -7,13 +7,13 @@
 
 mod apply;
 mod consumers;
-#[cfg(test)]
-mod digest;
 mod expiry;
 mod groups;
 mod mirrored;
 mod offsets;
 mod shares;
+#[cfg(test)]
+mod state_dump;
 mod streams;
 mod transactions;
 
@@ -25,12 +25,12 @@ use crate::classic::ClassicGroup;
 use crate::cluster::{Cluster, NoCluster};
 use crate::config::CoordinatorConfig;
 use crate::consumer::ConsumerGroup;
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::offsets::Offsets;
 use crate::record::CoordinatorRecord;
+use crate::shard_output::{Action, Outbox, Pending, Reply, ShardContext, Step, coordinator_error};
 use crate::share::ShareGroup;
 use crate::state_machine::CoordinatorMachine;
-use crate::step::{Action, Outbox, Pending, Reply, ShardContext, Step, coordinator_error};
 use crate::streams::StreamsGroup;
 use crate::timers::{TimerAction, TimerKey, Timers};
 use keld_types::{ErrorCode, GroupId, Offset, ProducerId, TopicId, TopicName};

@@ -8,25 +8,25 @@
 //! [`StatePartitions`] tracks which partitions are initializing, initialized or being deleted.
 
 mod assign;
-mod context;
 mod describe;
 mod heartbeat;
+mod initialized_partitions;
 mod member;
 mod offsets;
 mod record;
-mod state;
+mod request_context;
 
-pub(crate) use context::GroupContext;
 pub(crate) use heartbeat::{Outcome, validate};
 pub(crate) use offsets::{Deletion, OffsetAlteration};
 pub(crate) use record::ShareRecord;
+pub(crate) use request_context::GroupContext;
 
 use crate::assignor::Assignment;
 use crate::consumer::{AssignmentEpoch, GroupEpoch};
 use crate::record::CoordinatorRecord;
+use initialized_partitions::StatePartitions;
 use keld_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicName};
 use member::Member;
-use state::StatePartitions;
 use std::collections::BTreeMap;
 
 /// The initial group and assignment epoch. Joining members have epoch 0.

@@ -10,18 +10,18 @@
 //!
 //! See `docs/design/share-groups.md`.
 
-mod call;
+mod background_cleanup;
+mod background_schedule;
 mod config;
-mod deadlines;
-mod decide;
-mod deliveries;
+mod delivery_state_ranges;
+mod evaluate_request;
+mod partition_requests;
 mod record;
 mod shard;
 mod state;
-mod sweep;
 #[cfg(test)]
 mod tests;
 
-pub use call::{SharePartition, ShareStateOperation, ShareStateResult, StateBatch};
 pub use config::ShareStateConfig;
+pub use partition_requests::{SharePartition, ShareStateOperation, ShareStateResult, StateBatch};
 pub use shard::{ShareStateReply, ShareStateShard, ShareStateStep};

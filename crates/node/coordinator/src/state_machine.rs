@@ -4,9 +4,9 @@
 //! its records, reports their offsets and the high watermark, fires its timers and sends its
 //! replies.
 
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::record::CoordinatorRecord;
-use crate::step::Step;
+use crate::shard_output::Step;
 use keld_types::{ErrorCode, Offset, ProducerId, TopicId, TopicName};
 use std::time::Duration;
 

@@ -7,22 +7,22 @@
 
 mod assign;
 mod commit;
-mod context;
 mod describe;
 mod fence;
 mod heartbeat;
 mod member;
 mod reconcile;
 mod record;
+mod request_context;
 mod sticky;
 mod task;
 mod topics;
 mod topology;
 mod validate;
 
-pub(crate) use context::GroupContext;
 pub(crate) use heartbeat::Outcome;
 pub(crate) use record::StreamsRecord;
+pub(crate) use request_context::GroupContext;
 pub(crate) use validate::validate;
 
 use keld_types::{MemberId, Offset, TopicName};

@@ -4,10 +4,10 @@
 //! state with a replay of the full and the compacted log.
 
 mod compaction;
+mod fake_metadata;
+mod harness;
 mod replay;
 mod scenario;
-mod topics;
-mod world;
 
 /// The expected partitions were computed in Java with Kafka's formula,
 /// `Utils.abs(group.hashCode()) % partitions`.

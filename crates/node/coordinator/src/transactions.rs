@@ -7,25 +7,25 @@
 //!
 //! See `docs/design/transactions.md` for the states and their guarantees.
 
+mod background_schedule;
 mod config;
-mod deadlines;
 mod end;
-mod initialize;
+mod expiration;
+mod init_producer_id;
 mod partitions;
 mod pending_markers;
 mod record;
+mod replies;
 mod shard;
-mod step;
-mod sweep;
 #[cfg(test)]
 mod tests;
 mod transaction;
 
 pub use config::TransactionConfig;
 pub use end::EndTransaction;
-pub use initialize::Initialize;
+pub use init_producer_id::Initialize;
 pub use partitions::AddPartitions;
 pub use pending_markers::{EndedTransaction, PendingMarkers};
+pub use replies::{PartitionVerdict, TransactionReply, TransactionStep};
 pub use shard::TransactionShard;
-pub use step::{PartitionVerdict, TransactionReply, TransactionStep};
 pub use transaction::{NEVER_MS, Producer, TransactionInfo, TransactionStatus, TransactionVersion};

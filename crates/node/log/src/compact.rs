@@ -9,7 +9,6 @@
 mod block_index;
 mod error;
 mod filter;
-mod group;
 mod hash;
 mod job;
 mod key_map;
@@ -19,7 +18,8 @@ mod plan;
 mod read_buffer;
 mod reader;
 mod records;
-mod retained;
+mod retained_offsets;
+mod segment_groups;
 mod swap;
 mod transactions;
 

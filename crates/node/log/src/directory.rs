@@ -13,9 +13,9 @@ use crate::directory_state::{Checkpoints, DirectoryState};
 use crate::error::LogError;
 use crate::file_names::{self, DirectoryKind};
 use crate::log::{LogSetup, PartitionLog, Shutdown};
-use crate::manifest::{self, Manifest};
 use crate::meta_properties::{self, MetaProperties};
 use crate::metadata_files;
+use crate::shutdown_manifest::{self, Manifest};
 use keld_env::{DirEntry, DirectoryLock, Disk, DiskSpace, FileKind};
 use keld_types::{BrokerEpoch, Offset, TopicId, TopicPartition};
 use std::collections::BTreeSet;
@@ -406,9 +406,9 @@ impl LogDirectory {
         if closed.is_empty() {
             return Ok(None);
         }
-        let bytes = manifest::encode(&closed);
+        let bytes = shutdown_manifest::encode(&closed);
         match self.shared.replace_file(&self.path().join(file_names::MANIFEST), &bytes) {
-            Ok(()) => Ok(Some(manifest::fingerprint(&bytes))),
+            Ok(()) => Ok(Some(shutdown_manifest::fingerprint(&bytes))),
             Err(LogError::NoSpace { path }) => {
                 tracing::warn!(
                     path = %path.display(), "disk full: cannot write the shutdown manifest"
@@ -441,13 +441,13 @@ fn trusted_manifest(shared: &DirectoryState, mark: &[u8]) -> Result<Manifest, Lo
         return Ok(Manifest::new());
     };
     let path = shared.path.join(file_names::MANIFEST);
-    let found = match shared.read_small(&path, manifest::BYTES_MAX) {
+    let found = match shared.read_small(&path, shutdown_manifest::BYTES_MAX) {
         Ok(found) => found,
         Err(LogError::InvalidFile { .. }) => None,
         Err(error) => return Err(error),
     };
-    let sealed = found.filter(|bytes| manifest::fingerprint(bytes) == fingerprint);
-    let Some(mut manifest) = sealed.and_then(|bytes| manifest::decode(&bytes)) else {
+    let sealed = found.filter(|bytes| shutdown_manifest::fingerprint(bytes) == fingerprint);
+    let Some(mut manifest) = sealed.and_then(|bytes| shutdown_manifest::decode(&bytes)) else {
         tracing::warn!(
             path = %path.display(), "ignoring a manifest that does not match the last shutdown"
         );

@@ -19,7 +19,6 @@ mod file_names;
 mod free_space;
 mod index;
 mod log;
-mod manifest;
 mod meta_properties;
 mod metadata_files;
 mod nonblocking_read;
@@ -27,6 +26,7 @@ mod open_files;
 mod producers;
 mod scan;
 mod segment;
+mod shutdown_manifest;
 mod txn_index;
 
 pub use compact::{CompactError, CompactOptions, CompactStats, Compaction, Step};

@@ -11,16 +11,16 @@
 
 mod append;
 mod compact;
-mod deadlines;
 mod flush;
 mod load;
 mod lookup;
+mod maintenance_deadlines;
 mod manifest_entry;
 mod metadata;
 mod missing_segments;
 mod preallocate;
 mod producer_replay;
-mod promote;
+mod promote_future_replica;
 mod read;
 mod recovery;
 mod retention;

@@ -1,9 +1,9 @@
 //! Runs controller commands and appends their records. Each command sees the effects of the earlier
 //! ones.
 
-use crate::core::Core;
+use crate::driver_state::Core;
 use crate::error::QuorumError;
-use crate::pending::PendingBatch;
+use crate::pending_batches::PendingBatch;
 use crate::voters::{KnownVoters, voters_record};
 use bytes::{Bytes, BytesMut};
 use keld_controller::{ApiError, Command, DecideContext, Reply};

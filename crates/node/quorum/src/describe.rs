@@ -1,7 +1,7 @@
 //! Builds the quorum's status and identifies the leader and the active controller.
 
 use crate::active_controller::ActiveController;
-use crate::core::{Core, millis};
+use crate::driver_state::{Core, millis};
 use crate::status::{QuorumStatus, ReplicaStatus};
 use keld_env::Address;
 use keld_raft::{Millis, ReplicaKey, RoleName};

@@ -3,7 +3,7 @@
 //! stall the quorum.
 
 use crate::active_controller::ActiveController;
-use crate::core::{Core, Outgoing, TurnOutput};
+use crate::driver_state::{Core, Outgoing, TurnOutput};
 use crate::error::QuorumError;
 use crate::event::Event;
 use crate::handle::{Inbox, QuorumHandle, Submission};

@@ -11,7 +11,7 @@ pub use error::StorageError;
 pub use request::FormatRequest;
 pub use voters::InitialControllers;
 
-use crate::metadata_place;
+use crate::metadata_log_dir;
 use bootstrap::Bootstrap;
 use keld_config::NodeConfig;
 use keld_env::Env;
@@ -70,9 +70,9 @@ pub fn format(
     let voters = request.initial_controllers.as_ref().map(|known| &known.voters[..]);
     let begins_alone = match voters {
         Some(voters) => matches!(voters, [only] if only.id == config.node_id),
-        None => metadata_place::begins_alone(disk, config),
+        None => metadata_log_dir::begins_alone(disk, config),
     };
-    let metadata_log_dir = metadata_place::locate(disk, config, begins_alone)
+    let metadata_log_dir = metadata_log_dir::locate(disk, config, begins_alone)
         .map_err(|error| StorageError::refused(error.to_string()))?;
     let config = &NodeConfig { metadata_log_dir, ..config.clone() };
     writeln!(out, "Bootstrap metadata: {}", bootstrap.describe())?;

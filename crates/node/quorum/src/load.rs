@@ -1,7 +1,7 @@
 //! Loads the metadata at startup: the newest intact snapshot, then the log after it.
 
 use crate::error::QuorumError;
-use crate::pending::PendingBatch;
+use crate::pending_batches::PendingBatch;
 use crate::snapshots::{SnapshotFiles, StoredSnapshot};
 use crate::voters::{KnownVoters, VoterHistory, note_control};
 use keld_config::NodeConfig;

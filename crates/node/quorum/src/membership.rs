@@ -1,9 +1,9 @@
 //! Adds, removes and updates voters (KIP-853) by appending a `VotersRecord`.
 
-use crate::core::{Core, millis};
+use crate::driver_state::{Core, millis};
 use crate::error::QuorumError;
 use crate::event::{VoterEdit, VoterRequest};
-use crate::pending::PendingBatch;
+use crate::pending_batches::PendingBatch;
 use crate::voters::KnownVoters;
 use keld_controller::ApiError;
 use keld_metadata::{BatchPosition, Provenance, control_batch, snapshot};

@@ -1,10 +1,10 @@
 //! Replication of the metadata log: serving fetches, and applying the leader's records and
 //! snapshots.
 
-use crate::core::Core;
+use crate::driver_state::Core;
 use crate::error::QuorumError;
 use crate::event::{Event, InboundRequest, PeerResponse, ServedResponse};
-use crate::pending::{Incoming, read_incoming};
+use crate::pending_batches::{Incoming, read_incoming};
 use crate::rpc::NO_BYTES;
 use crate::voters::KnownVoters;
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! Takes snapshots of the committed metadata and deletes the log that they cover.
 
-use crate::core::{Core, SnapshotProgress};
+use crate::driver_state::{Core, SnapshotProgress};
 use crate::error::QuorumError;
 use keld_metadata::snapshot::{Snapshot, SnapshotHeader, SnapshotId};
 use keld_raft::Input;

@@ -3,7 +3,7 @@
 
 mod corrupt_responses;
 
-use crate::core::Core;
+use crate::driver_state::Core;
 use crate::error::QuorumError;
 use crate::handle::Submission;
 use crate::{FormatRequest, InitialControllers, format};

@@ -4,8 +4,8 @@
 //! write happen under it. If only durable records count as committed, or `flush.messages` requires
 //! it, the high watermark stays below the append until a group commit round has synced it.
 
-use crate::commit::{CommitDemand, Committer};
 use crate::error::PartitionError;
+use crate::fsync_batching::{CommitDemand, Committer};
 use crate::partition::{AckPolicy, Partition, Settings};
 use crate::state::{CommitSlot, Role, State};
 use keld_env::Monotonic;

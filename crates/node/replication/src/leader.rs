@@ -1,16 +1,16 @@
 //! The leader role of a replicated partition: follower fetches, ISR changes and DeleteRecords.
 
+use crate::cluster_interface::ReplicationContext;
+use crate::delayed_fetch::Seen;
 use crate::error::PartitionError;
+use crate::follower_progress::{FollowerFetch, RemoteReplica};
 use crate::isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrErrorAction, IsrOutcome};
-use crate::other_brokers::ReplicationContext;
 use crate::partition::Partition;
 use crate::read::{Read, ReadRequest, ServedBy, Waiting};
-use crate::remote::{FollowerFetch, RemoteReplica};
 use crate::session_notifier::SessionNotifier;
 use crate::state::{CommitSlot, Role, State, take_reached};
 use crate::throttle::{Allowance, Throttled};
-use crate::trim::trim_partial_batch;
-use crate::waiter::Seen;
+use crate::trim_partial_batch::trim_partial_batch;
 use keld_log::PartitionLog;
 use keld_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset};
 use std::pin::Pin;

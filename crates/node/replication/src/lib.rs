@@ -8,50 +8,50 @@
 //! batches from another cluster (`mirror`). This crate does no networking.
 
 mod append;
-mod commit;
-mod dirty;
+mod cluster_interface;
+mod delayed_fetch;
+mod dirty_partitions;
 mod error;
 mod follower;
+mod follower_progress;
+mod fsync_batching;
 mod isr;
 mod leader;
 mod lease;
 mod mirror;
-mod other_brokers;
 mod partition;
 mod read;
-mod remote;
 mod replica_selector;
 mod session_notifier;
 mod state;
 mod stats;
-mod tail;
+mod tail_cache;
 mod throttle;
 mod transactions;
-mod trim;
+mod trim_partial_batch;
 mod verifications;
-mod waiter;
 
 pub use append::{Append, Appended, CommitBottleneck, Committed};
-pub use commit::GroupCommitters;
-pub use dirty::DirtyPartitions;
+pub use cluster_interface::{BrokerStatus, ReplicationContext};
+pub use delayed_fetch::{Changes, Seen, Waiter};
+pub use dirty_partitions::DirtyPartitions;
 pub use error::PartitionError;
 pub use follower::{Durable, Fetched, FollowerAppend, FollowerPosition, Truncated};
+pub use follower_progress::{FollowerFetch, RemoteReplica};
+pub use fsync_batching::GroupCommitters;
 pub use isr::{AlterPartitionResult, IsrChange, IsrChangeKind, IsrOutcome};
 pub use leader::{Deleted, LowWatermarkWait};
 pub use lease::Lease;
 pub use mirror::{LeftOpen, MirrorPosition};
-pub use other_brokers::{BrokerStatus, ReplicationContext};
 pub use partition::{AckPolicy, Applied, Mirror, Partition, Settings};
 pub use read::{
     ListOffsetsResult, OffsetQuery, Offsets, Read, ReadFrom, ReadRequest, ServedBy, Waiting,
 };
-pub use remote::{FollowerFetch, RemoteReplica};
 pub use replica_selector::PreferredReplica;
 pub use session_notifier::SessionNotifier;
 pub use state::{Leadership, Role};
 pub use stats::{Awaited, PartitionStats};
-pub use tail::TailCaches;
+pub use tail_cache::TailCaches;
 pub use throttle::{Allowance, RateWindow, ThrottleWindow, Throttled, ThrottledPartitions};
 pub use transactions::TransactionMarker;
 pub use verifications::{FirstBatch, VerificationGuard};
-pub use waiter::{Changes, Seen, Waiter};

@@ -1,14 +1,14 @@
 //! The local replica of one partition.
 
-use crate::commit::GroupCommitters;
-use crate::dirty::{DirtyFlag, DirtyPartitions};
+use crate::cluster_interface::ReplicationContext;
+use crate::delayed_fetch::Waiters;
+use crate::dirty_partitions::{DirtyFlag, DirtyPartitions};
 use crate::error::PartitionError;
-use crate::other_brokers::ReplicationContext;
-use crate::remote::Followers;
+use crate::follower_progress::Followers;
+use crate::fsync_batching::GroupCommitters;
 use crate::state::{Leadership, Role, State};
-use crate::tail::{TailCache, TailCaches};
+use crate::tail_cache::{TailCache, TailCaches};
 use crate::throttle::ThrottledPartitions;
-use crate::waiter::Waiters;
 use keld_env::Env;
 use keld_log::{LogConfig, PartitionLog};
 use keld_metadata::PartitionRegistration;

@@ -1,12 +1,12 @@
 //! Partition reads, bounded by what the caller may see, and offset queries.
 
 use crate::append::Committed;
+use crate::delayed_fetch::{Seen, Waiter};
 use crate::error::PartitionError;
 use crate::partition::Partition;
 use crate::state::{Role, State};
-use crate::tail::TailRead;
+use crate::tail_cache::TailRead;
 use crate::throttle::Throttled;
-use crate::waiter::{Seen, Waiter};
 use keld_log::{EpochEndOffset, FetchData, LogError, PartitionLog, ReadBounds};
 use keld_types::{InjectedBug, IsolationLevel, LeaderEpoch, Offset};
 use std::sync::Arc;

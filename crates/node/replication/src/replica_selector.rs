@@ -1,12 +1,12 @@
 //! Rack-aware replica selection for follower fetching (KIP-392). The leader redirects a consumer to
 //! a nearby replica, which serves the records it knows to be committed.
 
+use crate::delayed_fetch::Seen;
 use crate::error::PartitionError;
 use crate::partition::Partition;
 use crate::read::{Read, ReadRequest, offsets_of};
 use crate::state::Role;
 use crate::throttle::Throttled;
-use crate::waiter::Seen;
 use keld_types::BrokerId;
 
 /// The preferred read replica, which the leader returns instead of records.

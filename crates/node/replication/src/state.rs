@@ -7,15 +7,15 @@
 //! synced records count), or `held_at` while a required flush is outstanding. It never decreases
 //! while this node is the leader.
 
-use crate::commit::Committer;
-use crate::dirty::DirtyFlag;
+use crate::cluster_interface::ReplicationContext;
+use crate::delayed_fetch::Waiters;
+use crate::dirty_partitions::DirtyFlag;
 use crate::error::PartitionError;
-use crate::other_brokers::ReplicationContext;
+use crate::follower_progress::Followers;
+use crate::fsync_batching::Committer;
 use crate::partition::{AckPolicy, Settings};
-use crate::remote::Followers;
-use crate::tail::TailCache;
+use crate::tail_cache::TailCache;
 use crate::verifications::Verifications;
-use crate::waiter::Waiters;
 use keld_env::{Clock, Monotonic};
 use keld_log::PartitionLog;
 use keld_record::Validated;

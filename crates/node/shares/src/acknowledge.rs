@@ -1,7 +1,7 @@
 //! Processes share consumers' acknowledgements of acquired records.
 
+use crate::delivery_state::{DeadLetterCause, Outcome, State};
 use crate::partition::{SharePartition, released};
-use crate::record::{DeadLetterCause, Outcome, State};
 use crate::settings::DeliverySettings;
 use crate::state_write::WriteTicket;
 use keld_types::{MemberId, Offset};

@@ -1,7 +1,7 @@
 //! Acquires records for a share group member.
 
+use crate::delivery_state::{Lock, Record, State};
 use crate::partition::SharePartition;
-use crate::record::{Lock, Record, State};
 use crate::settings::DeliverySettings;
 use keld_types::{MemberId, Offset};
 use std::ops::Range;

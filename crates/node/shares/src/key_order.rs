@@ -1,6 +1,6 @@
 //! Per-key ordering: only the oldest unfinished record of a key can be acquired.
 
-use crate::window::Window;
+use crate::in_flight_window::Window;
 use keld_types::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 

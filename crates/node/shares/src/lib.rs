@@ -10,22 +10,22 @@
 
 mod acknowledge;
 mod acquire;
+mod delivery_state;
+mod in_flight_window;
 mod key_order;
 mod partition;
-mod per_record;
+mod per_record_acquisition;
 mod persist;
-mod record;
 mod settings;
 mod state_write;
-mod window;
 
 #[cfg(test)]
 mod tests;
 
 pub use acknowledge::{AcknowledgeType, Acknowledged, Refused};
 pub use acquire::{AcquireRequest, Acquired, Batch, BatchPayload};
+pub use delivery_state::{DeadLetterCause, DeliveryState};
 pub use partition::{InvalidState, SessionEnd, SharePartition};
-pub use per_record::RecordConstraints;
-pub use record::{DeadLetterCause, DeliveryState};
+pub use per_record_acquisition::RecordConstraints;
 pub use settings::DeliverySettings;
 pub use state_write::{DeadLetter, StateBatch, Write, WriteTicket};

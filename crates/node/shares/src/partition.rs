@@ -1,12 +1,12 @@
 //! The share partition: loading, lock expiry and releasing records.
 
-use crate::key_order::KeyQueues;
-use crate::record::{
+use crate::delivery_state::{
     AFTER_EARLIER_KEY, DeadLetterCause, DeliveryState, Lock, Outcome, Record, State,
 };
+use crate::in_flight_window::Window;
+use crate::key_order::KeyQueues;
 use crate::settings::DeliverySettings;
 use crate::state_write::{DeadLetter, PendingWrites, StateBatch};
-use crate::window::Window;
 use keld_types::{MemberId, Offset};
 use std::ops::Range;
 use std::time::Duration;

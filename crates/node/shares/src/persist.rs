@@ -3,8 +3,8 @@
 //! Changes made while a write is in flight go into the next one, so many acknowledgements share a
 //! write. A write contains only the changed ranges and the resulting start offset.
 
+use crate::delivery_state::{DeliveryState, Outcome, Record, State};
 use crate::partition::SharePartition;
-use crate::record::{DeliveryState, Outcome, Record, State};
 use crate::settings::DeliverySettings;
 use crate::state_write::{DeadLetter, StateBatch, Write, WriteTicket};
 use keld_types::Offset;

@@ -1,6 +1,6 @@
 //! Types for a share partition's state writes.
 
-use crate::record::DeadLetterCause;
+use crate::delivery_state::DeadLetterCause;
 use keld_types::Offset;
 use std::ops::Range;
 

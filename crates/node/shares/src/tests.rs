@@ -1,8 +1,8 @@
 //! Shared fixtures for the scenario tests and the randomized tests.
 
 mod dead_letters;
-mod histories;
-mod per_record;
+mod key_order_delay;
+mod model_based;
 mod scenario;
 
 use crate::acquire::{Batch, BatchPayload};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::definition::Scope;
+use crate::definitions_parser::definition;
 use crate::error::ConfigError;
 use crate::parsed::Parsed;
-use crate::table::definition;
 
 /// A validated client metrics subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]

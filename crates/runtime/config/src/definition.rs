@@ -1,6 +1,6 @@
 //! The definition of one config option: a row of `definitions.tsv`.
 
-use crate::support::Support;
+use crate::support_level::Support;
 use crate::validator::Validator;
 use crate::value::Kind;
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::definition::{Definition, Scope, UpdateMode};
+use crate::definitions_parser::{definition, definitions_of};
 use crate::layers::BrokerLayers;
 use crate::link::link_row;
 use crate::node::{NodeConfig, STREAMS_ASSIGNOR};
 use crate::synonyms::{broker_synonyms, group_synonym, listener_base_name, topic_synonyms};
-use crate::table::{definition, definitions_of};
 use crate::value::Value;
 
 /// The source of a config value.

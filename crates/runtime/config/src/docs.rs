@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 use crate::definition::{Definition, Importance, Scope, UpdateMode};
-use crate::support::Support;
+use crate::definitions_parser::definitions_of;
+use crate::support_level::Support;
 use crate::synonyms::{group_synonym, topic_synonyms};
-use crate::table::definitions_of;
 
 /// The path of the generated reference, relative to the repository root.
 pub const DOCUMENT_PATH: &str = "docs/config.md";

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::definition::Scope;
+use crate::definitions_parser::definition;
 use crate::error::ConfigError;
 use crate::node::{NodeConfig, STREAMS_ASSIGNOR};
 use crate::parsed::Parsed;
-use crate::table::definition;
 
 /// The group option that lists the client tags for rack-aware assignment in a streams group.
 const STREAMS_TAGS: &str = "streams.rack.aware.assignment.tags";

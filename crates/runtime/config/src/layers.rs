@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use crate::config_providers::is_provider_option;
 use crate::definition::{Definition, Scope, UpdateMode};
+use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
 use crate::link::{is_of_link, validate_links};
 use crate::node::{NodeConfig, with_node_id};
 use crate::parsed::Parsed;
 use crate::properties::Properties;
 use crate::synonyms::{broker_synonyms, listener_base_name};
-use crate::table::{definition, definitions_of};
-use crate::variables::is_provider_option;
 
 /// The sources of a broker's configuration, in increasing order of precedence.
 #[derive(Clone, PartialEq, Debug, Default)]

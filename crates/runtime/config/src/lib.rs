@@ -9,7 +9,9 @@
 //! The crate is sans-IO: it opens no files and reads no environment variables.
 
 mod client_metrics;
+mod config_providers;
 mod definition;
+mod definitions_parser;
 pub mod describe;
 mod docs;
 mod error;
@@ -22,23 +24,23 @@ mod node;
 mod overrides;
 mod parsed;
 mod properties;
-mod protection;
 mod removed;
 mod schema_validation;
 mod share_group;
 mod suggest;
-mod support;
+mod support_level;
 mod synonyms;
-mod table;
-mod text;
+mod text_encoding;
+mod tls_sasl;
 mod topic;
 mod validator;
 mod value;
-mod variables;
 mod voters;
 
 pub use client_metrics::{ClientMetricsConfig, validate_client_metrics};
+pub use config_providers::{ConfigProviderEnv, resolve};
 pub use definition::{Definition, Importance, Scope, UpdateMode};
+pub use definitions_parser::{DEFINITIONS, definition, definitions_of};
 pub use docs::{DOCUMENT_PATH, render_document};
 pub use error::ConfigError;
 pub use group::{GroupConfig, validate_group_override};
@@ -56,20 +58,18 @@ pub use node::{
 };
 pub use overrides::validate_topic_override;
 pub use properties::{InvalidProperties, Properties};
-pub use protection::{
-    ClientAuth, ConnectionProtection, ListenerSecurity, SaslOptions, Secret, SslOptions,
-    StoreOptions, TokenOptions,
-};
 pub use removed::removed;
 pub use schema_validation::{SchemaValidation, SubjectNaming};
 pub use share_group::{ShareGroupConfig, ShareOffsetReset};
 pub use suggest::{meant, nearest};
-pub use support::{Support, Warning};
+pub use support_level::{Support, Warning};
 pub use synonyms::{broker_synonyms, group_synonym, topic_synonyms};
-pub use table::{DEFINITIONS, definition, definitions_of};
-pub use text::{ByteOrder, InvalidText, Text, UTF_8_MARK};
+pub use text_encoding::{ByteOrder, InvalidText, Text, UTF_8_MARK};
+pub use tls_sasl::{
+    ClientAuth, ConnectionProtection, ListenerSecurity, SaslOptions, Secret, SslOptions,
+    StoreOptions, TokenOptions,
+};
 pub use topic::{
     CleanupPolicy, Durability, ThrottledReplicas, TimestampType, TopicCompression, TopicConfig,
 };
 pub use value::{Kind, Value};
-pub use variables::{ConfigProviderEnv, resolve};

@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 
 use crate::definition::{Definition, Scope};
+use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
 use crate::listener::HostPort;
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::protection::{ConnectionProtection, is_protection};
 use crate::suggest::nearest;
-use crate::table::{definition, definitions_of};
+use crate::tls_sasl::{ConnectionProtection, is_protection};
 
 const PREFIX: &str = "keld.link.";
 

@@ -3,6 +3,7 @@
 mod audit;
 mod authorization;
 mod cleaner;
+mod cross_option_validation;
 mod delegation;
 mod directories;
 mod dynamic_update;
@@ -13,7 +14,6 @@ mod quorum;
 mod quotas;
 mod replication;
 mod roles;
-mod rules;
 mod sections;
 mod security;
 
@@ -47,7 +47,7 @@ use crate::listener::{Listener, ListenerName};
 use crate::parsed::Parsed;
 use crate::properties::Properties;
 use crate::removed::check_zookeeper;
-use crate::support::Warning;
+use crate::support_level::Warning;
 use crate::topic::{TopicConfig, broker_defaults};
 use crate::value::{Kind, Value};
 
@@ -151,7 +151,7 @@ impl NodeConfig {
         let given = with_node_id(given.clone());
         check_zookeeper(&given)?;
         let mut parsed = Parsed::new(Scope::Broker, given.as_map())?;
-        let mut warnings = rules::check_support(&given)?;
+        let mut warnings = cross_option_validation::check_support(&given)?;
         warnings.append(&mut parsed.warnings);
         if parsed.int("node.id") != parsed.int("broker.id") {
             return Err(ConfigError::Invalid(
@@ -163,15 +163,15 @@ impl NodeConfig {
             broker: roles.iter().any(|role| role == "broker"),
             controller: roles.iter().any(|role| role == "controller"),
         };
-        rules::check_groups(&parsed)?;
+        cross_option_validation::check_groups(&parsed)?;
         let quorum = QuorumConfig::new(&parsed)?;
         let listeners = listeners::Listeners::new(&parsed, &given, &quorum)?;
         let directories = directories::Directories::new(&parsed)?;
-        rules::check_values(&parsed, &directories.logs)?;
+        cross_option_validation::check_values(&parsed, &directories.logs)?;
         listeners.check(&parsed, roles, &quorum)?;
         let protection = NodeSecurityConfig::new(&parsed, &given, &listeners)?;
         warnings.extend(protection.advice(&listeners.all));
-        warnings.extend(rules::advice(&parsed, &given, roles));
+        warnings.extend(cross_option_validation::advice(&parsed, &given, roles));
         warnings.extend(authorization::advice(&given));
         let http = HttpConfig::new(&parsed, &given, "keld.http.listeners")?;
         let registry = HttpConfig::new(&parsed, &given, "keld.registry.listeners")?;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::definition::Scope;
+use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
 use crate::node::NodeConfig;
 use crate::parsed::Parsed;
-use crate::support::Support;
-use crate::table::{definition, definitions_of};
+use crate::support_level::Support;
 use crate::topic::TopicConfig;
 
 impl TopicConfig {

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::definition::{Definition, Scope};
+use crate::definitions_parser::{definition, definitions_of};
 use crate::error::ConfigError;
-use crate::support::Warning;
-use crate::table::{definition, definitions_of};
+use crate::support_level::Warning;
 use crate::validator::Validator;
 use crate::value::Value;
 

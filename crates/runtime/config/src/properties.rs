@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::text::{InvalidText, Text, is_invisible};
+use crate::text_encoding::{InvalidText, Text, is_invisible};
 
 /// Keys and values, sorted by key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::definition::Scope;
+use crate::definitions_parser::definition;
 use crate::group::number;
 use crate::node::NodeConfig;
-use crate::table::definition;
 use keld_types::TopicName;
 
 /// `share.auto.offset.reset`: where a new share group starts.

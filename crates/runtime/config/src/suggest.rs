@@ -1,8 +1,8 @@
 //! "Did you mean" suggestions for unknown option names.
 
 use crate::definition::Scope;
+use crate::definitions_parser::{definition, definitions_of};
 use crate::synonyms::{Conversion, group_synonym, topic_synonyms};
-use crate::table::{definition, definitions_of};
 
 /// Suggests an option for a `name` that does not exist in `scope`.
 ///

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::definition::Scope;
+use crate::definitions_parser::definitions_of;
 use crate::error::ConfigError;
 use crate::parsed::Parsed;
 use crate::schema_validation::SchemaValidation;
 use crate::synonyms::topic_synonyms;
-use crate::table::definitions_of;
 use keld_types::{BrokerId, PartitionIndex};
 
 /// `cleanup.policy`: how old records are removed.

@@ -2,10 +2,10 @@
 
 mod clock;
 mod disk;
+mod gradual_delete;
 mod network;
 mod ports;
 mod random;
-mod reclaim;
 mod spawn;
 
 pub use clock::OsClock;

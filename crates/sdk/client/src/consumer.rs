@@ -8,33 +8,33 @@
 mod buffer;
 mod classic;
 mod commit;
+mod conditional_append_log;
 mod config;
+mod consumer_protocol;
 mod fetch;
 mod group;
-mod member;
-mod membership;
 mod positions;
 mod reconcile;
-mod shared_log;
+mod subscription;
 
 pub(crate) use buffer::Buffer;
+pub use conditional_append_log::{Append, LogRead, SharedLog, StoredBatches};
 pub use config::{
     ConsumerConfig, ConsumerRecord, GroupMetadata, GroupProtocol, OffsetAndMetadata, OffsetReset,
     RebalanceEvent,
 };
-pub use shared_log::{Append, LogRead, SharedLog, StoredBatches};
 
 use crate::admin::{Admin, ApiResult, GroupOffset, OffsetSpec, fetch_offsets};
 use crate::client::Client;
 use crate::error::ClientError;
 use classic::ClassicMember;
 use commit::Committer;
+use consumer_protocol::Member;
 use fetch::Fetches;
 use group::Group;
 use keld_env::Monotonic;
 use keld_transport::timer;
 use keld_types::{LeaderEpoch, Offset, TopicName, TopicPartition};
-use member::Member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;

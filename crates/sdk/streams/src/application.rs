@@ -9,31 +9,31 @@ mod builder;
 mod changelog_reader;
 mod global;
 mod http;
-mod layout;
-mod process;
+mod instance_state;
 mod queries;
 mod restore;
 mod settings;
+mod topic_layout;
 mod worker;
 
 pub use builder::{InvalidSettings, SettingsBuilder};
 pub use queries::QueryError;
 pub use settings::{GroupProtocol, Settings, Updates};
 
-use crate::data::Data;
 use crate::dsl::{Topology, TopologyError};
-use crate::plan::Plan;
+use crate::serdes::Data;
 use crate::state::{Counts, StateError};
+use crate::topology_graph::Plan;
 use futures_util::FutureExt as _;
+use instance_state::Process;
 use keld_client::{Client, ClientError, TransactionError};
 use keld_env::os::OsRuntime;
-use layout::Layout;
-use process::Process;
 use queries::QueryRouter;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use tokio::sync::{oneshot, watch};
+use topic_layout::Layout;
 use worker::Worker;
 
 /// Why an application failed to start or stopped.

@@ -21,11 +21,11 @@ pub use stream::Stream;
 pub use table::{GroupedTable, Table};
 pub use windowed::{GroupedSessions, GroupedWindows};
 
-use crate::data::{BadData, Data, Field};
 use crate::forwarding::{Downstream, OperatorFn, Record};
-use crate::plan::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
+use crate::serdes::{BadData, Data, Field};
 use crate::state::{SinkId, StoreId};
 use crate::store::StoreOptions;
+use crate::topology_graph::{EmitChange, Log, NodeId, Plan, Reader, StorePlan, Topic, Types};
 use crate::window::millis;
 use std::cell::{RefCell, RefMut};
 use std::sync::Arc;

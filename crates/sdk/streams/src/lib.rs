@@ -32,29 +32,29 @@
 //! ```
 
 mod application;
-mod data;
-mod driver;
 mod dsl;
 mod forwarding;
-mod plan;
+mod serdes;
 mod state;
 mod store;
 mod task;
+mod test_driver;
+mod topology_graph;
 mod window;
 
 pub use application::{
     Application, ApplicationError, GroupProtocol, InvalidSettings, QueryError, Settings,
     SettingsBuilder, UnreadableState, Updates,
 };
-pub use data::{BadData, Data, Field, Json, Registered};
-pub use driver::{TestDriver, TestTopic};
 pub use dsl::{
     Cogrouped, CogroupedSessions, CogroupedWindows, Context, GlobalTable, Grouped, GroupedSessions,
     GroupedTable, GroupedWindows, ProcessError, Processor, Stream, Table, Topology, TopologyError,
 };
 pub use forwarding::Record;
-pub use plan::Every;
+pub use serdes::{BadData, Data, Field, Json, Registered};
 pub use state::Counts;
+pub use test_driver::{TestDriver, TestTopic};
+pub use topology_graph::Every;
 pub use window::{JoinWindows, Sessions, Window, Windowed, Windows};
 
 pub use keld_client::{

@@ -2,7 +2,7 @@
 //!
 //! Operators are shared by all tasks and hold no state themselves.
 
-use crate::data::{BadData, Data};
+use crate::serdes::{BadData, Data};
 use crate::store::{DiskError, Entry, Kind, Raw, Store, StoreOptions};
 use bytes::Bytes;
 use keld_record::Header;

@@ -9,16 +9,16 @@
 mod compaction;
 mod entry;
 mod keys;
+mod memory_entries;
 mod restore_buffer;
-mod slots;
 mod state_db;
 
 pub(crate) use entry::{Entry, Kind, StoreOptions};
 pub(crate) use keys::{Raw, session_key, session_of, window_key, window_of};
 pub(crate) use state_db::{DiskError, Keyspace, OpenError, Snapshot, StateDb};
 
+use memory_entries::{Before, Slot, Slots};
 use restore_buffer::RestoreBuffer;
-use slots::{Before, Slot, Slots};
 use std::collections::BTreeMap;
 
 /// An upper bound for all keys: no key starts with this many `0xff` bytes.

@@ -3,7 +3,7 @@
 //! Windows use record timestamps, in Unix milliseconds. The grace period is how long after a
 //! window's end late records are still accepted. It has no default, because it depends on the data.
 
-use crate::data::{BadData, Data};
+use crate::serdes::{BadData, Data};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn a_windowed_key_is_read_as_it_was_written() {
         let key = Windowed { key: "a".to_owned(), window: Window { start: 1, end: 2 } };
-        let bytes = crate::data::encode(&key).expect("written");
+        let bytes = crate::serdes::encode(&key).expect("written");
         assert_eq!(bytes, b"a\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x01");
         assert_eq!(Windowed::read(&bytes), Ok(key));
         assert!(Windowed::<String>::read(&bytes[2..]).is_err());

@@ -18,13 +18,13 @@ mod fair_queue;
 mod grpc;
 mod http_server;
 mod interface;
-mod job;
 mod lookups;
-mod positions;
+mod pipe_context;
 mod postgres;
 mod rest;
 mod sink_runner;
 mod sinks;
+mod source_offsets;
 mod source_writer;
 mod sources;
 mod status;
@@ -57,7 +57,7 @@ pub fn sample(pipe: &Pipe, bytes: &[u8], now_ns: i64) -> Result<Vec<Item>, Strin
         },
         PipeDirection::Out { from, .. } => {
             let topic = from.first().cloned().unwrap_or_default();
-            let values = keld_pipes::bodies::values(bytes)?;
+            let values = keld_pipes::http_bodies::values(bytes)?;
             let now_ms = now_ns.div_euclid(1_000_000);
             Ok(values
                 .into_iter()

@@ -20,8 +20,8 @@ use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
 use crate::dead_letters::DeadLetter;
 use crate::decoding::decode;
 use crate::interface::{Batch, Sink, SinkError, WriteOutcome};
-use crate::job::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::lookups::Lookups;
+use crate::pipe_context::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::topics::{RECORD_BYTES_MAX, TopicRole, Topics};
 
 /// The consumer's poll timeout.

@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::dead_letters::DeadLetter;
 use crate::fair_queue::FairQueue;
-use crate::job::PipeContext;
 use crate::lookups::Lookups;
+use crate::pipe_context::PipeContext;
 use crate::status::StatusReporter;
 use crate::topics::{RECORD_BYTES_MAX, TopicRole, Topics};
 

@@ -13,8 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::connector_types::{sink, source};
 use crate::interface::{SinkContext, Source, SourceContext, SourceFuture};
-use crate::job::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::lookups::Lookups;
+use crate::pipe_context::{LEAVE_TIMEOUT, PipeContext, join};
 use crate::sink_runner::drain;
 use crate::source_writer::SourceWriter;
 use crate::task_scope::TaskScope;

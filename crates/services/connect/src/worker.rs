@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::config_store::PipeStore;
 use crate::connector_types::KINDS;
-use crate::job::PipeContext;
+use crate::pipe_context::PipeContext;
 use crate::status::{StatusPublisher, StatusReporter};
 use crate::supervisor::supervise;
 use crate::worker_context::WorkerContext;

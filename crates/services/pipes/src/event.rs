@@ -6,8 +6,8 @@
 
 use serde_json::{Map, Value};
 
-use crate::item::Item;
 use crate::level::{Level, LevelScale, SEVERITIES};
+use crate::pipe_record::Item;
 use crate::time;
 
 /// A normalized log event. Missing string fields are empty.

@@ -9,12 +9,11 @@
 //! `keld-connect` does the I/O. The conditions and paths of transforms are in `keld-filter`.
 
 mod backoff;
-pub mod bodies;
-mod class;
 mod did_you_mean;
 mod error;
 mod event;
-mod item;
+mod event_class;
+pub mod http_bodies;
 mod level;
 pub mod lines;
 mod log_line;
@@ -22,8 +21,9 @@ mod lookup_tables;
 mod memory_budget;
 pub mod otlp;
 mod pipe;
+mod pipe_record;
 pub mod postgres;
-mod registered_schema;
+mod schema_serializer;
 mod state;
 pub mod syslog;
 pub mod time;
@@ -31,10 +31,9 @@ mod transform;
 pub mod upsert;
 
 pub use backoff::RestartBackoff;
-pub use class::{Class, Classes, Overload, Priority};
 pub use error::{ChangeError, InputError};
 pub use event::Event;
-pub use item::{Item, Payload, lossless_text};
+pub use event_class::{Class, Classes, Overload, Priority};
 pub use level::{Level, LevelScale};
 pub use log_line::Line;
 pub use lookup_tables::LookupTables;
@@ -42,6 +41,7 @@ pub use memory_budget::{Admission, MemoryBudget, SamplingDecision};
 pub use pipe::{
     CLASS, ConnectorTypes, HIDDEN, Kind, Options, Pipe, PipeDirection, Setting, SettingType,
 };
-pub use registered_schema::RegisteredSchema;
+pub use pipe_record::{Item, Payload, lossless_text};
+pub use schema_serializer::RegisteredSchema;
 pub use state::{Change, Counts, PipeDefinition, Record, Refused, State, Status, TOPIC};
 pub use transform::Transform;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::item::lossless_text;
+use crate::pipe_record::lossless_text;
 use crate::postgres::UNCHANGED;
-use crate::registered_schema::RegisteredSchema;
+use crate::schema_serializer::RegisteredSchema;
 
 /// The estimated memory overhead per record in bytes.
 const RECORD_BYTES: u64 = 100;

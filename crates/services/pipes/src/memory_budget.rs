@@ -6,7 +6,7 @@
 //!
 //! When the CPU is saturated, classes that allow it are sampled or shed regardless of memory use.
 
-use crate::class::{Class, Overload, Priority};
+use crate::event_class::{Class, Overload, Priority};
 
 /// The result of trying to reserve memory for an event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,7 +113,7 @@ impl MemoryBudget {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::class::Classes;
+    use crate::event_class::Classes;
 
     #[test]
     fn debug_events_leave_memory_for_critical_ones() {

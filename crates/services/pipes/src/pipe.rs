@@ -19,10 +19,10 @@ use std::collections::BTreeMap;
 
 use regex::Regex;
 
-use crate::class::{Class, Classes};
 use crate::did_you_mean::did_you_mean;
-use crate::item::Item;
+use crate::event_class::{Class, Classes};
 use crate::lookup_tables::LookupTables;
+use crate::pipe_record::Item;
 use crate::transform::{Transform, steps};
 
 /// A source or sink type: its name and the settings that it accepts.

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 pub use self::types::Type;
-use crate::item::{Item, Payload};
+use crate::pipe_record::{Item, Payload};
 
 /// Microseconds from the Unix epoch to PostgreSQL's epoch, 2000-01-01.
 pub const EPOCH_US: i64 = 946_684_800_000_000;

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::class::Classes;
 use crate::error::ChangeError;
+use crate::event_class::Classes;
 use crate::pipe::{ConnectorTypes, Pipe};
 
 /// The compacted single-partition topic that stores pipe configurations and statuses.

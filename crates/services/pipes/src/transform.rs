@@ -22,8 +22,8 @@ use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 
 use crate::did_you_mean::did_you_mean;
-use crate::item::{Item, Payload};
 use crate::lookup_tables::LookupTables;
+use crate::pipe_record::{Item, Payload};
 use keld_filter::JsonPath;
 use keld_filter::{Condition, InvalidCondition};
 

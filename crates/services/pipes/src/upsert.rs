@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use self::envelope::{Fields, Operation, is_unchanged};
-use crate::item::Item;
+use crate::pipe_record::Item;
 use crate::postgres::{HAS_UNCHANGED, NEW_KEY, OLD_KEY, Type, identifier, literal, quoted};
 
 /// The target table of a `postgres` sink.

@@ -5,8 +5,8 @@ mod compatibility;
 mod configs;
 mod contract;
 mod delete;
+mod find_version;
 mod lookups;
-mod matching;
 mod modes;
 mod references;
 mod register;
@@ -17,9 +17,9 @@ mod tags;
 
 pub(crate) use compatibility::compare;
 
-use crate::content::Content;
 use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::Record;
+use crate::schema_contents::Content;
 use crate::state::State;
 use crate::subject::{Subject, context};
 use keld_schemas::Schema;

@@ -6,20 +6,20 @@
 //! serves the REST API, and `validation` validates records against their schemas.
 
 mod api;
-mod content;
 mod error;
 mod http;
 mod record;
+mod schema_contents;
 mod service;
 mod state;
 mod subject;
 mod validation;
 
 pub use api::{ApiRequest, RequestOutcome, ResponseBody, ServerInfo, handle};
-pub use content::{Content, Guid, Reference};
 pub use error::{RegistryError, RegistryErrorKind};
 pub use http::routes;
 pub use record::{Record, UnreadableRecord};
+pub use schema_contents::{Content, Guid, Reference};
 pub use service::Registry;
 pub use state::{Applied, State, Version};
 pub use subject::{DEFAULT_CONTEXT, Subject};

@@ -4,8 +4,8 @@
 //! the log gives the same state. If two writers gave one ID to different schemas, the earlier
 //! record owns the ID, and the later version is kept and reported as a conflict.
 
-use crate::content::{Content, Guid, Reference};
 use crate::record::{Key, Record, UnreadableRecord, object};
+use crate::schema_contents::{Content, Guid, Reference};
 use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject, within};
 use keld_schemas::Format;
 use serde::Deserialize as _;

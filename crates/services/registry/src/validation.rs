@@ -10,7 +10,7 @@
 //! IDs are looked up in the default context.
 
 use crate::api::{has_id, stored_schema};
-use crate::content::{Content, Guid};
+use crate::schema_contents::{Content, Guid};
 use crate::state::State;
 use crate::subject::DEFAULT_CONTEXT;
 use keld_config::SubjectNaming;

@@ -1,6 +1,6 @@
 //! Stock Kafka clients, each controlled through its driver program in `tests/`.
 
-use crate::driver::Driver;
+use crate::client_driver::Driver;
 use crate::setup;
 use anyhow::Result;
 use serde_json::json;

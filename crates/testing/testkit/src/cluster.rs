@@ -4,18 +4,18 @@
 //! the nodes. Data directories outlive the processes. Methods that act on a node or wait for a
 //! condition panic with the reason if they fail.
 
-mod plan;
+mod cluster_config;
 mod route;
 mod state;
 
-pub use plan::{ClusterPlan, NodePlan};
+pub use cluster_config::{ClusterPlan, NodePlan};
 pub use state::PartitionState;
 
 use crate::admin::ask;
-use crate::member::{Member, Roles};
 use crate::node::{Broker, CLUSTER_ID, NodeOptions, TestNode};
+use crate::node_identity::{Member, Roles};
 use crate::proxy::Network;
-use crate::switch::Switch;
+use crate::virtual_switch::Switch;
 use crate::wait::eventually_within;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use keld_wire::Rpc;

@@ -3,9 +3,9 @@
 //! The directory outlives the process, so each implementation can take over the other's data.
 
 use crate::connection::Connection;
-use crate::member::{Member, Roles};
+use crate::node_identity::{Member, Roles};
 use crate::setup;
-use crate::switch::Namespace;
+use crate::virtual_switch::Namespace;
 use crate::wait::eventually_within;
 use anyhow::{Context, Result, bail, ensure};
 use keld_env::os::free_port;

@@ -8,10 +8,10 @@
 //! A cut holds bytes back, like packet loss: neither side is notified and no data is dropped. After
 //! healing, the connection continues unless one side has closed it.
 
-mod owner;
+mod socket_owner;
 
 use anyhow::{Context, Result};
-use owner::{owns_socket, socket_inode};
+use socket_owner::{owns_socket, socket_inode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};

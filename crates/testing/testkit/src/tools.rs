@@ -1,6 +1,6 @@
 //! Runs Kafka's command-line tools in one shared JVM.
 
-use crate::driver::Driver;
+use crate::client_driver::Driver;
 use crate::setup;
 use anyhow::Result;
 use serde_json::json;

@@ -5,8 +5,8 @@
 //! start. Both only record; [`History`] does the checking.
 
 use crate::client::Client;
-use crate::driver::Driver;
-use crate::history::{Acknowledged, History, Reading, Received, Sender};
+use crate::client_driver::Driver;
+use crate::delivery_checker::{Acknowledged, History, Reading, Received, Sender};
 use crate::wait::eventually_within;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};

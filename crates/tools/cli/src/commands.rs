@@ -38,10 +38,10 @@ use crate::profiles;
 use keld_ops::arguments::{
     DEFAULT_BOOTSTRAP, add_pairs, admin, client_config, properties, topic_name,
 };
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::librdkafka;
 use keld_terminal::output::OutputFormat;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// The name and summary of each subcommand.
 pub(crate) const NAMES: [(&str, &str); 19] = [

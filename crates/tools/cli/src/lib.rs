@@ -14,7 +14,7 @@
 //! The scripts accept Kafka's flags and print Kafka's output, so existing automation keeps working.
 
 mod commands;
-mod manual;
+mod man_pages;
 mod profiles;
 
 use std::ffi::OsString;
@@ -24,9 +24,9 @@ use std::process::ExitCode;
 use keld_env::Env;
 use keld_env::os::OsRuntime;
 pub use keld_ops::files::SURROUNDINGS;
-pub use keld_ops::stop::StopSignals;
-pub use keld_terminal::streams::{Buffer, Terminal};
-pub use manual::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
+pub use keld_ops::shutdown_signal::StopSignals;
+pub use keld_terminal::stdio::{Buffer, Terminal};
+pub use man_pages::{ManualPage, manual_of, manual_of_scripts, manual_of_text};
 
 use keld_kafka_tools::scripts::Script;
 

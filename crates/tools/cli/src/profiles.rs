@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use keld_config::Properties;
 
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files::properties;
 
 /// The property that marks a production cluster. Kafka's clients ignore it.

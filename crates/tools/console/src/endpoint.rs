@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use keld_client::{Admin, Client};
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 use keld_ops::text::shell_quote;
 use serde::Serialize;
 use serde_json::{Map, Value};

@@ -20,7 +20,7 @@ use keld_config::NodeConfig;
 use keld_http::{DRY_RUN_UNSUPPORTED, is_dry_run, pairs, read_body};
 use keld_ops::records::{SchemaEncoding, write_record};
 use keld_ops::report::Done;
-use keld_ops::stop::Stop;
+use keld_ops::shutdown_signal::Stop;
 use keld_ops::text::shell_quote;
 use serde_json::{Map, Value, json};
 

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use keld_client::{ApiError, ClientError};
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 use serde_json::{Value, json};
 
 /// An HTTP status with a message and an optional hint.

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use keld_client::Admin;
 use keld_ops::cluster::reassign::ReassignmentPlan;
-use keld_ops::failure::Failure;
-use keld_ops::stop::{Stop, Stopper};
+use keld_ops::command_error::Failure;
+use keld_ops::shutdown_signal::{Stop, Stopper};
 use keld_ops::text::shell_quote;
 use serde::Serialize;
 use tokio::sync::watch;

@@ -16,7 +16,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
 use keld_client::Client;
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 use keld_ops::records::{RecordChunk, RecordQuery, Records, Tail};
 use keld_ops::text::shell_quote;
 use serde_json::{Map, Value, json};

@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 use keld_config::nearest;
 
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 
 /// Whether an option takes a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

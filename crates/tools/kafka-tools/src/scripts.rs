@@ -47,8 +47,8 @@ use keld_env::Env;
 pub use reset::parse_datetime;
 
 use crate::options::{CommandSpec, OptionSpec, Options, Short, command_help, flag};
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 /// A supported Kafka script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,7 +7,7 @@ use keld_security::acl::{
 };
 use serde::Serialize;
 
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 
 /// Resource selectors. A name that ends in `*` is a prefix; `*` alone matches every name.
 #[derive(Clone, Debug, Default)]

@@ -4,12 +4,12 @@ mod change;
 mod cluster;
 mod desired;
 mod names;
-mod owned;
 mod pipes;
 mod plan;
+mod prunable_resources;
 mod schemas;
-mod setting;
-mod unrecognised;
+mod setting_change;
+mod unrecognised_files;
 mod users;
 
 use std::fmt;
@@ -23,9 +23,9 @@ use self::cluster::TargetCluster;
 use self::desired::DesiredState;
 pub use self::plan::PlanOptions;
 use self::plan::{Plan, plan};
-use crate::failure::{Failure, Outcome};
-use crate::monitor::Monitor;
+use crate::command_error::{Failure, Outcome};
 use crate::pipes::Pipes;
+use crate::progress_reporter::Monitor;
 use crate::registry::SchemaRegistry;
 
 /// The description of one change. It never contains secrets.
@@ -76,7 +76,7 @@ impl ApplyPlan {
         monitor: &mut dyn Monitor,
     ) -> Result<Self, Failure> {
         let desired = DesiredState::read(directory)?;
-        let unrecognised = unrecognised::entries(directory, &desired)?.join(", ");
+        let unrecognised = unrecognised_files::entries(directory, &desired)?.join(", ");
         if !unrecognised.is_empty() {
             if options.prune {
                 return Err(Failure::failed(format!(

@@ -12,7 +12,7 @@ use keld_env::Env;
 use keld_types::TopicName;
 use regex::Regex;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 pub use crate::files::properties;
 
 /// The default bootstrap server.

@@ -8,7 +8,7 @@ use keld_types::ErrorCode;
 use serde::Serialize;
 
 use crate::arguments::{meant, settings};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::kafka_messages::kafka_message;
 
 /// The `ConfigEntry::source` of a static broker config and of a built-in default.

@@ -6,7 +6,7 @@ use keld_client::{Admin, ClientError};
 use keld_diagnostics::{DiagnosticsQuery, DiagnosticsResponse};
 use keld_types::BrokerId;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// The error for a user who may not query the diagnostics.
 pub(crate) fn unauthorized() -> Failure {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use keld_config::{ConfigProviderEnv, Properties, Text, resolve};
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// Gives config providers access to the process's environment variables and files.
 pub const SURROUNDINGS: ConfigProviderEnv = ConfigProviderEnv {

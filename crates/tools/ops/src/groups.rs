@@ -23,7 +23,7 @@ pub use self::redrive::{RedriveReport, RedrivenTopic, redrive};
 pub use self::reset::{
     OffsetChange, RESET_PREVIEW_NOTE, ResetPlan, ResetRequest, plan_reset, target,
 };
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// A group member and its assignment.
 #[derive(Clone, Debug, Serialize)]

@@ -8,7 +8,7 @@ use keld_client::{
 };
 use keld_types::{BrokerId, ErrorCode, ProducerId, TopicName, TopicPartition, TransactionalId};
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::kafka_messages::kafka_message;
 
 /// A producer with an open transaction in a partition.

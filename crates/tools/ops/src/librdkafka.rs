@@ -3,7 +3,7 @@
 
 use keld_config::Properties;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::files;
 
 /// librdkafka's names with the Java names that have the same meaning.

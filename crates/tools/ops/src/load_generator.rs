@@ -11,7 +11,7 @@ use keld_env::{Clock, Env, Monotonic, Random};
 use keld_types::TopicName;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::text::plural;
 
 /// The largest latency that the histogram can record.

@@ -1,8 +1,8 @@
 //! Manages pipes, the built-in source and sink connectors.
 
-mod handle;
+mod config_store;
 mod status;
-mod trace;
+mod transform_preview;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use keld_client::Admin;
 use keld_pipes::Change;
 use serde::Serialize;
 
-pub use self::handle::{PipeRefusal, Pipes};
+pub use self::config_store::{PipeRefusal, Pipes};
 pub use self::status::{
     ClassCounts, ConnectorDoc, Explanation, NOT_RUNNING_HINT, NodeStatus, PipeDetails, PipeSummary,
     SettingDoc, counts, explain, list,
 };
-pub use self::trace::{Trace, TraceStep, trace};
-use crate::failure::Failure;
+pub use self::transform_preview::{Trace, TraceStep, trace};
+use crate::command_error::Failure;
 use crate::report::Done;
 use crate::text::shell_quote;
 

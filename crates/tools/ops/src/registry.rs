@@ -11,7 +11,7 @@ use keld_env::Env;
 use keld_registry::{ApiRequest, Registry, RegistryError, ResponseBody, ServerInfo};
 use serde_json::Value;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// An error response from the registry.
 #[derive(Clone, PartialEq, Eq, Debug)]

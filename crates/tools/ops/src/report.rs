@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 
 /// The report of a change that has nothing to return but a confirmation.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]

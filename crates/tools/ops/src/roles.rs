@@ -9,7 +9,7 @@ use keld_security::acl::{
 use serde::Serialize;
 
 use crate::acls::{self, AclRequest, Resources, parse_principal};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::text::shell_quote;
 
 /// A role's members and permissions.

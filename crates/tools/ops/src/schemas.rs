@@ -5,7 +5,7 @@ use keld_client::{Client, SchemaFault};
 use keld_schemas::Schema;
 use keld_schemas::json::Json;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::text::shell_quote;
 
 /// How record values are encoded and decoded.

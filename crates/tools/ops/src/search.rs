@@ -12,7 +12,7 @@ use keld_wire::{FetchFilter, Str};
 
 pub use self::batches::ScanResult;
 pub use self::scan::{ScannedFetch, scan_range};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// A record filter. A record must match every pattern and condition.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ use keld_types::ErrorCode;
 use serde::Serialize;
 
 pub use self::rules::{Finding, Level};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::files::properties;
 use crate::text::shell_quote;
 

@@ -7,8 +7,8 @@ use keld_diagnostics::{
 use keld_types::ErrorCode;
 use serde::Serialize;
 
+use crate::command_error::Failure;
 use crate::diagnostics;
-use crate::failure::Failure;
 
 /// A slow request and its broker.
 #[derive(Clone, PartialEq, Debug, Serialize)]

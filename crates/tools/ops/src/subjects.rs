@@ -9,7 +9,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
 
 /// A schema format.

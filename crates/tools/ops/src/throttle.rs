@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use keld_client::{Admin, ConfigOperation, ConfigResource, ConfigResourceType, Reassignment};
 use keld_types::{BrokerId, TopicName, TopicPartition};
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::kafka_messages::kafka_message;
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";

@@ -7,7 +7,7 @@ use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// The smallest bare number that is read as a time in epoch milliseconds. A smaller one is taken
 /// for a duration with a missing unit.

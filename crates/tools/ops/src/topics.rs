@@ -1,9 +1,9 @@
 //! Topic operations.
 
+pub mod consumer_groups;
 pub mod copy;
+pub mod delete_records;
 mod manage;
-pub mod readers;
-pub mod trim;
 pub mod usage;
 
 pub use self::manage::{

@@ -4,7 +4,7 @@ use keld_client::{Admin, ApiError, TransactionFilter};
 use keld_types::{ErrorCode, Offset, TopicName, TopicPartition, TransactionalId};
 use serde::Serialize;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::hanging_transactions;
 use crate::kafka_messages::kafka_message;
 use crate::report::Done;

@@ -16,7 +16,7 @@ mod proxy;
 mod request;
 mod routes;
 mod schemas;
-mod stream;
+mod server_sent_events;
 mod v2;
 mod v3;
 

@@ -9,7 +9,7 @@ use crate::request::Request;
 use crate::v2::consumers::{self, Consumers};
 use crate::v2::{fetch, metadata};
 use crate::v3::{acls, cluster, configs, groups, lags, partitions, topics};
-use crate::{stream, v2, v3};
+use crate::{server_sent_events, v2, v3};
 
 type Handler = for<'a> fn(&'a Request, &'a Consumers) -> BoxFuture<'a, Result<Response>>;
 
@@ -98,7 +98,7 @@ pub(crate) static OPERATIONS: &[Operation] = operations! {
     GET "/topics/{topic}/partitions/{partition}/records"
         Records => fetch::records(request), FETCH, "Fetch records without a consumer instance";
     GET "/topics/{topic}/stream"
-        Stream => stream::records(request), STREAM, "Stream records as server-sent events";
+        Stream => server_sent_events::records(request), STREAM, "Stream records as server-sent events";
     POST "/topics/{topic}"
         Produce => v2::produce::records(request), NONE, "Produce records";
     POST "/topics/{topic}/partitions/{partition}"

@@ -3,8 +3,8 @@
 pub(crate) mod acls;
 pub(crate) mod cluster;
 pub(crate) mod configs;
-mod data;
 pub(crate) mod groups;
+mod key_value_serialization;
 pub(crate) mod lags;
 pub(crate) mod partitions;
 pub(crate) mod produce;

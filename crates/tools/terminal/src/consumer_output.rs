@@ -8,8 +8,8 @@ use keld_client::{Consumer, ConsumerRecord};
 use keld_env::Env;
 use keld_types::{Offset, TopicPartition};
 
-use crate::streams::Terminal;
-use keld_ops::failure::{Failure, Outcome};
+use crate::stdio::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
 
 /// The number of bytes of formatted records to collect for one write to standard output.
 const CHUNK_BYTES: usize = 1 << 20;

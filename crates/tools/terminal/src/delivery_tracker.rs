@@ -14,9 +14,9 @@ use keld_client::{
 };
 use keld_env::Clock;
 
-use crate::streams::Terminal;
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::stop::Stop;
+use crate::stdio::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shutdown_signal::Stop;
 use keld_ops::text::plural;
 
 /// Maximum number of in-flight records. The producer's `send` limits their bytes.

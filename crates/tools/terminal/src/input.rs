@@ -9,8 +9,8 @@ use keld_config::{ByteOrder, UTF_8_MARK};
 use keld_env::Env;
 use tokio::sync::mpsc;
 
-use keld_ops::failure::Failure;
-use keld_ops::stop::Stop;
+use keld_ops::command_error::Failure;
+use keld_ops::shutdown_signal::Stop;
 
 /// Maximum number of records read ahead. Applies backpressure when the broker is slower than the
 /// input.

@@ -7,4 +7,4 @@ pub mod input;
 pub mod output;
 pub mod progress;
 pub mod share_output;
-pub mod streams;
+pub mod stdio;

@@ -4,7 +4,7 @@ use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
 
 use crate::escape;
-use crate::streams::Terminal;
+use crate::stdio::Terminal;
 
 /// Minimum width of wrapped text.
 const WIDTH_MIN: usize = 20;

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
 use keld_env::{Clock, Env, Monotonic};
-use keld_ops::failure::Failure;
-use keld_ops::monitor::{Monitor, PhaseProgress};
-use keld_ops::stop::Stop;
+use keld_ops::command_error::Failure;
+use keld_ops::progress_reporter::{Monitor, PhaseProgress};
+use keld_ops::shutdown_signal::Stop;
 
-use crate::streams::Terminal;
+use crate::stdio::Terminal;
 
 /// Interval between redraws on a terminal.
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);

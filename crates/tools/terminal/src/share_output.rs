@@ -6,8 +6,8 @@ use std::time::Duration;
 use keld_client::{AcknowledgeType, ShareConsumer, ShareRecord};
 use keld_env::Env;
 
-use crate::streams::Terminal;
-use keld_ops::failure::Outcome;
+use crate::stdio::Terminal;
+use keld_ops::command_error::Outcome;
 
 /// The number of bytes of formatted records to collect for one write to standard output.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -39,7 +39,7 @@ impl ShareOutput<'_> {
     pub async fn poll(
         &mut self,
         timeout: Duration,
-    ) -> Result<Vec<ShareRecord>, keld_ops::failure::Failure> {
+    ) -> Result<Vec<ShareRecord>, keld_ops::command_error::Failure> {
         Ok(self.consumer.poll(timeout).await?)
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use keld_schemas::protobuf::wire::Writer;
 
 use super::{Resource, Value, attribute, request};
-use crate::slow::Request;
+use crate::slow_requests::Request;
 
 /// The OTLP enum value `SPAN_KIND_SERVER`.
 const SERVER: u64 = 2;

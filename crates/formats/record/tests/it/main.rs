@@ -1,4 +1,4 @@
 //! Tests of the public batch API, including a comparison with another implementation.
 
-mod agreement;
 mod batches;
+mod kafka_protocol_interop;

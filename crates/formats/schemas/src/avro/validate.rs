@@ -1,6 +1,6 @@
 //! Validates Avro binary data without building a value, since brokers do this for every record.
 
-use super::data::Reader;
+use super::json_conversion::Reader;
 use super::{AvroSchema, Kind, TypeId};
 use crate::SchemaError;
 use crate::json::DEPTH_MAX;

@@ -12,7 +12,7 @@
 
 use super::Draft;
 use super::check::{Shape, is_metaschema, shape_of};
-use super::documents::{Node, REFERENCE_KEYWORDS};
+use super::ref_resolution::{Node, REFERENCE_KEYWORDS};
 use super::unevaluated::check_depth;
 use super::validate::{BUDGET_KEYWORD, portable_pattern, to_value};
 use crate::SchemaError;

@@ -2,7 +2,7 @@
 //! reference resolves.
 
 use super::Draft;
-use super::documents::{Documents, Node};
+use super::ref_resolution::{Documents, Node};
 use crate::SchemaError;
 use crate::json::Json;
 

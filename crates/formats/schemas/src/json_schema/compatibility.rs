@@ -8,18 +8,18 @@
 //! The check is conservative: it may reject a compatible change, but accepts no incompatible one,
 //! except that `oneOf` is treated as `anyOf`.
 
-mod conjunction;
-mod limits;
+mod flattened_constraints;
+mod numeric_bounds;
 mod objects;
 mod validators;
 
-use super::documents::Node;
-use super::identity::IdenticalSchemas;
+use super::ref_resolution::Node;
+use super::unchanged_subschemas::IdenticalSchemas;
 use super::{Draft, JsonSchema};
 use crate::compatibility::{Incompatibility, Policy, Rule};
 use crate::json::Json;
-use conjunction::{Conjunction, Types};
-use limits::{counts, numbers};
+use flattened_constraints::{Conjunction, Types};
+use numeric_bounds::{counts, numbers};
 use std::collections::{BTreeMap, BTreeSet};
 use validators::Validators;
 

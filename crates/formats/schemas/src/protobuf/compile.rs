@@ -6,8 +6,8 @@
 
 use super::names::{Names, within};
 use super::{
-    Definition, Extend, Field, FieldType, File, Import, Label, ProtoOption, Value, builtin, tags,
-    write,
+    Definition, Extend, Field, FieldType, File, Import, Label, ProtoOption, Value, builtin,
+    print_schema, tags,
 };
 use crate::SchemaError;
 use prost_reflect::FileDescriptor;
@@ -72,14 +72,14 @@ fn compile_with(
             visible.push(path.to_owned());
         }
         remove_duplicate_imports(&mut strict);
-        sources.insert(path.to_owned(), write::text(&strict));
+        sources.insert(path.to_owned(), print_schema::text(&strict));
         index.imports.push(path.to_owned());
     }
     if let Some(meta) = builtin::file(builtin::META) {
-        sources.entry(builtin::META.to_owned()).or_insert_with(|| write::text(&meta));
+        sources.entry(builtin::META.to_owned()).or_insert_with(|| print_schema::text(&meta));
     }
     remove_duplicate_imports(&mut index);
-    sources.insert(INDEX.to_owned(), write::text(&index));
+    sources.insert(INDEX.to_owned(), print_schema::text(&index));
     let mut compiler = protox::Compiler::with_file_resolver(Sources(sources));
     let invalid =
         |reason: String| SchemaError::new("", format!("cannot compile the file: {reason}"));

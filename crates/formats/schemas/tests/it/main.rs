@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 mod canonical;
+mod compatibility_cases;
 mod data;
-mod hostile;
 mod json_schema;
-mod pairs;
+mod malformed_schemas;
 mod properties;
 mod protobuf;
 mod tags;

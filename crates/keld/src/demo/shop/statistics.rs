@@ -120,7 +120,7 @@ const CARTS_MAX: usize = 200_000;
 mod tests {
     use serde_json::json;
 
-    use super::super::site::{Event, Site};
+    use super::super::visitor_simulator::{Event, Site};
     use super::*;
 
     #[test]

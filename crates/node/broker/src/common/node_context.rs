@@ -4,7 +4,7 @@
 //! [`NodeContext`] is read-only. Updates go through [`NodeContextWriter`], which only the publisher (image and
 //! configuration), the lifecycle (registration) and the node (shutdown) hold.
 
-use crate::common::traffic::Traffic;
+use crate::common::topic_metrics::Traffic;
 use arc_swap::{ArcSwap, Guard};
 use keld_config::{BrokerLayers, NodeConfig};
 use keld_env::{Env, Monotonic};

@@ -8,13 +8,13 @@ mod completion;
 mod coordinator;
 mod marker_channel;
 mod markers;
-mod orphans;
-mod topics;
+mod orphaned_transactions;
+mod partitions_by_topic;
 mod verification;
 
 pub(crate) use coordinator::Transactions;
 pub(crate) use markers::Markers;
-pub(crate) use orphans::abort_orphans;
+pub(crate) use orphaned_transactions::abort_orphans;
 pub(crate) use verification::{
     TransactionalProducer, Verification, VerificationError, VerificationResult,
 };

@@ -1,7 +1,7 @@
 //! This node's replicas: their logs, directories, replication and compaction.
 
-pub(crate) mod assignments;
 pub(crate) mod cleaner;
+pub(crate) mod directory_assignments;
 pub(crate) mod directory_moves;
 pub(crate) mod fetchers;
 pub(crate) mod logs;

@@ -7,9 +7,9 @@
 //! The order of the steps keeps a failure from granting more than the source does: new denials,
 //! new grants, removal of old grants, and removal of old denials only if all else succeeded.
 
-mod inventory;
 mod plan;
-mod scope;
+mod resource_listing;
+mod resource_name_sets;
 
 use super::link::Link;
 use super::shared::Shared;
@@ -47,7 +47,7 @@ pub(super) async fn carry(shared: &Shared, link: &Link, source: &Source) -> Resu
     }
     let described = source.admin.describe_acls(&AclFilter::ALL).await;
     let at_source = described.map_err(|error| error.to_string())?;
-    let (inventory, listed) = inventory::take(shared, link, source, &at_source).await;
+    let (inventory, listed) = resource_listing::take(shared, link, source, &at_source).await;
     let image = shared.node_context.image();
     let mut ledger = Ledger::read(&image, &link.name);
     let recorded = ledger.fingerprints();
@@ -92,7 +92,8 @@ async fn apply(
     if let Err(error) = denied.await {
         // Without its denials a grant allows more than it does at the source.
         let is_unsafe = |grant: &&Acl| {
-            !plan.acls.contains(grant) || new_denials.iter().any(|it| scope::overlap(it, grant))
+            !plan.acls.contains(grant)
+                || new_denials.iter().any(|it| resource_name_sets::overlap(it, grant))
         };
         let grants = carried.iter().filter(|acl| !is_denial(acl));
         delete(shared, &grants.filter(is_unsafe).collect::<Vec<_>>()).await?;

@@ -1,9 +1,9 @@
 //! The fetcher task of a link. There is one for each source broker that leads a partition mirrored
 //! here, with one request in flight.
 
-use super::followed::PartitionFetch;
-use super::history;
+use super::divergence_check;
 use super::link::{Link, NextFetch};
+use super::partition_fetch_state::PartitionFetch;
 use super::shared::Shared;
 use super::source::{self, FetchPosition};
 use crate::data_plane::replicas::fetchers::session::{self, Session};
@@ -110,9 +110,9 @@ impl Fetcher {
     async fn check_histories(&self, fetches: Vec<PartitionFetch>) -> Vec<PartitionFetch> {
         let (env, client) = (&self.shared.node_context.env, &self.client);
         let checks = stream::iter(fetches.clone()).map(|fetch| async move {
-            history::compare(env, client, &fetch.partition, &fetch.leader).await
+            divergence_check::compare(env, client, &fetch.partition, &fetch.leader).await
         });
-        let mut checks = checks.buffered(history::CONCURRENCY);
+        let mut checks = checks.buffered(divergence_check::CONCURRENCY);
         let (mut fetches, mut passed) = (fetches.into_iter(), Vec::new());
         while let Some((verdict, fetch)) = checks.next().await.zip(fetches.next()) {
             match verdict {

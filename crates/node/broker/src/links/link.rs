@@ -1,6 +1,6 @@
 //! One link on this broker: its configuration, its state, and the mirror partitions that it fetches.
 
-use super::followed::{FetchTarget, Followed, PartitionFetch};
+use super::partition_fetch_state::{FetchTarget, Followed, PartitionFetch};
 use super::source::Source;
 use keld_config::LinkConfig;
 use keld_env::{Env, Monotonic};

@@ -1,11 +1,11 @@
 //! A link's main task: refreshes the source's metadata, assigns partitions to fetchers, and on one
 //! broker syncs topics and ACLs.
 
-use super::followed::FetchTarget;
 use super::link::Link;
+use super::partition_fetch_state::FetchTarget;
 use super::shared::Shared;
 use super::topics::TopicSync;
-use super::{acls, confirm, fetcher, groups, source};
+use super::{acls, confirm_end_offsets, fetcher, offset_sync, source};
 use keld_client::{ClientError, ClusterMetadata};
 use keld_env::Monotonic;
 use keld_links::Marks;
@@ -38,9 +38,9 @@ pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>) {
         return;
     }
     let env = &shared.node_context.env;
-    let offsets = groups::run(Arc::clone(&shared), Arc::clone(&link), link.source.clone());
+    let offsets = offset_sync::run(Arc::clone(&shared), Arc::clone(&link), link.source.clone());
     env.spawn.spawn("link group sync", Box::pin(offsets));
-    let confirming = confirm::run(Arc::clone(&shared), Arc::clone(&link));
+    let confirming = confirm_end_offsets::run(Arc::clone(&shared), Arc::clone(&link));
     env.spawn.spawn("link confirmation", Box::pin(confirming));
     let mut manager = Manager::default();
     let refreshing = async {

@@ -3,7 +3,7 @@
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::{ControllerClient, TopicCreator};
-use crate::coordinators::coordination::Groups;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::Persister;
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_client::ClusterMetadata;

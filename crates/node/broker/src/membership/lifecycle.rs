@@ -17,7 +17,7 @@
 //! The broker epoch belongs to this process, not to an earlier or later incarnation in the metadata
 //! ([`NodeContext::broker_epoch`](crate::common::node_context::NodeContext::broker_epoch)).
 
-use crate::common::failure::Failure;
+use crate::common::fatal_error::Failure;
 use crate::common::node_context::{NodeContext, NodeContextWriter};
 use crate::controller_client::ControllerClient;
 use crate::data_plane::replicas::directory_moves::DirectoryMoves;

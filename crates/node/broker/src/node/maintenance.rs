@@ -8,7 +8,7 @@
 
 mod schedule;
 
-use crate::common::failure::Failure;
+use crate::common::fatal_error::Failure;
 use crate::common::node_context::NodeContext;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::partitions::PartitionTable;

@@ -5,11 +5,11 @@
 //! [`Publisher::publish`] returns, the partitions match the image and requests see it.
 
 use crate::common::node_context::{NodeContext, NodeContextWriter};
-use crate::coordinators::coordination::Groups;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::ShareStates;
 use crate::coordinators::shares::Shares;
 use crate::coordinators::transactions::Transactions;
-use crate::data_plane::replicas::assignments::Assignments;
+use crate::data_plane::replicas::directory_assignments::Assignments;
 use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::data_plane::replicas::logs::LogDirectories;
 use crate::data_plane::replicas::logs::placement::{OpenRequest, ReplicaHistory};

@@ -3,16 +3,16 @@
 //! Each step uses only the results of earlier steps, so the components have no reference cycles.
 
 use crate::common::broker_client::BrokerClient;
-use crate::common::failure::Failure;
+use crate::common::fatal_error::Failure;
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::{NodeContext, NodeContextWriter};
 use crate::controller_client::{ControllerClient, ProducerIds, TopicCreator};
-use crate::coordinators::coordination::Groups;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::{Persister, ShareStates};
 use crate::coordinators::shares::{Shares, StatePersister};
 use crate::coordinators::transactions::Transactions;
-use crate::data_plane::replicas::assignments::Assignments;
 use crate::data_plane::replicas::cleaner::Cleaner;
+use crate::data_plane::replicas::directory_assignments::Assignments;
 use crate::data_plane::replicas::directory_moves::{DirectoryMoves, MoveParts};
 use crate::data_plane::replicas::fetchers::Fetchers;
 use crate::data_plane::replicas::logs::LogDirectories;

@@ -9,7 +9,7 @@ mod profiler;
 
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;
-use crate::coordinators::coordination::Groups;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::data_plane::replicas::partitions::{PartitionTable, TopicEntry};
 use crate::network::listeners::Listeners;
 use crate::network::quotas::Quotas;

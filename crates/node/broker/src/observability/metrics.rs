@@ -5,7 +5,7 @@
 
 mod kafka;
 mod mirrors;
-mod plain;
+mod prometheus_text;
 mod quotas;
 
 use crate::data_plane::replicas::cleaner::CleanerMetrics;
@@ -186,7 +186,7 @@ impl Metrics {
         encode(&mut text, &self.registry).ok();
         match format {
             MetricsFormat::OpenMetrics => text,
-            MetricsFormat::Plain => plain::plain(&text),
+            MetricsFormat::Plain => prometheus_text::plain(&text),
         }
     }
 

@@ -46,7 +46,7 @@ use keld_wire::messages::{
     ReadShareGroupStateRequest, ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use keld_wire::{ApiKey, Decode as _, DecodeError, Decoder, RequestPreamble};
-use quorum::{QuorumApi, brokers, describe_quorum, envelope, peers, raft_voters};
+use quorum::{QuorumApi, brokers, describe_quorum, envelope, raft_rpcs, raft_voters};
 use records::{
     RecordsApi, delete_records, describe_producers, filtered_fetch, list_offsets,
     offset_for_leader_epoch, produce,
@@ -84,7 +84,7 @@ pub(crate) struct Api {
 #[rustfmt::skip]
 pub(crate) static APIS: &[Api] = &[
     Api { key: ApiKey::Produce, required_acl: RequiredAcl::Topic(Operation::Write), serve: |a, c, i| serve(&a.records, c, i, produce::handle) },
-    Api { key: ApiKey::Fetch, required_acl: RequiredAcl::Topic(Operation::Read), serve: |a, c, i| if c.is_controller_listener { serve(&a.quorum, c, i, peers::fetch) } else { serve(&a.records, c, i, filtered_fetch::handle) } },
+    Api { key: ApiKey::Fetch, required_acl: RequiredAcl::Topic(Operation::Read), serve: |a, c, i| if c.is_controller_listener { serve(&a.quorum, c, i, raft_rpcs::fetch) } else { serve(&a.records, c, i, filtered_fetch::handle) } },
     Api { key: ApiKey::ListOffsets, required_acl: RequiredAcl::Topic(Operation::Describe), serve: |a, c, i| serve(&a.records, c, i, list_offsets::handle) },
     Api { key: ApiKey::Metadata, required_acl: RequiredAcl::Topic(Operation::Describe), serve: |a, c, i| serve(&a.cluster, c, i, metadata::handle) },
     Api { key: ApiKey::OffsetCommit, required_acl: RequiredAcl::Group(Operation::Read), serve: |a, c, i| serve(&a.groups, c, i, offset_commit::handle) },
@@ -131,14 +131,14 @@ pub(crate) static APIS: &[Api] = &[
     Api { key: ApiKey::AlterClientQuotas, required_acl: RequiredAcl::Cluster(Operation::AlterConfigs), serve: |a, c, i| serve(&a.admin, c, i, alter_client_quotas::handle) },
     Api { key: ApiKey::DescribeUserScramCredentials, required_acl: RequiredAcl::Cluster(Operation::Describe), serve: |a, c, i| serve(&a.admin, c, i, describe_user_scram_credentials::handle) },
     Api { key: ApiKey::AlterUserScramCredentials, required_acl: RequiredAcl::Cluster(Operation::Alter), serve: |a, c, i| serve(&a.admin, c, i, alter_user_scram_credentials::handle) },
-    Api { key: ApiKey::Vote, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, peers::vote) },
-    Api { key: ApiKey::BeginQuorumEpoch, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, peers::begin_epoch) },
-    Api { key: ApiKey::EndQuorumEpoch, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, peers::end_epoch) },
+    Api { key: ApiKey::Vote, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, raft_rpcs::vote) },
+    Api { key: ApiKey::BeginQuorumEpoch, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, raft_rpcs::begin_epoch) },
+    Api { key: ApiKey::EndQuorumEpoch, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, raft_rpcs::end_epoch) },
     Api { key: ApiKey::DescribeQuorum, required_acl: RequiredAcl::Cluster(Operation::Describe), serve: |a, c, i| serve(&a.quorum, c, i, describe_quorum::handle) },
     Api { key: ApiKey::AlterPartition, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, brokers::alter_partition) },
     Api { key: ApiKey::UpdateFeatures, required_acl: RequiredAcl::Cluster(Operation::Alter), serve: |a, c, i| serve(&a.admin, c, i, update_features::handle) },
     Api { key: ApiKey::Envelope, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: serve_envelope },
-    Api { key: ApiKey::FetchSnapshot, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, peers::fetch_snapshot) },
+    Api { key: ApiKey::FetchSnapshot, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, raft_rpcs::fetch_snapshot) },
     Api { key: ApiKey::DescribeCluster, required_acl: RequiredAcl::Cluster(Operation::Describe), serve: |a, c, i| serve(&a.cluster, c, i, describe_cluster::handle) },
     Api { key: ApiKey::DescribeProducers, required_acl: RequiredAcl::Topic(Operation::Read), serve: |a, c, i| serve(&a.records, c, i, describe_producers::handle) },
     Api { key: ApiKey::BrokerRegistration, required_acl: RequiredAcl::Cluster(Operation::ClusterAction), serve: |a, c, i| serve(&a.quorum, c, i, brokers::register_broker) },

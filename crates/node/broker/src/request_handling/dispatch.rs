@@ -4,10 +4,10 @@
 //! version (except for ApiVersions, which gets a version 0 response). The log names the client, the
 //! cause and a fix.
 
-mod advice;
 mod coalesce;
-mod metered;
 mod quota_cache;
+mod quota_enforcement;
+mod unsupported_version_hint;
 
 use crate::common::log_rate_limit::LogRateLimiter;
 use crate::common::node_context::NodeContext;
@@ -17,13 +17,12 @@ use crate::network::context::RequestContext;
 use crate::network::quotas::Quotas;
 use crate::network::reply::Reply;
 use crate::network::request_metrics::{RequestMetrics, RequestTimer};
-use crate::request_handling::apis::admin::{delegation_tokens, own_options};
+use crate::request_handling::apis::admin::{delegation_tokens, local_config_validation};
 use crate::request_handling::apis::cluster::api_versions;
 use crate::request_handling::apis::{Api, Apis, find};
 use crate::request_handling::authorization::links;
 use crate::security::audit::{AuditLog, AuditedRequest, is_change};
 use crate::security::authorizer::Authorizer;
-use advice::advice;
 use bytes::Bytes;
 use keld_env::Monotonic;
 use keld_net::{Answer, Outcome, RequestHandler, Session};
@@ -31,6 +30,7 @@ use keld_wire::{ApiKey, DecodeError, Decoder, RequestPreamble, Str, VersionRange
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use unsupported_version_hint::advice;
 
 /// Handles the requests of all of a node's connections.
 #[derive(Debug)]
@@ -230,7 +230,7 @@ impl Dispatch {
             // The controller cannot see how the client authenticated.
             && !delegation_tokens::is_refused(&context)
             && !links::is_refused(&context, &mut input)
-            && !own_options::is_invalid(&self.node_context, &context, &mut input)
+            && !local_config_validation::is_invalid(&self.node_context, &context, &mut input)
         {
             return Ok(self.forward(context, api, input, audited));
         }

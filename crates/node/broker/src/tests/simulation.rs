@@ -14,15 +14,15 @@
 
 mod checks;
 mod clients;
+mod disk_and_clock;
 #[cfg(debug_assertions)]
 mod injected_bugs;
 mod links;
-mod machine;
 mod metadata_log;
 mod mirror;
 mod nodes;
-mod plan;
 mod run;
+mod seeded_config;
 mod transactional_producers;
 
 use run::{Failure, Report};

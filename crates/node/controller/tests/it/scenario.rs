@@ -5,11 +5,11 @@
 //! with the leader epoch and partition epoch. Directories are named by broker and letter: `2b` is
 //! the second directory of broker 2.
 
-mod world;
+mod harness;
 
+use harness::World;
 use keld_scenario::{Given, Script, check};
 use std::path::Path;
-use world::World;
 
 #[test]
 fn scenarios_come_out_as_written() {

@@ -1,7 +1,7 @@
 //! Offset rules of a classic group: validation of commits and deletions, and expiry.
 
 use super::{ClassicGroup, State};
-use crate::step::ShardContext;
+use crate::shard_output::ShardContext;
 use keld_types::{ErrorCode, Generation, MemberId};
 
 /// The time from which the retention of an offset without an explicit expiry is measured.

@@ -3,7 +3,7 @@
 use super::join::join_error;
 use super::sync::sync_error;
 use super::{ClassicGroup, State};
-use crate::step::{ShardContext, milliseconds};
+use crate::shard_output::{ShardContext, milliseconds};
 use crate::timers::TimerKey;
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::messages::HeartbeatRequest;

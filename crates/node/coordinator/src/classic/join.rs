@@ -3,7 +3,7 @@
 use super::{ClassicGroup, Member, State};
 use crate::config::CoordinatorConfig;
 use crate::request::RequestContext;
-use crate::step::{Reply, ReplyToken, ShardContext, milliseconds};
+use crate::shard_output::{Reply, ReplyToken, ShardContext, milliseconds};
 use crate::timers::{TimerAction, TimerKey};
 use bytes::Bytes;
 use keld_types::{ErrorCode, MemberId};

@@ -3,7 +3,7 @@
 use super::join::join_error;
 use super::sync::sync_error;
 use super::{ClassicGroup, State};
-use crate::step::ShardContext;
+use crate::shard_output::ShardContext;
 use crate::timers::TimerKey;
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::messages::LeaveGroupResponse;

@@ -1,6 +1,6 @@
 //! One member of a classic group.
 
-use crate::step::ReplyToken;
+use crate::shard_output::ReplyToken;
 use bytes::Bytes;
 use keld_types::MemberId;
 use keld_wire::coordinator_records::group_metadata_value::MemberMetadata;

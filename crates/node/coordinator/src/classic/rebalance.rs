@@ -1,7 +1,7 @@
 //! The phases of a classic rebalance: preparing, collecting joins and starting the next generation.
 
 use super::{ClassicGroup, State};
-use crate::step::{Action, Reply, ShardContext, milliseconds};
+use crate::shard_output::{Action, Reply, ShardContext, milliseconds};
 use crate::timers::{TimerAction, TimerKey};
 use keld_types::{ErrorCode, Generation, MemberId};
 use std::collections::BTreeMap;

@@ -4,7 +4,9 @@
 use super::join::{JoinCall, join_error};
 use super::sync::sync_error;
 use super::{ClassicGroup, State};
-use crate::step::{Action, Reply, ShardContext, StaticMember, coordinator_error, milliseconds};
+use crate::shard_output::{
+    Action, Reply, ShardContext, StaticMember, coordinator_error, milliseconds,
+};
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::Str;
 use keld_wire::messages::JoinGroupResponse;

@@ -1,7 +1,9 @@
 //! SyncGroup: the leader submits the assignment and each member receives its share.
 
 use super::{ClassicGroup, State};
-use crate::step::{Action, Reply, ReplyToken, ShardContext, coordinator_error, milliseconds};
+use crate::shard_output::{
+    Action, Reply, ReplyToken, ShardContext, coordinator_error, milliseconds,
+};
 use bytes::Bytes;
 use keld_types::{ErrorCode, MemberId};
 use keld_wire::Str;

@@ -4,10 +4,10 @@
 //! partitions, and returns the member epoch as the generation. SyncGroup returns the assignment.
 //! Heartbeat tells the member to rejoin when it has to reconcile.
 
-use super::context::{GroupContext, GroupError};
+use super::epoch_update::{HeartbeatMember, Outcome};
 use super::member::{ClassicMember, Member, MemberInfo, MemberState};
 use super::protocol::{CONSUMER, by_id, read_subscription, write_assignment};
-use super::update::{HeartbeatMember, Outcome};
+use super::request_context::{GroupContext, GroupError};
 use crate::request::RequestContext;
 use bytes::Bytes;
 use keld_types::{ErrorCode, MemberId, TopicName};

@@ -1,8 +1,8 @@
 //! Removes members that leave, time out or are removed by an administrator.
 
-use super::context::GroupContext;
 use super::projected_members::ProjectedMembers;
 use super::record::{self, AssignmentEpoch, GroupEpoch};
+use super::request_context::GroupContext;
 use super::{ConsumerGroup, member::MemberInfo};
 use crate::record::CoordinatorRecord;
 use keld_types::{ErrorCode, GroupId, MemberId};

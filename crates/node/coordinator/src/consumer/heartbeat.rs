@@ -1,8 +1,8 @@
 //! ConsumerGroupHeartbeat, with which members join, stay in and leave the group.
 
-use super::context::GroupError;
+use super::epoch_update::{HeartbeatMember, Outcome};
 use super::member::{CurrentAssignment, Member, MemberInfo, OwnedPartitions, is_within};
-use super::update::{HeartbeatMember, Outcome};
+use super::request_context::GroupError;
 use super::{GroupContext, STATIC_LEAVE_EPOCH, record};
 use crate::assignor::Assignment;
 use crate::record::CoordinatorRecord;

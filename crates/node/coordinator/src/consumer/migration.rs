@@ -4,10 +4,10 @@
 //! members keep their partitions and are told to rejoin on their next heartbeat. The group is
 //! downgraded when the last such member leaves, or a static classic member replaces it.
 
-use super::context::GroupContext;
 use super::member::{ClassicMember, CurrentAssignment, MemberInfo, MemberState};
 use super::protocol::{CONSUMER, read_assignment, read_subscription, write_assignment};
 use super::record::{self, AssignmentEpoch, ConsumerRecord, GroupEpoch};
+use super::request_context::GroupContext;
 use crate::assignor::Assignment;
 use crate::classic::{ClassicGroup, Member as ClassicGroupMember};
 use crate::cluster::{Cluster, topics_hash};

@@ -1,8 +1,8 @@
 //! Reconciles a member toward its target assignment. The member first revokes the partitions it
 //! loses, then receives those that others have released.
 
-use super::context::GroupError;
 use super::member::{CurrentAssignment, MemberState, OwnedPartitions};
+use super::request_context::GroupError;
 use crate::assignor::Assignment;
 use keld_types::{ErrorCode, PartitionIndex, TopicId};
 use std::collections::BTreeSet;

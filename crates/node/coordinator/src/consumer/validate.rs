@@ -1,7 +1,7 @@
 //! Validation of ConsumerGroupHeartbeat requests that does not depend on the group.
 
 use super::STATIC_LEAVE_EPOCH;
-use super::context::GroupError;
+use super::request_context::GroupError;
 use crate::assignor::Assignor;
 use crate::request::STRING_LENGTH_MAX;
 use keld_types::ErrorCode;

@@ -7,10 +7,10 @@ use crate::consumer::{
     ConsumerGroup, ConsumerRecord, GroupContext, GroupError, Outcome, Revocation, upgraded,
     validate,
 };
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::record::{self, CoordinatorRecord};
 use crate::request::RequestContext;
-use crate::step::{Action, Reply, ReplyToken, Step, milliseconds};
+use crate::shard_output::{Action, Reply, ReplyToken, Step, milliseconds};
 use crate::timers::{MemberTimeout, TimerAction, TimerKey};
 use keld_types::{ErrorCode, GroupId, MemberId, Offset};
 use keld_wire::Str;

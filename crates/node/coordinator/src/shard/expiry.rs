@@ -5,7 +5,7 @@
 
 use super::GroupShard;
 use crate::classic::{ExpiryBase, State};
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::offsets::CommittedOffset;
 use crate::record::{self, CoordinatorRecord};
 use crate::timers::TimerKey;

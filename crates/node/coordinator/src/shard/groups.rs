@@ -3,10 +3,10 @@
 use super::GroupShard;
 use crate::classic::ClassicGroup;
 use crate::classic::{JoinCall, join_error, needs_member_id, sync_error};
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::record;
 use crate::request::{RequestContext, STRING_LENGTH_MAX};
-use crate::step::{Action, Reply, ReplyToken, Step, coordinator_error};
+use crate::shard_output::{Action, Reply, ReplyToken, Step, coordinator_error};
 use keld_types::{ErrorCode, GroupId};
 use keld_wire::Str;
 use keld_wire::messages::delete_groups_response::DeletableGroupResult;

@@ -3,12 +3,12 @@
 //! The link decides which offsets to write, under the same lock as the write.
 
 use super::{GroupShard, ShareGroupResponse};
-use crate::now::Now;
+use crate::current_time::Now;
+use crate::mirror_offset_origin::OffsetOrigin;
 use crate::offsets::CommittedOffset;
-use crate::origin::OffsetOrigin;
 use crate::record;
 use crate::request::STRING_LENGTH_MAX;
-use crate::step::{Reply, ReplyToken, Step};
+use crate::shard_output::{Reply, ReplyToken, Step};
 use keld_types::{ErrorCode, GroupId, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
 use keld_wire::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, InitializeShareGroupStateRequest,

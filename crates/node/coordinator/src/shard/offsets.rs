@@ -3,11 +3,11 @@
 use super::GroupShard;
 use crate::classic::Committer;
 use crate::consumer::CommitIdentity;
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::offsets::CommittedOffset;
 use crate::record;
 use crate::request::{RequestContext, STRING_LENGTH_MAX};
-use crate::step::{Reply, ReplyToken, Step};
+use crate::shard_output::{Reply, ReplyToken, Step};
 use keld_types::{
     ErrorCode, Generation, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId,
     TopicName,

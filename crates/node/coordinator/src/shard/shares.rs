@@ -7,11 +7,11 @@
 use super::GroupShard;
 use crate::cluster::Cluster;
 use crate::consumer::GroupError;
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::record::CoordinatorRecord;
 use crate::request::{RequestContext, STRING_LENGTH_MAX};
+use crate::shard_output::{Action, Reply, ReplyToken, Step, milliseconds};
 use crate::share::{Deletion, GroupContext, OffsetAlteration, Outcome, ShareGroup, validate};
-use crate::step::{Action, Reply, ReplyToken, Step, milliseconds};
 use crate::timers::TimerKey;
 use keld_types::{
     ErrorCode, GroupId, MemberId, PartitionIndex, TopicId, TopicIdPartition, TopicName,

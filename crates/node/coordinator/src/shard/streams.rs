@@ -3,10 +3,10 @@
 use super::GroupShard;
 use crate::cluster::Cluster;
 use crate::consumer::GroupError;
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::record::{self, CoordinatorRecord};
 use crate::request::RequestContext;
-use crate::step::{Action, Reply, ReplyToken, Step, milliseconds};
+use crate::shard_output::{Action, Reply, ReplyToken, Step, milliseconds};
 use crate::streams::{GroupContext, Outcome, StreamsGroup, StreamsRecord, validate};
 use crate::timers::{MemberTimeout, TimerAction, TimerKey};
 use keld_types::{ErrorCode, GroupId, MemberId, Offset};

@@ -6,12 +6,12 @@
 use super::GroupShard;
 use crate::classic::Committer;
 use crate::consumer::{CommitIdentity, ConsumerGroup};
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::offsets::CommittedOffset;
 use crate::record::{self, CoordinatorRecord};
 use crate::request::STRING_LENGTH_MAX;
+use crate::shard_output::{Pending, Reply, ReplyToken, Step, coordinator_error};
 use crate::state_machine::CoordinatorMachine;
-use crate::step::{Pending, Reply, ReplyToken, Step, coordinator_error};
 use crate::streams::StreamsGroup;
 use keld_types::{
     ErrorCode, Generation, GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, ProducerId,

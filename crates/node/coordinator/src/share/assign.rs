@@ -1,9 +1,9 @@
 //! Computes a share group's target assignment.
 
-use super::context::GroupContext;
+use super::initialized_partitions::ByTopic;
 use super::member::About;
 use super::record;
-use super::state::ByTopic;
+use super::request_context::GroupContext;
 use crate::assignor::{Assignment, Subscriber, assign_shared, is_due_again};
 use crate::consumer::AssignmentEpoch;
 use crate::record::CoordinatorRecord;

@@ -1,9 +1,9 @@
 //! ShareGroupHeartbeat, with which members join, stay in and leave the group.
 
-use super::context::GroupContext;
+use super::initialized_partitions::{ByTopic, Partitions};
 use super::member::{About, Current};
 use super::record;
-use super::state::{ByTopic, Partitions};
+use super::request_context::GroupContext;
 use crate::assignor::Assignment;
 use crate::consumer::{AssignmentEpoch, GroupEpoch, GroupError};
 use crate::record::CoordinatorRecord;

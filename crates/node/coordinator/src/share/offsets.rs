@@ -1,9 +1,9 @@
 //! Alters and deletes a share group's offsets. The share coordinator stores them, so this builds
 //! its requests and the group records written before and after.
 
-use super::context::GroupContext;
+use super::initialized_partitions::{ByTopic, Partitions, StatePartitions, add};
 use super::record;
-use super::state::{ByTopic, Partitions, StatePartitions, add};
+use super::request_context::GroupContext;
 use crate::consumer::GroupError;
 use crate::record::CoordinatorRecord;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition, TopicName};

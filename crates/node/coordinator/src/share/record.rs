@@ -9,8 +9,8 @@
 //! | 14 | group, member | the member's epoch and current assignment |
 //! | 15 | group | the partitions that have state in the share coordinator |
 
+use super::initialized_partitions::{ByTopic, Partitions, StatePartitions};
 use super::member::{About, Current};
-use super::state::{ByTopic, Partitions, StatePartitions};
 use crate::assignor::Assignment;
 use crate::consumer::{AssignmentEpoch, GroupEpoch};
 use crate::record::{CoordinatorRecord, decode, encode, first_string, kind, value_version};

@@ -7,8 +7,8 @@
 //!
 //! Both keys hold the group, topic ID and partition. All messages are version 0.
 
-use super::call::{SharePartition, StateBatch};
-use super::deliveries::Deliveries;
+use super::delivery_state_ranges::Deliveries;
+use super::partition_requests::{SharePartition, StateBatch};
 use super::state::{Snapshot, Update};
 use crate::record::{CoordinatorRecord, decode, encode, value_version};
 use bytes::{Buf, Bytes};

@@ -3,17 +3,17 @@
 //! Requests are evaluated against everything in the log, committed or not. Each reply waits until
 //! the state it was based on is committed.
 
-use super::call::{SharePartition, ShareStateOperation, ShareStateResult};
+use super::background_schedule::Deadlines;
 use super::config::ShareStateConfig;
-use super::deadlines::Deadlines;
-use super::decide::{Decision, PartitionContext, invalid};
+use super::evaluate_request::{Decision, PartitionContext, invalid};
+use super::partition_requests::{SharePartition, ShareStateOperation, ShareStateResult};
 use super::record::{self, Change};
 use super::state::ShareState;
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::record::CoordinatorRecord;
 use crate::request::STRING_LENGTH_MAX;
+use crate::shard_output::{ReplyToken, Step, coordinator_error};
 use crate::state_machine::CoordinatorMachine;
-use crate::step::{ReplyToken, Step, coordinator_error};
 use keld_types::{ErrorCode, GroupId, Offset, ProducerId, TopicId, TopicIdPartition, TopicName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The stored state of one share partition, built from its records.
 
-use super::call::ShareStateResult;
-use super::deliveries::Deliveries;
+use super::delivery_state_ranges::Deliveries;
+use super::partition_requests::ShareStateResult;
 use keld_types::Offset;
 
 /// A share partition's complete state, as stored in a snapshot record.

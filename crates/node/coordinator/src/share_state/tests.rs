@@ -3,6 +3,6 @@
 //! [`scenario`] runs `scenarios/*.txt`. [`replay`] generates random histories and compares the live
 //! state with a replay of the full and the pruned log.
 
+mod harness;
 mod replay;
 mod scenario;
-mod world;

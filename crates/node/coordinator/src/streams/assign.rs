@@ -1,8 +1,8 @@
 //! Computes a streams group's target assignment.
 
-use super::context::GroupContext;
 use super::member::{CurrentAssignment, MemberInfo};
 use super::record::{self, AssignmentEpoch};
+use super::request_context::GroupContext;
 use super::sticky::{self, Worker};
 use super::task::Tasks;
 use super::topics::ResolvedTopology;

@@ -1,8 +1,8 @@
 //! Removes members that leave or time out, and deletes streams groups.
 
 use super::StreamsGroup;
-use super::context::GroupContext;
 use super::record::{self, AssignmentEpoch, GroupEpoch};
+use super::request_context::GroupContext;
 use crate::record::CoordinatorRecord;
 use keld_types::{GroupId, MemberId};
 

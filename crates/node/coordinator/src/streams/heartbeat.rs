@@ -1,9 +1,9 @@
 //! StreamsGroupHeartbeat, with which members join, stay in and leave the group.
 
-use super::context::GroupContext;
 use super::member::{CurrentAssignment, Member, MemberInfo};
 use super::reconcile::Reconciliation;
 use super::record::{self, GroupEpoch};
+use super::request_context::GroupContext;
 use super::task::{HeldTasks, Task, TaskOwners, TaskSet, Tasks, by_subtopology};
 use super::topics::ResolvedTopology;
 use super::topology::{Topology, inputs, to_stored};

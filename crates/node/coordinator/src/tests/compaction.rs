@@ -1,6 +1,6 @@
 //! Compacts the in-memory log by the rules of Kafka's log cleaner.
 
-use super::world::Entry;
+use super::harness::Entry;
 use keld_types::{Offset, ProducerId};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -9,7 +9,7 @@ mod share_consumers;
 mod streams_threads;
 
 use super::compaction::{Horizon, compact};
-use super::world::{Entry, World, classic_assignment, subscription};
+use super::harness::{Entry, World, classic_assignment, subscription};
 use crate::offsets::CommittedOffset;
 use crate::record;
 use crate::{CoordinatorConfig, CoordinatorMachine as _, Reply};

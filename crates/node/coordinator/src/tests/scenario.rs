@@ -8,7 +8,7 @@ mod shares;
 mod streams;
 
 use super::compaction::{Horizon, compact};
-use super::world::{World, classic_assignment, subscription};
+use super::harness::{World, classic_assignment, subscription};
 use crate::offsets::CommittedOffset;
 use crate::record::{self, CoordinatorRecord, kind};
 use crate::{CoordinatorConfig, CoordinatorMachine as _, Reply, ReplyToken};
@@ -559,7 +559,7 @@ impl Runner {
 
     /// Prints the records appended since the last call.
     fn log(&mut self) {
-        use super::world::Entry;
+        use super::harness::Entry;
         let entries = self.world.log[self.logged..].to_vec();
         for entry in entries {
             let Entry::Record { record, offset, .. } = entry else { continue };

@@ -13,7 +13,7 @@
 //! was only too slow, which its application can recover from.
 
 use super::partitions::check;
-use super::step::TransactionReply;
+use super::replies::TransactionReply;
 use super::transaction::{
     Decision, Producer, Transaction, TransactionStatus, TransactionVersion, after, is_exhausted,
 };

@@ -1,6 +1,6 @@
 //! Adds partitions to a transaction and verifies that they were added.
 
-use super::step::TransactionReply;
+use super::replies::TransactionReply;
 use super::transaction::{Decision, Producer, Transaction, TransactionStatus, TransactionVersion};
 use keld_types::{ErrorCode, TopicPartition, TransactionalId};
 

@@ -4,22 +4,22 @@
 //! the state it was based on is committed. A request thus builds on an uncommitted change where
 //! Kafka would briefly return `CONCURRENT_TRANSACTIONS`.
 
+use super::background_schedule::Deadlines;
 use super::config::TransactionConfig;
-use super::deadlines::Deadlines;
 use super::end::{EndTransaction, end};
-use super::initialize::{Initialize, initialize};
+use super::init_producer_id::{Initialize, initialize};
 use super::partitions::{AddPartitions, add, verify};
 use super::pending_markers::{EndedTransaction, PendingMarkers};
 use super::record;
-use super::step::{TransactionReply, TransactionStep};
+use super::replies::{TransactionReply, TransactionStep};
 use super::transaction::{
     Decision, Producer, Transaction, TransactionInfo, TransactionStatus, TransactionVersion,
 };
-use crate::now::Now;
+use crate::current_time::Now;
 use crate::record::CoordinatorRecord;
 use crate::request::STRING_LENGTH_MAX;
+use crate::shard_output::{ReplyToken, coordinator_error};
 use crate::state_machine::CoordinatorMachine;
-use crate::step::{ReplyToken, coordinator_error};
 use keld_types::{
     ErrorCode, Offset, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
     TransactionalId,

@@ -3,6 +3,6 @@
 //! [`scenario`] runs `scenarios/*.txt`. [`replay`] generates random histories, compares the live
 //! state with a replay of the log, and checks producer fencing.
 
+mod harness;
 mod replay;
 mod scenario;
-mod world;

@@ -6,7 +6,7 @@
 //! end. The records between two marks are decompressed or skipped as a unit. Both passes visit the
 //! batches in the same order.
 
-use super::retained::RetainedOffsets;
+use super::retained_offsets::RetainedOffsets;
 use keld_record::{BatchHeader, Piece};
 use keld_types::Offset;
 use std::collections::VecDeque;

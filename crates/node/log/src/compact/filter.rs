@@ -12,7 +12,7 @@
 use super::block_index::{BlockIndex, SelectedRanges};
 use super::key_map::KeyMap;
 use super::records::{BadRecord, RecordView, take_record};
-use super::retained::RetainedOffsets;
+use super::retained_offsets::RetainedOffsets;
 use keld_record::{BatchHeader, CompressionWithLevel, HEADER_LENGTH, TimestampType};
 use keld_types::{Offset, ProducerEpoch, ProducerId};
 use std::collections::BTreeMap;

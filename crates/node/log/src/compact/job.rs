@@ -11,14 +11,14 @@ use super::filter::{
     Decision, FilterBuffers, FilterError, FilterOutcome, FilterRules, Payload, RecordCounts,
     RecordFilter, empty,
 };
-use super::group::{SegmentSizes, group};
 use super::key_map::{KeyMap, NewestRecord};
 use super::options::{CompactOptions, CompactStats, Step};
 use super::output::{SegmentWriter, open, suffixed_path};
 use super::plan::{CompactionPlan, SourceSegment};
 use super::reader::BatchReader;
 use super::records::take_record;
-use super::retained::RetainedOffsets;
+use super::retained_offsets::RetainedOffsets;
+use super::segment_groups::{SegmentSizes, group};
 use super::swap::{CleanedSegment, SwapStep};
 use super::transactions::Transactions;
 use crate::config::LogConfig;

@@ -1,7 +1,7 @@
 //! A follower must discard corrupt or truncated responses from its leader.
 
 use super::{DIR, create, created, formatted, layers, open, register_and_unfence, round};
-use crate::core::Core;
+use crate::driver_state::Core;
 use crate::event::{Event, InboundRequest, PeerResponse, ServedResponse};
 use bytes::{Bytes, BytesMut};
 use keld_env::Disk;

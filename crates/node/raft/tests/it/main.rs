@@ -2,6 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
-mod files;
-mod scenario;
+mod scenario_files;
 mod simulation;
+mod single_node_rules;

@@ -3,8 +3,8 @@
 use super::{RULES, Store, batch};
 use crate::acknowledge::{AcknowledgeType, Acknowledged};
 use crate::acquire::{AcquireRequest, Acquired, Batch, BatchPayload};
+use crate::delivery_state::{DeadLetterCause, State};
 use crate::partition::{SessionEnd, SharePartition};
-use crate::record::{DeadLetterCause, State};
 use crate::settings::DeliverySettings;
 use crate::state_write::{DeadLetter, StateBatch, WriteTicket};
 use keld_scenario::{Given, Script, check};

@@ -3,7 +3,7 @@
 use crate::error::ConfigError;
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::support::Warning;
+use crate::support_level::Warning;
 use keld_types::Principal;
 
 /// The option that enables authorization.

@@ -1,7 +1,7 @@
 //! Delegation token settings.
 
 use crate::parsed::Parsed;
-use crate::protection::Secret;
+use crate::tls_sasl::Secret;
 
 /// Delegation token lifetimes and the secret key that all nodes share.
 #[derive(Clone, PartialEq, Eq, Debug)]

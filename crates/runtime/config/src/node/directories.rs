@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use crate::error::ConfigError;
 use crate::parsed::Parsed;
-use crate::text::is_invisible;
+use crate::text_encoding::is_invisible;
 
 /// A node's log and metadata directories.
 pub(super) struct Directories {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::protection::Secret;
+use crate::tls_sasl::Secret;
 
 /// OpenTelemetry export settings. Unset options fall back to environment variables.
 #[derive(Clone, PartialEq, Debug, Default)]

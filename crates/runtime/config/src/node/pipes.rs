@@ -6,7 +6,7 @@ use crate::error::ConfigError;
 use crate::listener::SecurityProtocol;
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::protection::{ListenerSecurityOptions, SslOptions};
+use crate::tls_sasl::{ListenerSecurityOptions, SslOptions};
 
 /// The settings for running pipes, Keld's built-in connectors, inside a broker (`keld.pipes.*`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -8,9 +8,9 @@ use crate::error::ConfigError;
 use crate::listener::{HostPort, SecurityProtocol};
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::protection::{ClientAuth, ListenerSecurityOptions, SslOptions};
-use crate::support::Warning;
+use crate::support_level::Warning;
 use crate::synonyms::listener_base_name;
+use crate::tls_sasl::{ClientAuth, ListenerSecurityOptions, SslOptions};
 
 /// Log manager settings: retention checks, flushes, checkpoints and recovery.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -7,10 +7,10 @@ use crate::error::ConfigError;
 use crate::listener::{Listener, ListenerName, SecurityProtocol};
 use crate::parsed::Parsed;
 use crate::properties::Properties;
-use crate::protection::{
+use crate::support_level::Warning;
+use crate::tls_sasl::{
     ClientAuth, ConnectionProtection, ListenerSecurity, ListenerSecurityOptions,
 };
-use crate::support::Warning;
 
 /// A node's TLS and SASL settings, for incoming and inter-node connections.
 #[derive(Clone, PartialEq, Debug)]

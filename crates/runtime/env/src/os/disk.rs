@@ -4,7 +4,7 @@
 //! Java's `FileChannel.lock`, so Apache Kafka and Keld exclude each other. Such locks do not
 //! conflict within one process, so the process also keeps a table of its own locks.
 
-use super::reclaim;
+use super::gradual_delete;
 use crate::disk::{
     DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume,
     is_out_of_descriptors,
@@ -131,11 +131,11 @@ impl Disk for OsDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        at(path, reclaim::remove_file(path))
+        at(path, gradual_delete::remove_file(path))
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
-        at(dir, reclaim::remove_dir_all(dir))
+        at(dir, gradual_delete::remove_dir_all(dir))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

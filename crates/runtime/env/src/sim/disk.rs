@@ -10,21 +10,21 @@
 //! disk after any prefix of that log. A test can thus restart from every point of a workload.
 
 mod faults;
-mod tree;
+mod inodes;
 
 pub use faults::{DiskFault, DiskOperation, FaultEffect};
-pub use tree::Crash;
+pub use inodes::Crash;
 
 use crate::clock::Clock;
 use crate::disk::{DirEntry, DirectoryLock, Disk, DiskSpace, File, FileKind, OpenMode, Volume};
 use crate::sim::clock::SimClock;
 use faults::Faults;
+use inodes::{Change, Inode, Tree};
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tree::{Change, Inode, Tree};
 
 /// The unit, in bytes, that a power loss keeps or drops atomically.
 pub const SECTOR_BYTES: usize = 512;
@@ -245,7 +245,7 @@ impl Shared {
         // Counting walks the whole disk, so do it only if a test has limited the capacity.
         let full = self.capacity_bytes < CAPACITY_BYTES
             && self.tree.used_bytes().saturating_add(growth) > self.capacity_bytes;
-        if full { Err(tree::error(io::ErrorKind::StorageFull, path)) } else { Ok(()) }
+        if full { Err(inodes::error(io::ErrorKind::StorageFull, path)) } else { Ok(()) }
     }
 }
 
@@ -255,7 +255,7 @@ impl Disk for SimDisk {
         let found = shared.tree.find(path);
         let inode = match (found, mode) {
             (Some(_), OpenMode::CreateNew) => {
-                return Err(tree::error(io::ErrorKind::AlreadyExists, path));
+                return Err(inodes::error(io::ErrorKind::AlreadyExists, path));
             }
             (Some(_), _) => {
                 let inode = shared.tree.file(path)?;
@@ -265,7 +265,7 @@ impl Disk for SimDisk {
                 inode
             }
             (None, OpenMode::Read | OpenMode::Write) => {
-                return Err(tree::error(io::ErrorKind::NotFound, path));
+                return Err(inodes::error(io::ErrorKind::NotFound, path));
             }
             (None, OpenMode::Create | OpenMode::CreateNew | OpenMode::Truncate) => {
                 let (dir, name) = shared.tree.parent(path)?;
@@ -310,17 +310,17 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut shared = self.begin(DiskOperation::Rename, from)?;
-        let inode = shared.tree.find(from).ok_or(tree::error(io::ErrorKind::NotFound, from))?;
+        let inode = shared.tree.find(from).ok_or(inodes::error(io::ErrorKind::NotFound, from))?;
         let kind = shared.tree.stat(inode).0;
         if let Some(target) = shared.tree.find(to) {
             if target == inode {
                 return Ok(());
             }
             if shared.tree.stat(target).0 != kind {
-                return Err(tree::error(io::ErrorKind::AlreadyExists, to));
+                return Err(inodes::error(io::ErrorKind::AlreadyExists, to));
             }
             if kind == FileKind::Directory && !shared.tree.list(target).is_empty() {
-                return Err(tree::error(io::ErrorKind::DirectoryNotEmpty, to));
+                return Err(inodes::error(io::ErrorKind::DirectoryNotEmpty, to));
             }
         }
         let from = shared.tree.parent(from)?;
@@ -391,7 +391,7 @@ impl SimFile {
         if self.writable {
             Ok(())
         } else {
-            Err(tree::error(io::ErrorKind::PermissionDenied, &self.path))
+            Err(inodes::error(io::ErrorKind::PermissionDenied, &self.path))
         }
     }
 }

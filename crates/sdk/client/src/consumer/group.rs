@@ -3,7 +3,7 @@
 use super::GroupMetadata;
 use super::classic::{ClassicMember, Joined};
 use super::commit::{Committer, commit};
-use super::member::Member;
+use super::consumer_protocol::Member;
 use crate::admin::GroupOffset;
 use crate::client::Client;
 use crate::error::ClientError;

@@ -3,8 +3,8 @@
 //! The application has finished with all earlier records when it polls, so this is the point at
 //! which a partition can be committed and handed over without duplicates.
 
+use super::consumer_protocol::Member;
 use super::group::Group;
-use super::member::Member;
 use super::{Consumer, PartitionState, RebalanceEvent, Subscription};
 use crate::client::Topics;
 use crate::error::ClientError;

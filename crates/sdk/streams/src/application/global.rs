@@ -1,8 +1,8 @@
 //! Keeps a process's global tables up to date by reading all partitions of their topics.
 
-use super::process::Process;
+use super::instance_state::Process;
 use super::{ApplicationError, changelog_reader};
-use crate::data::BadData;
+use crate::serdes::BadData;
 use crate::state::GlobalId;
 use keld_client::{Client, ConsumerRecord};
 use keld_transport::timer;

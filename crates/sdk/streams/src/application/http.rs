@@ -10,12 +10,12 @@
 //! | `/tasks/...` | queries between instances |
 
 use super::ApplicationError;
-use super::layout::{SubtopologyLayout, TaskId};
-use super::process::{KeySelection, QueryRow};
+use super::instance_state::{KeySelection, QueryRow};
 use super::queries::{QueryError, QueryRouter, QueryTarget};
-use crate::data::{BadData, from_hex, to_hex};
-use crate::plan::Types;
+use super::topic_layout::{SubtopologyLayout, TaskId};
+use crate::serdes::{BadData, from_hex, to_hex};
 use crate::state::StoreId;
+use crate::topology_graph::Types;
 use axum::Router;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;

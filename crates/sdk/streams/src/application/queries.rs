@@ -3,9 +3,9 @@
 //! Each task's owner stores its HTTP address in the metadata of its committed offsets. Any
 //! instance, or any client that can read the group's offsets, can therefore find the owner.
 
-use super::layout::TaskId;
-use super::process::{KeySelection, Process, QueryRow, StateQuery};
-use crate::data::{BadData, Data, encode, from_hex, to_hex};
+use super::instance_state::{KeySelection, Process, QueryRow, StateQuery};
+use super::topic_layout::TaskId;
+use crate::serdes::{BadData, Data, encode, from_hex, to_hex};
 use crate::state::{GlobalId, StoreId};
 use crate::store::{KEYS_END, Kind, Raw, window_key, window_of};
 use keld_client::{Admin, Client, ClientError, parse_addresses, partition_for_key};

@@ -5,13 +5,13 @@
 //!
 //! State that exceeds the memory budget is written to disk while reading continues.
 
-use super::layout::TaskId;
-use super::process::{PendingSave, Process, RestorePermit};
+use super::instance_state::{PendingSave, Process, RestorePermit};
+use super::topic_layout::TaskId;
 use super::{ApplicationError, changelog_reader};
-use crate::plan::Topic;
 use crate::state::StoreId;
 use crate::store::{AfterSave, Snapshot, StateDb, Store};
 use crate::task::Task;
+use crate::topology_graph::Topic;
 use keld_client::{Client, Consumer, ConsumerRecord};
 use keld_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;

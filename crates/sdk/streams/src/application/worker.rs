@@ -12,12 +12,12 @@ mod input;
 mod membership;
 
 use super::ApplicationError;
-use super::layout::TaskId;
-use super::process::{Process, StateQuery};
+use super::instance_state::{Process, StateQuery};
 use super::restore::{Restored, Restorer};
-use crate::plan::Topic;
+use super::topic_layout::TaskId;
 use crate::state::{Counts, StateError, StoreId};
 use crate::task::Task;
+use crate::topology_graph::Topic;
 use commit::Transaction;
 use input::{Input, Inputs};
 use keld_client::{

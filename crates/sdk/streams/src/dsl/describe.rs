@@ -1,7 +1,7 @@
 //! Topology descriptions as text and as Mermaid diagrams.
 
 use super::Topology;
-use crate::plan::{Log, NodeId, Plan, Subtopology};
+use crate::topology_graph::{Log, NodeId, Plan, Subtopology};
 use std::fmt::{self, Write};
 
 impl Topology {

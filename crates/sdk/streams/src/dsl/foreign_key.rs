@@ -12,11 +12,11 @@
 
 use super::stream::Stream;
 use super::table::Table;
-use crate::data::{BadData, Data, encode};
 use crate::forwarding::{Change, Downstream, OperatorFn, OperatorResult, Record};
-use crate::plan::Log;
+use crate::serdes::{BadData, Data, encode};
 use crate::state::State;
 use crate::store::{Kind, StoreOptions};
+use crate::topology_graph::Log;
 use std::sync::Arc;
 use twox_hash::XxHash3_64;
 

@@ -2,10 +2,10 @@
 
 use super::Topology;
 use super::stream::Stream;
-use crate::data::Data;
 use crate::forwarding::Record;
-use crate::plan::{GlobalPlan, Types};
+use crate::serdes::Data;
 use crate::state::{Failure, GlobalId, State, StateError};
+use crate::topology_graph::{GlobalPlan, Types};
 use std::marker::PhantomData;
 
 /// A table that every process holds in full, like Kafka Streams' `GlobalKTable`.

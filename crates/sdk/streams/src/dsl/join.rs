@@ -2,8 +2,8 @@
 
 use super::stream::Stream;
 use super::table::{Row, Table};
-use crate::data::Data;
 use crate::forwarding::{Change, Downstream, OperatorFn, OperatorResult, Record};
+use crate::serdes::Data;
 use crate::state::{State, StateError, StoreId};
 use crate::store::{Kind, Raw, StoreOptions, window_key};
 use crate::window::{JoinWindows, millis};

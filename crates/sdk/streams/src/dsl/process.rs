@@ -1,11 +1,11 @@
 //! The Processor API: custom operators with a state store and punctuation.
 
 use super::stream::Stream;
-use crate::data::{BadData, Data};
 use crate::forwarding::{Downstream, OperatorFn, OperatorResult, Record};
-use crate::plan::{Every, Punctuation};
+use crate::serdes::{BadData, Data};
 use crate::state::{Failure, State, StateError, StoreId};
 use crate::store::{Entry, KEYS_END, Kind, Raw, StoreOptions};
+use crate::topology_graph::{Every, Punctuation};
 use std::fmt;
 use std::sync::Arc;
 

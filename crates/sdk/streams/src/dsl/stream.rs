@@ -1,10 +1,10 @@
 //! Streams and their stateless operators.
 
 use super::Topology;
-use crate::data::{Data, Field};
 use crate::forwarding::{Downstream, OperatorFn, OperatorResult, Record, catch_panic};
-use crate::plan::{NodeId, Topic};
+use crate::serdes::{Data, Field};
 use crate::state::{Failure, State};
+use crate::topology_graph::{NodeId, Topic};
 use std::fmt::Display;
 use std::sync::Arc;
 

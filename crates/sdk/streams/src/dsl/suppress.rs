@@ -1,8 +1,8 @@
 //! Suppression: buffers table updates and emits only the latest per key.
 
 use super::table::{Delta, Row, Table};
-use crate::data::Data;
 use crate::forwarding::Change;
+use crate::serdes::Data;
 use crate::state::State;
 use crate::store::{Kind, StoreOptions};
 use crate::window::{Windowed, millis};

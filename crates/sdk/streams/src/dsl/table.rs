@@ -5,11 +5,11 @@
 
 use super::Topology;
 use super::stream::Stream;
-use crate::data::{BadData, Data, Field, encode};
 use crate::forwarding::{Change, Downstream, OperatorResult, Record, Update};
-use crate::plan::{Log, NodeId, StorePlan, Types};
+use crate::serdes::{BadData, Data, Field, encode};
 use crate::state::{Failure, State, StateError, StoreId};
 use crate::store::{Changed, Entry, Kind, StoreOptions};
+use crate::topology_graph::{Log, NodeId, StorePlan, Types};
 use std::fmt;
 use std::sync::Arc;
 

@@ -6,11 +6,11 @@
 use super::Topology;
 use super::stream::Stream;
 use super::table::{Row, Table, emit_changes};
-use crate::data::Data;
 use crate::forwarding::{Change, Downstream, OperatorResult, Record, Update};
-use crate::plan::{NodeId, StorePlan, Types};
+use crate::serdes::Data;
 use crate::state::{State, StateError, StoreId};
 use crate::store::{Kind, StoreOptions, window_key, window_of};
+use crate::topology_graph::{NodeId, StorePlan, Types};
 use crate::window::{Fixed, Window, Windowed, Windows, millis};
 use std::fmt;
 use std::sync::Arc;

@@ -1,16 +1,16 @@
 //! Integration tests of the public API, against Kafka Streams and on real nodes.
 
-mod answers;
-mod driven;
-mod gone;
-mod keeping;
-mod killed;
-mod live;
+mod crash_recovery;
+mod kafka_streams_parity;
+mod real_broker_parity;
 mod restoring;
 mod schemas;
 mod shop;
 mod state;
+mod state_persistence;
 mod support;
+mod test_driver;
 mod threads;
 mod tokio_runtime;
+mod topic_deletion;
 mod topologies;

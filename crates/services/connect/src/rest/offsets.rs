@@ -4,13 +4,13 @@ use keld_client::{Admin, Client, ClientError};
 use keld_pipes::{Pipe, PipeDirection};
 use serde_json::{Value, json};
 
-use crate::job::group_id;
-use crate::positions;
+use crate::pipe_context::group_id;
+use crate::source_offsets;
 
 /// The committed offsets of a sink, or the stored positions of a source.
 pub(super) async fn read(client: &Client, pipe: &Pipe) -> Result<Vec<Value>, ClientError> {
     if let PipeDirection::In { .. } = pipe.way {
-        let positions = match positions::read(client, &format!("{}/", pipe.name)).await {
+        let positions = match source_offsets::read(client, &format!("{}/", pipe.name)).await {
             // No source has stored a position yet.
             Err(ClientError::Topic { .. }) => return Ok(Vec::new()),
             positions => positions?,

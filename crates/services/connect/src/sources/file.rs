@@ -24,7 +24,7 @@ use keld_transport::timer;
 use self::discovery::{FileId, Glob, read, scan};
 use self::tailed_file::{FilePosition, TailedFile};
 use crate::interface::{LEVEL_SCALE, Source, SourceContext, SourceFuture};
-use crate::positions::{Position, PositionScope, Positions};
+use crate::source_offsets::{Position, PositionScope, Positions};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: false, sample, run };
 

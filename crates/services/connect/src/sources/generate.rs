@@ -7,7 +7,7 @@ use keld_transport::timer;
 use serde_json::{Value, json};
 
 use crate::interface::{Source, SourceContext, SourceFuture};
-use crate::positions::{PositionScope, Positions};
+use crate::source_offsets::{PositionScope, Positions};
 
 pub(crate) const SOURCE: Source = Source { kind: &KIND, is_single_node: true, sample, run };
 

@@ -15,7 +15,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use keld_http::unescaped;
-use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType, bodies};
+use keld_pipes::{Event, Item, Kind, LevelScale, Options, Setting, SettingType, http_bodies};
 use serde_json::{Map, Value, json};
 
 use crate::http_server::{self, RequestGuard, answer, field, refusal};
@@ -52,7 +52,10 @@ fn run(ctx: SourceContext) -> SourceFuture {
 }
 
 fn sample(options: &Options, body: &[u8], now_ns: i64) -> Result<Vec<Item>, String> {
-    Ok(posted(options, bodies::values(body)?, now_ns).into_iter().map(Posted::into_item).collect())
+    Ok(posted(options, http_bodies::values(body)?, now_ns)
+        .into_iter()
+        .map(Posted::into_item)
+        .collect())
 }
 
 async fn take(guard: Arc<RequestGuard>, request: Request) -> Response {
@@ -119,13 +122,13 @@ fn values(headers: &HeaderMap, body: &[u8]) -> Result<Vec<Value>, String> {
         "application/x-www-form-urlencoded" if !looks_like_json => Ok(vec![form(body)]),
         "text/plain" => {
             // Browsers send JSON as plain text, but log lines also start with brackets.
-            if looks_like_json && let Ok(values) = bodies::values(body) {
+            if looks_like_json && let Ok(values) = http_bodies::values(body) {
                 return Ok(values);
             }
             let text = keld_config::Text::of_bytes(body.to_vec()).text;
             Ok(text.lines().filter(|line| !line.is_empty()).map(Value::from).collect())
         }
-        _ => Ok(bodies::values(body)?),
+        _ => Ok(http_bodies::values(body)?),
     }
 }
 

@@ -11,12 +11,12 @@
 
 mod catalog;
 mod checkpoint;
+mod ddl_event_trigger;
 mod privileges;
 mod publications;
 mod slot;
 mod snapshot;
 mod stream;
-mod trigger;
 
 use std::convert::Infallible;
 use std::time::Duration;

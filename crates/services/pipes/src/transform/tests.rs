@@ -4,7 +4,7 @@ use keld_schemas::{Format, Schema};
 use serde_json::json;
 
 use super::*;
-use crate::registered_schema::RegisteredSchema;
+use crate::schema_serializer::RegisteredSchema;
 
 fn item() -> Item {
     let value = json!({

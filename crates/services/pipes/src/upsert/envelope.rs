@@ -4,7 +4,7 @@
 use keld_types::base64;
 use serde_json::{Map, Value};
 
-use crate::item::{Item, Payload};
+use crate::pipe_record::{Item, Payload};
 use crate::postgres::UNCHANGED;
 
 /// A row as a JSON object.

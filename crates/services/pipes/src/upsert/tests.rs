@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::item::Payload;
+use crate::pipe_record::Payload;
 use crate::postgres::UNCHANGED;
 
 fn item(key: Value, value: Value) -> Item {

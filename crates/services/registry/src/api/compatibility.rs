@@ -2,12 +2,12 @@
 
 use super::configs::EffectiveConfig;
 use super::contract::property;
+use super::find_version::NumberedVersion;
 use super::lookups::version_number;
-use super::matching::NumberedVersion;
 use super::responses::CompatibilityResponse;
 use super::{RequestContext, RequestOutcome};
-use crate::content::Content;
 use crate::error::{RegistryError, RegistryErrorKind};
+use crate::schema_contents::Content;
 use crate::state::State;
 use crate::subject::Subject;
 use keld_schemas::{Direction, Level, Schema, check};

@@ -2,7 +2,7 @@
 //!
 //! Both are kept as the client sent them, because a schema's GUID depends on their JSON.
 
-use crate::content::Content;
+use crate::schema_contents::Content;
 use serde_json::{Map, Value};
 
 /// The metadata property that holds a version's own number. It makes versions with equal schemas

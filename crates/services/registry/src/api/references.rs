@@ -1,8 +1,8 @@
 //! Resolves the references of a schema to the texts of registered versions.
 
 use super::RequestContext;
-use crate::content::{Content, Reference};
 use crate::error::RegistryError;
+use crate::schema_contents::{Content, Reference};
 use crate::state::in_context;
 use keld_schemas::Schema;
 use std::collections::BTreeSet;

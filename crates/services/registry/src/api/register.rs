@@ -3,15 +3,15 @@
 
 use super::configs::EffectiveConfig;
 use super::contract::Contract;
-use super::matching::{ParsedRequest, SchemaRequest, VersionRequest};
+use super::find_version::{ParsedRequest, SchemaRequest, VersionRequest};
 use super::requests::TagsBody;
 use super::responses::SchemaResponse;
 use super::rules::{check_rules, invalid_rules, without_rules};
 use super::tags::tag_changes;
 use super::{RequestContext, RequestOutcome};
-use crate::content::Content;
 use crate::error::{RegistryError, RegistryErrorKind};
 use crate::record::{Key, Record};
+use crate::schema_contents::Content;
 use crate::state::{State, Version};
 use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject};
 use keld_schemas::{Format, Schema};

@@ -1,7 +1,7 @@
 //! The bodies of API requests. Unknown fields are ignored, and `null` is the same as no value
 //! unless a field says otherwise.
 
-use crate::content::Reference;
+use crate::schema_contents::Reference;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 

@@ -1,7 +1,7 @@
 //! The bodies of API responses.
 
 use super::requests::SchemaTags;
-use crate::content::{Content, Reference};
+use crate::schema_contents::{Content, Reference};
 use crate::state::Version;
 use crate::subject::Subject;
 use serde::Serialize;

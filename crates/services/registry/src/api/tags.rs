@@ -2,8 +2,8 @@
 
 use super::RequestContext;
 use super::requests::{EntityType, SchemaEntity, SchemaTags};
-use crate::content::Content;
 use crate::error::RegistryError;
+use crate::schema_contents::Content;
 use keld_schemas::{Schema, TagChange, Tagged};
 
 /// Converts the tags that a request adds and removes.

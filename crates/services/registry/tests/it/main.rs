@@ -2,6 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
+mod harness;
 mod replay;
 mod scenario;
-mod world;

@@ -1,7 +1,7 @@
 //! Property test: after any request sequence, a restart gives the same state and no ID has two
 //! schemas.
 
-use crate::world::{World, call, replayed};
+use crate::harness::{World, call, replayed};
 use keld_registry::{Guid, ResponseBody};
 use proptest::prelude::*;
 use serde_json::{Value, json};

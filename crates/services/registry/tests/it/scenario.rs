@@ -4,7 +4,7 @@
 //! `proto TEXT` also set the schema type. `record KEY VALUE` appends another writer's record, `log`
 //! prints the records, and `restart` reloads the compacted log.
 
-use crate::world::{World, call};
+use crate::harness::{World, call};
 use keld_registry::ResponseBody;
 use keld_scenario::{Given, Script, check};
 use serde_json::json;

@@ -1,7 +1,7 @@
 //! The network route to a cluster node.
 
 use crate::proxy::{Network, Proxy};
-use crate::switch::{Namespace, Switch};
+use crate::virtual_switch::{Namespace, Switch};
 use anyhow::Result;
 use std::net::Ipv4Addr;
 

@@ -8,17 +8,17 @@
 mod cpu_starvation;
 mod crashes;
 mod disks;
-mod five;
+mod five_nodes;
 mod links;
-mod mixed;
+mod mixed_with_kafka;
 mod network;
+mod network_namespaces;
 mod operations;
 mod pauses;
 mod promotion;
-mod reassigned;
+mod reassignment_crashes;
 mod rejected_nodes;
 mod shares;
-mod switch;
 mod tools;
 
 use crate::support::unique;

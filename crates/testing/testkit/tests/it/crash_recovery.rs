@@ -1,7 +1,7 @@
 //! Repeated `kill -9` of a real node under load. Every acknowledged record must be read back.
 //!
 //! A killed process's writes stay in the page cache, so this tests recovery, not fsync. The
-//! simulated disk tests power loss (`crates/node/replication/src/commit/tests.rs`). `KELD_KILLS`
+//! simulated disk tests power loss (`crates/node/replication/src/fsync_batching/tests.rs`). `KELD_KILLS`
 //! sets the number of kills (default 5).
 
 use crate::support::unique;

@@ -11,14 +11,14 @@ mod configs;
 mod consumer_groups;
 mod differences;
 mod engine;
+mod flatten_response;
 mod groups;
-mod histories;
 mod malformed;
+mod random_sequences;
 mod records;
 mod streams_groups;
 mod topics;
 mod transactions;
-mod tree;
 
 use engine::{Pair, Report};
 
@@ -36,7 +36,7 @@ fn keld_answers_as_kafka_does() {
     consumer_groups::run(&mut pair);
     streams_groups::run(&mut pair);
     transactions::run(&mut pair);
-    histories::run(&mut pair);
+    random_sequences::run(&mut pair);
     configs::run(&mut pair);
     admin::run(&mut pair);
     malformed::run(&mut pair);

@@ -3,7 +3,7 @@
 //!
 //! `cargo xtask fuzz` runs more and different cases, for hours.
 
-mod events;
+mod pipe_inputs;
 
 use crate::scripts::coordinator_records;
 use crate::seeded::Seeded;

@@ -5,8 +5,10 @@
 
 mod acls;
 mod bad_input;
+mod client_codec_matrix;
 mod clients;
 mod cluster;
+mod command_comparison;
 mod compaction;
 mod console;
 mod consumer_groups;
@@ -17,13 +19,11 @@ mod ecosystem;
 mod fuzz;
 mod groups;
 mod links;
-mod matrix;
 mod migration;
 mod pipes;
 mod quorum;
 mod raw;
 mod registry;
-mod released;
 mod rest;
 #[path = "../../../../../xtask/src/schema.rs"]
 mod schema;
@@ -33,7 +33,6 @@ mod security;
 mod seeded;
 mod shares;
 mod slow_consumers;
-mod steps;
 mod streams_groups;
 mod support;
 #[path = "../../../../keld/tests/it/tasks.rs"]
@@ -41,6 +40,7 @@ mod tasks;
 mod telemetry;
 mod tools;
 mod transactions;
+mod upgrade_compatibility;
 #[allow(dead_code, reason = "the tests of `wire` use more of it")]
 #[path = "../../../../formats/wire/tests/it/value.rs"]
 mod value;

@@ -1,7 +1,7 @@
 //! In-place migration: Keld starts on Apache Kafka's data directory and vice versa, after a clean
 //! shutdown and after `kill -9`.
 
-mod worker;
+mod streams_member;
 
 use crate::support::{content, numbered, offsets, produce, read, records, start, unique};
 use keld_testkit::{Broker, Client, Driver, NodeOptions, TestNode, ask, eventually, now_ms, setup};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::fs;
 use std::io::Write as _;
 use std::process::Command;
-use worker::Worker;
+use streams_member::Worker;
 
 /// How a node is stopped before the other implementation, Kafka or Keld, takes over its data
 /// directory.

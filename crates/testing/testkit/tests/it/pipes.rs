@@ -1,17 +1,17 @@
 //! Pipes with stock clients, killed nodes and failing sinks. Every event must be accounted for.
 
 mod bad_records;
-mod converting;
-mod copying;
-mod databases;
 mod debezium;
+mod doc_examples;
 mod grpc;
-mod killing;
-mod postgres;
-mod recipes;
+mod iceberg_sink;
+mod node_crashes;
+mod postgres_cdc_crashes;
+mod postgres_fixture;
+mod postgres_source_impact;
+mod postgres_table_copy;
+mod schema_encoding;
 mod sinks;
-mod source_safety;
-mod tables;
 
 use crate::console::http;
 use crate::dashboards::scrape;

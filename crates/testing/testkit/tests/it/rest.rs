@@ -1,7 +1,7 @@
 //! The Confluent-compatible REST proxy, and records as server-sent events.
 
 mod conformance;
-mod proxy;
+mod fixture;
 mod round_trips;
 
 use crate::console::{ask, http, keld};

@@ -4,9 +4,9 @@
 //! `{n}` in a name expands to a different letter for each implementation, so that both can create
 //! and delete resources on the same node. It is normalized to `N` for comparison.
 
+use crate::command_comparison;
 use crate::schema::Message;
 use crate::seeded::Seeded;
-use crate::steps;
 use crate::support::{numbered, start, unique};
 use crate::value::{Schema, Shape, Struct, Value, put_varint};
 use bytes::Bytes;
@@ -93,7 +93,7 @@ enum Compare {
     Measured,
 }
 
-type Step = steps::Step<&'static Script, Compare>;
+type Step = command_comparison::Step<&'static Script, Compare>;
 
 /// Builds a test step that runs `script` with the arguments `line`. In them, `{b}` is the broker's
 /// address, `{f}` a directory of files, and `{n}` a letter that tells Kafka's run from Keld's.

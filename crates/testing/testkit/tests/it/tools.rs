@@ -1,7 +1,7 @@
 //! Kafka's tools and kcat must print the same output against Keld and Apache Kafka.
 
 use crate::support::unique;
-use crate::{steps, tasks};
+use crate::{command_comparison, tasks};
 use keld_testkit::{Broker, NodeOptions, TestNode, ToolOutput, Tools, eventually, setup};
 use std::fs;
 use std::path::Path;
@@ -37,7 +37,7 @@ enum Compare {
     Status,
 }
 
-type Step = steps::Step<&'static str, Compare>;
+type Step = command_comparison::Step<&'static str, Compare>;
 
 /// Builds a test step that runs the Java class `main` with the arguments `line`. In them, `{b}` is
 /// the broker's address and `{f}` a directory for files.

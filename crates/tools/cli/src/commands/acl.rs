@@ -6,9 +6,9 @@ use keld_security::acl::{Acl, Permission, WILDCARD};
 
 use super::{Connect, OutputArgs};
 use keld_ops::acls::{self, AclRequest, Resources};
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_terminal::output::{OutputFormat, print_list};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use clap::Args;
 use keld_env::Env;
 use keld_ops::apply::{ApplyPlan, ChangeReport, PlanOptions};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::output::OutputFormat;
 use keld_terminal::progress::TerminalMonitor;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 use super::{Connect, OutputArgs};
 

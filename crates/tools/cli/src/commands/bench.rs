@@ -19,12 +19,12 @@ use self::report::ClusterResult;
 use super::{Connect, OutputArgs};
 use keld_kafka_tools::scripts::{apply_settings, compression, producer_config};
 use keld_ops::arguments::topic_name;
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::kafka_message;
 use keld_ops::load_generator::{Load, LoadRecorder, LoadResult, RandomPayload, consume, produce};
-use keld_ops::stop::Stop;
+use keld_ops::shutdown_signal::Stop;
 use keld_terminal::progress::rate;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

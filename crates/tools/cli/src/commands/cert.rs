@@ -15,9 +15,9 @@ use ring::rand::SystemRandom;
 use serde_json::json;
 
 use super::OutputArgs;
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::output::ReportTable;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -3,7 +3,7 @@
 
 mod health;
 mod reassign;
-mod slow;
+mod slow_requests;
 
 use clap::Subcommand;
 use keld_client::Admin;
@@ -16,9 +16,9 @@ use super::{Connect, OutputArgs};
 use keld_kafka_tools::scripts::{of_all_brokers, usable};
 use keld_ops::cluster::health::{FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE, REQUEST_TIMEOUT};
 use keld_ops::cluster::{info, reassignments};
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_terminal::output::{OutputFormat, ReportTable, print_list};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -150,7 +150,7 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Cluster) -> Ou
             }
         }
         Cluster::Slow { connect, shown } => {
-            return slow::run(terminal, &connect.admin(env)?, shown.form()).await;
+            return slow_requests::run(terminal, &connect.admin(env)?, shown.form()).await;
         }
         Cluster::Drain(verb) => return reassign::drain(terminal, env, verb).await,
         Cluster::Rebalance(verb) => return reassign::rebalance(terminal, env, verb).await,

@@ -5,10 +5,10 @@ use keld_env::Env;
 
 use super::confirm::deletes;
 use super::{Connect, OutputArgs};
+use keld_ops::command_error::Outcome;
 use keld_ops::configs::{self, AlterRequest, ConfigDoc};
-use keld_ops::failure::Outcome;
 use keld_terminal::output::{OutputFormat, beside, print_list};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

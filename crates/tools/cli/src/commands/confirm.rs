@@ -5,8 +5,8 @@ use std::io::BufRead as _;
 use super::Connect;
 use crate::profiles;
 pub(super) use keld_ops::arguments::deletes_records as deletes;
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 impl Connect {
     /// Succeeds if the cluster is not marked as production, or if its profile name is confirmed

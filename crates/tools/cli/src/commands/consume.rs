@@ -20,19 +20,19 @@ use keld_types::{GroupId, IsolationLevel, TopicName, TopicPartition};
 
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{apply_settings, isolation_level};
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::format::Format;
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::json_record::{self, Binary};
-use keld_ops::positions::{Start, at_time, offsets, partitions, position};
+use keld_ops::kcat_format::Format;
 use keld_ops::records::{Encoding, sample_encoding};
 use keld_ops::schemas::{Schemas, ValueFormat};
 use keld_ops::search::Search;
-use keld_ops::stop::Stop;
+use keld_ops::shutdown_signal::Stop;
+use keld_ops::start_positions::{Start, at_time, offsets, partitions, position};
 use keld_ops::text::{grouped_plural, shell_quote};
 use keld_ops::time_spec::{self, TimeSpec};
 use keld_terminal::consumer_output::{self, ConsumerOutput};
 use keld_terminal::progress::{Progress, part, rate};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

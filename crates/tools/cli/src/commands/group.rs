@@ -6,14 +6,14 @@ use keld_types::{GroupId, IsolationLevel};
 
 use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_ops::groups::{
     self, Diagnosis, GroupLag, LagOptions, OffsetLags, RESET_PREVIEW_NOTE, RedriveReport,
     ResetRequest,
 };
 use keld_ops::text::plural;
 use keld_terminal::output::{OutputFormat, print_list};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

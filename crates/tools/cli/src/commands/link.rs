@@ -8,13 +8,13 @@ use keld_links::seconds;
 
 use super::watch::Watch;
 use super::{Connect, OutputArgs, Topics};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files;
 use keld_ops::links::{self, LinkDetails, MirrorSelection, NewLink, Promoted, VerifyRequest};
-use keld_ops::stop::Stop;
+use keld_ops::shutdown_signal::Stop;
 use keld_ops::text::shell_quote;
 use keld_terminal::output::{OutputFormat, print_list};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -4,8 +4,8 @@ use clap::Subcommand;
 
 use super::OutputArgs;
 use keld_kafka_tools::scripts::dump_files;
-use keld_ops::failure::Outcome;
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::Outcome;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

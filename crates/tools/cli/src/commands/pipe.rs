@@ -11,13 +11,13 @@ use keld_pipes::{Classes, Pipe};
 use serde_json::json;
 
 use super::{Connect, OutputArgs};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files;
 use keld_ops::pipes::{self, ClassCounts, Explanation, NewPipe, PipeDetails, Pipes};
-use keld_ops::stop::Stop;
+use keld_ops::shutdown_signal::Stop;
 use keld_ops::time_spec;
 use keld_terminal::output::{OutputFormat, ReportTable, print_list};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -16,14 +16,14 @@ use self::records::Records;
 use super::{Connect, Topics, value_enums};
 use keld_kafka_tools::scripts::{compression, producer_config};
 use keld_ops::arguments::number;
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::format::unescape;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::kcat_format::unescape;
 use keld_ops::schemas::{Schemas, ValueFormat};
 use keld_ops::text::plural;
 use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::input::InputRecords;
 use keld_terminal::output::{OutputFormat, ReportTable};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

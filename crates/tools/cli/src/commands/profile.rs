@@ -7,10 +7,10 @@ use serde_json::json;
 use super::OutputArgs;
 use crate::profiles::{self, PRODUCTION};
 use keld_ops::arguments::add_pairs;
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files::properties;
 use keld_terminal::output::ReportTable;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// Substrings that mark a property as secret, in the Java clients and librdkafka.
 const SECRET_WORDS: [&str; 7] =

@@ -6,10 +6,10 @@ use keld_security::acl::WILDCARD;
 
 use super::acl::{ResourceArgs, print_changed, print_removal};
 use super::{Connect, OutputArgs};
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_ops::roles;
 use keld_terminal::output::print_list;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

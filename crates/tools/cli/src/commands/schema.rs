@@ -10,12 +10,12 @@ use keld_env::Env;
 use serde_json::{Value, json};
 
 use super::{Connect, OutputArgs};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files;
 use keld_ops::registry::SchemaRegistry;
 use keld_ops::subjects::{self, Format, NewSchema, Reference, RegisteredSchema};
 use keld_terminal::output::{OutputFormat, ReportTable};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -4,10 +4,10 @@ use clap::Args;
 use keld_env::Env;
 
 use super::{Connect, OutputArgs};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::security_audit::{self, Finding, Level, LocatedFinding, SecurityReport};
 use keld_terminal::output::{OutputFormat, beside};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

@@ -7,13 +7,13 @@ use clap::{Args, Subcommand};
 use keld_client::Admin;
 use keld_env::Env;
 use keld_ops::arguments::topic_name;
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_ops::text::plural;
-use keld_ops::topics::trim::{TrimPlan, TrimRequest};
-use keld_ops::topics::{self, CreateRequest, copy, readers};
+use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
+use keld_ops::topics::{self, CreateRequest, consumer_groups, copy};
 use keld_terminal::output::{OutputFormat, print_list};
 use keld_terminal::progress::TerminalMonitor;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 use super::{Connect, OutputArgs};
 
@@ -209,9 +209,9 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Topic) -> Outc
         }
         Topic::Readers { topic, connect, shown } => {
             let topic = topic_name(&topic)?;
-            let groups = readers::list(&connect.admin(env)?, &topic).await?;
+            let groups = consumer_groups::list(&connect.admin(env)?, &topic).await?;
             if groups.is_empty() {
-                terminal.error(readers::none_found(&topic));
+                terminal.error(consumer_groups::none_found(&topic));
             }
             let columns = ["group", "type", "state", "members", "partitions", "lag"];
             print_list(terminal, shown.form(), &columns, &groups);

@@ -6,10 +6,10 @@ use keld_types::{Offset, PartitionIndex, TopicPartition, TransactionalId};
 
 use super::{Connect, OutputArgs, Topics};
 use keld_ops::arguments::topic_name;
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::transactions;
 use keld_terminal::output::print_list;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:

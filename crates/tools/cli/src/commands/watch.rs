@@ -7,10 +7,10 @@ use std::time::Duration;
 use clap::Args;
 use keld_env::{Clock, Env};
 
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::stop::Stop;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shutdown_signal::Stop;
 use keld_ops::time_spec;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// Clears the terminal and moves the cursor to the top.
 const CLEAR: &str = "\x1b[H\x1b[2J";

@@ -3,13 +3,13 @@
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use keld_env::Env;
-use keld_ops::failure::Outcome;
-use keld_ops::time_spec;
-use keld_ops::why::{
+use keld_ops::command_error::Outcome;
+use keld_ops::delay_diagnosis::{
     self, Diagnosis, ResourceKind, SAMPLE_SECONDS, SAMPLE_SECONDS_MAX, WhyRequest,
 };
+use keld_ops::time_spec;
 use keld_terminal::output::{OutputFormat, beside};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 use super::{Connect, OutputArgs};
 
@@ -42,7 +42,8 @@ pub(super) async fn run(terminal: &mut Terminal, env: &Env, verb: Why) -> Outcom
     let request = WhyRequest { name: verb.name, kind: verb.is, sample_seconds: verb.watch };
     let timeout = request.timeout().as_millis().to_string();
     let timeouts = ["default.api.timeout.ms", "request.timeout.ms"].map(|name| (name, &*timeout));
-    let diagnosis = why::explain(&verb.connect.admin_with(env, &timeouts)?, &request).await?;
+    let diagnosis =
+        delay_diagnosis::explain(&verb.connect.admin_with(env, &timeouts)?, &request).await?;
     match verb.shown.form() {
         OutputFormat::Json => terminal.report(&diagnosis),
         OutputFormat::Table => print(terminal, &diagnosis, env.clock.wall_ms()),

@@ -1,7 +1,7 @@
 //! Endpoints for ACLs, roles and the security audit.
 
 use keld_ops::acls::{self, AclRequest, Resources};
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 use keld_ops::{roles, security_audit};
 use keld_security::acl::{Acl, Permission, WILDCARD};
 

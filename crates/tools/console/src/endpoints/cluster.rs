@@ -3,9 +3,9 @@
 use keld_ops::cluster::health::{self, FREE_PERCENT_MIN, FREE_PERCENT_VARIABLE};
 use keld_ops::cluster::reassign::ReassignmentPlan;
 use keld_ops::cluster::{info, reassignments};
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
+use keld_ops::delay_diagnosis::{self, WhyRequest};
 use keld_ops::slow_requests;
-use keld_ops::why::{self, WhyRequest};
 
 use crate::endpoint::{Call, Endpoint, Handled, Param, get, option, positional, post, reply};
 use crate::rebalance::MOVES_STOP;
@@ -63,9 +63,12 @@ async fn diagnose(call: Call) -> Handled {
     let request = WhyRequest {
         name: call.params.optional("name")?,
         kind: call.params.optional("is")?,
-        sample_seconds: call.params.optional("watch")?.unwrap_or(why::SAMPLE_SECONDS),
+        sample_seconds: call.params.optional("watch")?.unwrap_or(delay_diagnosis::SAMPLE_SECONDS),
     };
-    reply(why::explain(&call.admin_with_request_timeout(request.timeout()), &request).await?)
+    reply(
+        delay_diagnosis::explain(&call.admin_with_request_timeout(request.timeout()), &request)
+            .await?,
+    )
 }
 
 async fn list_moves(call: Call) -> Handled {

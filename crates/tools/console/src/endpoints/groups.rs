@@ -1,7 +1,7 @@
 //! Endpoints for groups and transactions.
 
 use keld_ops::arguments::topic_name;
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 use keld_ops::groups::{self, LagOptions, RESET_PREVIEW_NOTE, ResetRequest};
 use keld_ops::transactions;
 use keld_types::GroupId;

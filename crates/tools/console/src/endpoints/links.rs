@@ -1,7 +1,7 @@
 //! Endpoints for cluster links.
 
 use keld_ops::arguments::topic_name;
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 use keld_ops::links::{self, MirrorSelection};
 
 use crate::endpoint::{

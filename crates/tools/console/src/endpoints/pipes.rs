@@ -1,6 +1,6 @@
 //! Endpoints for pipes. A pipe is always given by name and settings, so no local file is read.
 
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 use keld_ops::pipes::{self, Explanation, NewPipe};
 
 use crate::endpoint::{

@@ -1,6 +1,6 @@
 //! Endpoints for the schema registry.
 
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 use keld_ops::registry::SchemaRegistry;
 use keld_ops::subjects::{self, NewSchema};
 

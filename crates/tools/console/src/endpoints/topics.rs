@@ -1,9 +1,9 @@
 //! Endpoints that list, describe and change topics.
 
 use keld_ops::arguments::topic_name;
-use keld_ops::topics::trim::{TrimPlan, TrimRequest};
+use keld_ops::topics::delete_records::{TrimPlan, TrimRequest};
 use keld_ops::topics::usage::{self, UsageRequest};
-use keld_ops::topics::{self, CreateRequest, readers};
+use keld_ops::topics::{self, CreateRequest, consumer_groups};
 
 use crate::endpoint::{
     Call, Endpoint, Handled, Param, flag, get, option, positional, post, reply, reply_with_notes,
@@ -50,8 +50,8 @@ async fn describe(Call { admin, params }: Call) -> Handled {
 
 async fn list_readers(Call { admin, params }: Call) -> Handled {
     let topic = topic_name(&params.required::<String>("topic")?)?;
-    let groups = readers::list(&admin, &topic).await?;
-    let note = groups.is_empty().then(|| readers::none_found(&topic));
+    let groups = consumer_groups::list(&admin, &topic).await?;
+    let note = groups.is_empty().then(|| consumer_groups::none_found(&topic));
     reply_with_notes(groups, note.into_iter().collect())
 }
 

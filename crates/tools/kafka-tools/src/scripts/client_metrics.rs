@@ -5,9 +5,9 @@ use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{admin, client_config, joined, properties};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::kafka_message;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to manipulate and describe client metrics configurations.";

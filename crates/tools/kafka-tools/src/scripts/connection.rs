@@ -6,7 +6,7 @@ use keld_env::{Address, Env};
 
 use crate::options::Options;
 use keld_ops::arguments::{admin, client_config};
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 
 /// Creates an admin client from `--bootstrap-server` or `--bootstrap-controller`. The latter
 /// connects to the active controller, which handles the requests that brokers would forward.

@@ -12,10 +12,10 @@ use keld_types::{GroupId, IsolationLevel, Offset, PartitionIndex, TopicName, Top
 pub(super) use self::printer::Printer;
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{add_pairs, client_config, number, properties, topic_pattern};
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::stop::Stop;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::shutdown_signal::Stop;
 use keld_terminal::consumer_output::{self, ConsumerOutput};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to read data from Kafka topics and outputs it to standard output.";

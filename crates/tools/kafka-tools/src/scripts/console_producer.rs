@@ -13,10 +13,10 @@ use keld_types::RequiredAcks;
 use self::lines::LineParser;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use keld_ops::arguments::{add_pairs, client_config, number, properties, topic_name};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::delivery_tracker::DeliveryTracker;
 use keld_terminal::input::InputRecords;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to read data from standard input and publish it to Kafka.";

@@ -17,9 +17,9 @@ use super::group_options::{
 use super::reset::{Kind, Plan, Resetter, SCENARIOS, commit, csv, table};
 use crate::options::{OptionSpec, Options, maybe, value};
 use keld_ops::arguments::{admin, client_config, number, properties};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::exception;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list all consumer groups, describe a \
     consumer group, delete consumer group info, or reset consumer group offsets.";

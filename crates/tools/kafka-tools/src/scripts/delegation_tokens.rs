@@ -10,8 +10,8 @@ use keld_types::base64;
 use super::acls::principal;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use keld_ops::arguments::{admin, client_config, joined, properties};
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to create, renew, expire, or describe delegation tokens.";

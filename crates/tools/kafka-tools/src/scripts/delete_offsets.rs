@@ -6,9 +6,9 @@ use keld_client::{Admin, ApiError};
 use keld_types::{ErrorCode, GroupId, TopicName, TopicPartition};
 
 use super::reset::parse_partitions;
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_ops::kafka_messages::{exception, kafka_message};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// Placeholder in the partition column when a topic could not be described.
 const MISSING: &str = "-";

@@ -8,10 +8,10 @@ use serde_json::Value;
 
 use crate::options::{OptionSpec, Options, value};
 use keld_ops::arguments::{admin, client_config, joined, properties};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files;
 use keld_ops::kafka_messages::kafka_message;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to delete records of the given partitions down to the specified offset.";

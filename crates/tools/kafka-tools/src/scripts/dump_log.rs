@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::options::{OptionSpec, Options, flag, maybe, value};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_terminal::output::OutputFormat;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 use decoders::RecordDecoder;
 pub(super) use log::BatchReader;

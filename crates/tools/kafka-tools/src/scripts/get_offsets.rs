@@ -9,9 +9,9 @@ use regex::Regex;
 
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{admin, client_config, properties, topic_pattern};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::kafka_message;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "An interactive shell for getting topic-partition offsets.";
 

@@ -1,7 +1,7 @@
 //! Options shared by the consumer, share and streams group scripts.
 
 use crate::options::{OptionSpec, Options, flag, maybe, value};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 
 const SHARED_SPECS: [OptionSpec; 23] = [
     value("bootstrap-server", "host:port", "REQUIRED: the broker to connect to."),

@@ -5,8 +5,8 @@ use keld_env::Env;
 
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{admin, client_config, properties};
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to list groups of all types.";
 

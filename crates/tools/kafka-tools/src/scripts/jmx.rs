@@ -1,7 +1,7 @@
 //! `kafka-jmx`: points the user to the metrics endpoint, because Keld has no JVM.
 
 use crate::options::{OptionSpec, flag, value};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 
 pub(super) const PURPOSE: &str = "This tool reads JMX metrics from a JVM. Keld has no JVM, and serves its metrics at \
          http://HOST:9464/metrics.";

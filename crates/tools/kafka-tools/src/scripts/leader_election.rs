@@ -9,10 +9,10 @@ use serde_json::Value;
 
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{admin, client_config, joined, properties, topic_name};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files;
 use keld_ops::kafka_messages::exception;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool attempts to elect a new leader for a set of topic \
      partitions. The type of elections supported are preferred replicas and unclean replicas.";

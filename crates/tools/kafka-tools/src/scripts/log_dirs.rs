@@ -10,8 +10,8 @@ use serde_json::{Map, Value, json};
 use super::topics::java_hash_order;
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{admin, client_config, joined, properties};
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =
     "This tool helps to query log directory usage on the specified brokers.";

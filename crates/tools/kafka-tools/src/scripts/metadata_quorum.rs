@@ -13,9 +13,9 @@ use super::table;
 use crate::options::{CommandSpec, OptionSpec, Options, Short, flag, value};
 use crate::scripts::connection::admin_by_options;
 use keld_ops::arguments::{joined, properties};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::kafka_message;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool describes kraft metadata quorum status.";
 

@@ -13,8 +13,8 @@ use regex::Regex;
 use self::tree::{Node, tree};
 use super::dump_log::BatchReader;
 use crate::options::{OptionSpec, Options, value};
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "The Apache Kafka metadata shell. It inspects a metadata snapshot or log with cat, \
          find, ls and tree, and is interactive if no command is given.";

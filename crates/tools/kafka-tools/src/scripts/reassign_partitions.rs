@@ -17,11 +17,11 @@ use serde_json::{Value, json};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::connection::admin_by_options;
 use keld_ops::arguments::{joined, properties};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files;
 use keld_ops::kafka_messages::kafka_message;
 use keld_ops::throttle;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to move topic partitions between replicas.";
 

@@ -13,11 +13,11 @@ use keld_types::{BrokerId, IsolationLevel, Offset, TopicName, TopicPartition};
 
 use crate::options::{OptionSpec, Options, value};
 use keld_ops::arguments::{admin, client_config, properties, topic_pattern};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::kafka_message;
-use keld_ops::stop::Stop;
+use keld_ops::shutdown_signal::Stop;
 use keld_ops::time_spec;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str =
     "Validate that all replicas for a set of topics have the same data.";

@@ -14,11 +14,11 @@ use keld_types::{
 };
 
 use crate::options::Options;
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files;
 use keld_ops::kafka_messages::kafka_message;
 use keld_ops::time_spec::duration_ms;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// New offsets by partition.
 pub(super) type Plan = BTreeMap<TopicPartition, i64>;

@@ -12,9 +12,9 @@ use regex::Regex;
 use super::reset::{Kind, Plan, Resetter, SCENARIOS};
 use crate::options::{OptionSpec, Options, flag, value};
 use keld_ops::arguments::{DEFAULT_BOOTSTRAP, admin, client_config, properties};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::{exception, kafka_message};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool helps to quickly reset an application in order to reprocess its data from scratch. \
      Stop all of its instances first, and clean their local state up afterwards.";

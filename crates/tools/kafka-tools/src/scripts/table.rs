@@ -1,7 +1,7 @@
 //! Tables in the style of Kafka's tools: each cell is padded to its column's width and followed by
 //! a tab.
 
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// Prints rows of equal length, including the header row.
 pub(super) fn print(terminal: &mut Terminal, rows: &[Vec<String>]) {

@@ -13,10 +13,10 @@ use keld_types::{
 use super::table;
 use crate::options::{CommandSpec, OptionSpec, Options, Short, value};
 use keld_ops::arguments::{admin, client_config, joined, properties};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::hanging_transactions;
 use keld_ops::kafka_messages::kafka_message;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(super) const PURPOSE: &str = "This tool is used to analyze the transactional state of \
     producers in the cluster. It can be used to detect and recover from hanging transactions.";

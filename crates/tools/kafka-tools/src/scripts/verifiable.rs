@@ -21,7 +21,7 @@ pub(super) use share_consumer::{
     PURPOSE as SHARE_CONSUMER_PURPOSE, SPECS as SHARE_CONSUMER_SPECS, run as run_share_consumer,
 };
 
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// Prints an event with the additional fields in `more`.
 fn print_event(terminal: &mut Terminal, env: &Env, name: &str, more: Value) {

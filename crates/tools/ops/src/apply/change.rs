@@ -12,7 +12,7 @@ use keld_types::TopicName;
 
 use super::pipes::PipeChange;
 use super::schemas::Schema;
-pub(super) use super::setting::Setting;
+pub(super) use super::setting_change::Setting;
 use super::users::Password;
 use crate::arguments::deletes_records;
 

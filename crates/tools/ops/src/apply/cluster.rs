@@ -19,7 +19,7 @@ use super::pipes::{self, PipeChange};
 use super::plan::{ClusterState, Present};
 use super::schemas;
 use super::users::{Quotas, User};
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
 use crate::pipes::Pipes;
 use crate::registry::{SchemaRegistry, ask};

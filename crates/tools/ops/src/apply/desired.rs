@@ -7,11 +7,11 @@ use std::path::Path;
 use keld_types::TopicName;
 
 use super::names::{self, DeclarationFile};
-use super::owned::{Kind, Owned};
+use super::prunable_resources::{Kind, Owned};
 use super::schemas::{self, Subject};
 use super::users::{self, Quotas, User};
 use crate::arguments::topic_name;
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::files::properties;
 
 /// The desired state. A part that is `None` is absent from the directory and left unmanaged.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use percent_encoding::percent_decode_str;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// A file with its parsed name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

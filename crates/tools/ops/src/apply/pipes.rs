@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use keld_pipes::{Change, Classes, ConnectorTypes, Pipe, State};
 
-use super::setting::Setting;
-use crate::failure::Failure;
+use super::setting_change::Setting;
+use crate::command_error::Failure;
 
 type Settings = BTreeMap<String, String>;
 

@@ -11,11 +11,11 @@ use ring::digest::{SHA256, digest};
 use super::change::{Change, QuotaOwner, Setting, name_of};
 use super::desired::{DesiredState, Topic};
 use super::names::is_misnamed;
-use super::owned::Kind;
 use super::pipes::{self, Differences};
+use super::prunable_resources::Kind;
 use super::schemas::{self, Subject};
 use super::users::{Password, Quotas, User, principal};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::text::{plural, shell_quote};
 
 /// The prefix of internal topics and subjects, such as `_schemas`. They are never pruned.
@@ -437,7 +437,7 @@ fn check_not_misnamed(wanted: &DesiredState, kind: Kind, existing: &str) -> Resu
 mod tests {
     use std::num::NonZeroU32;
 
-    use super::super::owned::Owned;
+    use super::super::prunable_resources::Owned;
     use super::super::users::Secret;
     use super::*;
 

@@ -12,7 +12,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::names;
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::files;
 use crate::registry::{RegistryRefusal, SchemaRegistry, ask};
 use crate::subjects::{Format, may_follow};

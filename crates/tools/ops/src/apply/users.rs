@@ -16,7 +16,7 @@ use keld_security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramHash};
 
 use super::names::decoded;
 use crate::acls::{operation_on, pattern};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// The quotas that a user or client ID can have.
 const QUOTAS_OF_CLIENTS: [&str; 4] =

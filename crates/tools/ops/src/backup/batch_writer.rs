@@ -17,8 +17,8 @@ use tokio::sync::mpsc;
 
 use super::coalesce::{bytes_max, joined};
 use crate::archive::{Entry, Reader};
-use crate::failure::{Failure, Outcome};
-use crate::monitor::{Monitor, PhaseProgress};
+use crate::command_error::{Failure, Outcome};
+use crate::progress_reporter::{Monitor, PhaseProgress};
 
 /// The producer's buffer size in bytes.
 const BUFFER_BYTES: usize = 64 << 20;

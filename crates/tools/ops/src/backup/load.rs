@@ -21,9 +21,9 @@ use serde::Serialize;
 use super::batch_writer::{BatchWriter, PartitionCursor};
 use crate::archive::{Contents, SavedTopic, survey};
 use crate::arguments::topic_name;
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
-use crate::monitor::{Monitor, PhaseProgress};
+use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::text::{grouped_plural, plural};
 
 /// The topic config that a restore sets only after loading the records, because `LogAppendTime`

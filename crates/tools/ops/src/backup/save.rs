@@ -24,9 +24,9 @@ use serde::Serialize;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::archive::{Contents, SavedTopic, Writer};
-use crate::failure::{Failure, Outcome};
-use crate::monitor::{Monitor, PhaseProgress};
-use crate::stop::Stop;
+use crate::command_error::{Failure, Outcome};
+use crate::progress_reporter::{Monitor, PhaseProgress};
+use crate::shutdown_signal::Stop;
 use crate::text::grouped_plural;
 
 /// Maximum number of partitions read concurrently.

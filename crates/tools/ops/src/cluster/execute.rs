@@ -13,9 +13,9 @@ use keld_types::{BrokerId, ErrorCode, TopicName, TopicPartition};
 use serde::{Serialize, Serializer};
 
 use super::plan::Move;
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
-use crate::monitor::{Monitor, PhaseProgress};
+use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::text::plural;
 use crate::throttle;
 

@@ -21,7 +21,7 @@ use serde::Serialize;
 pub use self::finding::{Finding, Level};
 pub use self::quorum::{QuorumStatus, ReplicaLag};
 use super::snapshot::ClusterSnapshot;
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// The default free-space percentage below which a volume is reported.
 pub const FREE_PERCENT_MIN: u8 = 10;

@@ -3,7 +3,7 @@
 use keld_client::Admin;
 use serde::Serialize;
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// The cluster ID and its registered brokers.
 #[derive(Clone, Debug)]

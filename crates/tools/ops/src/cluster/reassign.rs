@@ -13,8 +13,8 @@ use serde::Serialize;
 use super::execute::{ExecutionReport, PlanExecutor};
 use super::plan::{self, Layout, Move};
 use super::snapshot::ClusterSnapshot;
-use crate::failure::Failure;
-use crate::monitor::Monitor;
+use crate::command_error::Failure;
+use crate::progress_reporter::Monitor;
 
 /// The copy rate assumed without a throttle, in bytes per second per broker.
 const RATE_ASSUMED: u64 = 100_000_000;

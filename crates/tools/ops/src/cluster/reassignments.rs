@@ -7,7 +7,7 @@ use keld_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::Serialize;
 
 use super::snapshot::sizes;
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::kafka_messages::kafka_message;
 use crate::report::Done;
 use crate::text::plural;

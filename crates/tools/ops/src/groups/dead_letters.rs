@@ -5,8 +5,8 @@ use keld_types::{PartitionIndex, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::redrive::{TOPIC_OPTION, progress_group};
-use crate::failure::Failure;
-use crate::positions::bounds;
+use crate::command_error::Failure;
+use crate::start_positions::bounds;
 
 /// A share group's dead-letter topic.
 #[derive(Clone, Debug, Serialize)]

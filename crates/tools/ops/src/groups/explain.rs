@@ -32,7 +32,7 @@ use self::pending_offsets::PendingOffsets;
 use super::group_types::check_exists;
 use super::lag::LagOptions;
 use super::progress::{GroupSample, Unread, resample};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::hanging_transactions;
 
 /// A group's lag and its causes.

@@ -10,7 +10,7 @@ use keld_client::{
 };
 use keld_types::{ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, TopicPartition};
 
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
 
 /// The protocol type of share groups.

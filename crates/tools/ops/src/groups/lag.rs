@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::group_types::{Offsets, check_exists, committed, described, list_offsets};
 use super::progress::{GroupSample, Rates, Unread, partition_rates, resample};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::text::plural;
 
 /// Maximum number of groups queried concurrently.

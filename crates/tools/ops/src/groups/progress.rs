@@ -15,7 +15,7 @@ use keld_env::Monotonic;
 use keld_types::{GroupId, IsolationLevel, Offset, TopicPartition};
 
 use super::group_types::{committed, described};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// Timeout for fetching the first unread records.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);

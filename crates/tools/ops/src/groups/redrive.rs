@@ -5,7 +5,7 @@
 //! is announced in the committed offset before it is produced, so an interrupted batch is completed
 //! without duplicates (`intent`).
 
-mod intent;
+mod pending_batch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -23,10 +23,10 @@ use keld_types::{
 };
 use serde::Serialize;
 
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
 use crate::text::{plural, shell_quote};
-use intent::Intent;
+use pending_batch::Intent;
 
 /// The group config that names the dead-letter topic.
 pub(super) const TOPIC_OPTION: &str = "errors.deadletterqueue.topic.name";

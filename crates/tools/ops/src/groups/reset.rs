@@ -5,9 +5,9 @@ use keld_types::{ErrorCode, GroupId, TopicName, TopicPartition};
 use serde::Serialize;
 
 use super::group_types::{Offsets, committed, described, list_offsets, set_offsets};
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
-use crate::positions::{Start, within};
+use crate::start_positions::{Start, within};
 use crate::text::shell_quote;
 use crate::time_spec::duration_ms;
 

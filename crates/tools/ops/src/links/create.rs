@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::query::{self, all_brokers};
 use crate::arguments::{admin, client_config};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::files;
 
 /// How long creating a cluster link waits for its first mirror topics to appear.

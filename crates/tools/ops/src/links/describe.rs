@@ -8,7 +8,7 @@ use keld_links::{LinkState, LinkStatus, PartitionReport, ProblemKind, seconds};
 use serde::Serialize;
 
 use super::query;
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// Mirror topics that became writable within this time of each other count as one failover.
 const SAME_FAILOVER: Duration = Duration::from_secs(60);

@@ -8,9 +8,9 @@ use keld_client::{Admin, ConfigOperation};
 use keld_links::{History, LinkQuery, LinkResponse, MIRROR_LINK, MIRROR_SOURCE_ID, ProblemKind};
 use keld_types::TopicName;
 
-use super::change::alter;
+use super::pause_resume_delete::alter;
 use super::query;
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::report::Done;
 use crate::text::shell_quote;
 

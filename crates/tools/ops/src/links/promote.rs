@@ -9,9 +9,9 @@ use keld_links::{Blocker, LinkStatus, MIRROR_OPTIONS, Promotion};
 use keld_types::TopicName;
 use serde::Serialize;
 
-use super::change::{Changes, alter};
+use super::pause_resume_delete::{Changes, alter};
 use super::query::{self, Mirrors};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::text::shell_quote;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

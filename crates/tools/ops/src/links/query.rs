@@ -9,7 +9,7 @@ use keld_config::links_of;
 use keld_links::{LinkQuery, LinkResponse, LinkStatus, MIRROR_LINK};
 use keld_types::{BrokerId, TopicName};
 
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::text::shell_quote;
 
 /// How long a broker may take to report a cluster link's status. A dead broker must not hold up a

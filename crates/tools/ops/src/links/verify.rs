@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::query;
 use crate::arguments::{admin, client_config};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::text::plural;
 
 /// The maximum number of partitions compared concurrently.

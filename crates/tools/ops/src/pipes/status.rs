@@ -6,8 +6,8 @@ use keld_client::Admin;
 use keld_pipes::{Counts, Kind, Pipe, State, Status};
 use serde::Serialize;
 
-use super::handle::Pipes;
-use crate::failure::Failure;
+use super::config_store::Pipes;
+use crate::command_error::Failure;
 
 /// The problem of a pipe that no node has started.
 const NOT_RUNNING: &str = "no node is running it";

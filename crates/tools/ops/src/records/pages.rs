@@ -16,9 +16,9 @@ use keld_types::{IsolationLevel, TopicPartition};
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::arguments::topic_name;
-use crate::failure::Failure;
-use crate::positions::{Bounds, Start, decode_cursor, described, encode_cursor};
+use crate::command_error::Failure;
 use crate::search::{ScannedFetch, Search, scan_range};
+use crate::start_positions::{Bounds, Start, decode_cursor, described, encode_cursor};
 use crate::time_spec::{self, TimeSpec};
 
 /// The number of partitions scanned concurrently, each on its own connection.

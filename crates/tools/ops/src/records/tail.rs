@@ -9,9 +9,9 @@ use keld_types::Offset;
 
 use super::query::{RecordChunk, RecordQuery, RecordRenderer, detached};
 use crate::arguments::topic_name;
-use crate::failure::Failure;
-use crate::positions::{decode_cursor, encode_cursor, partitions};
+use crate::command_error::Failure;
 use crate::search::Search;
+use crate::start_positions::{decode_cursor, encode_cursor, partitions};
 
 /// The time for which arriving records are batched.
 const BATCH_INTERVAL: Duration = Duration::from_millis(250);

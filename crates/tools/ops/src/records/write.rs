@@ -6,7 +6,7 @@ use keld_client::{Client, Producer, ProducerConfig};
 use serde::Serialize;
 
 use crate::arguments::topic_name;
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::json_record;
 use crate::schemas::{Schemas, ValueFormat};
 

@@ -13,7 +13,7 @@ use keld_env::Env;
 use keld_types::{IsolationLevel, Offset, TopicPartition};
 
 use super::{ScanResult, Search};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 
 /// Maximum responses per partition being scanned or queued. Each is at most 8 MiB.
 const AHEAD_MAX: usize = 2;

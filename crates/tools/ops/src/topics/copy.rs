@@ -10,13 +10,13 @@ use keld_client::{Admin, GroupOffset, OffsetSpec, SharedLog};
 use keld_record::RecordBatch;
 use keld_types::{GroupId, IsolationLevel, Offset, TopicName, TopicPartition};
 
-use super::readers;
+use super::consumer_groups;
 use crate::backup::batch_writer::{BatchWriter, PartitionCursor};
 use crate::backup::load::{self, TIMESTAMP_TYPE, set_timestamp_type};
 use crate::backup::save;
-use crate::failure::{Failure, Outcome};
+use crate::command_error::{Failure, Outcome};
 use crate::kafka_messages::kafka_message;
-use crate::monitor::{Monitor, PhaseProgress};
+use crate::progress_reporter::{Monitor, PhaseProgress};
 use crate::report::Done;
 use crate::text::{grouped_plural, plural};
 
@@ -117,7 +117,7 @@ async fn delete(admin: &Admin, name: &TopicName) -> Outcome {
 /// than offsets.
 async fn committed(admin: &Admin, topic: &TopicName) -> Result<Committed, Failure> {
     let mut committed = Committed::new();
-    for reader in readers::find(admin, topic).await? {
+    for reader in consumer_groups::find(admin, topic).await? {
         let group = reader.group.group;
         if reader.members > 0 || reader.group.group_type.eq_ignore_ascii_case("share") {
             let message = format!("group {group} is consuming {topic}");

@@ -7,7 +7,7 @@ use keld_types::{BrokerId, ErrorCode, IsolationLevel, TopicName, TopicPartition}
 use serde::Serialize;
 
 use crate::arguments::{meant, topic_name};
-use crate::failure::Failure;
+use crate::command_error::Failure;
 use crate::kafka_messages::kafka_message;
 use crate::report::{Done, Partial};
 use crate::text::plural;

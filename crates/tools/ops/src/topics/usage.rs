@@ -11,8 +11,8 @@ use keld_env::Monotonic;
 use keld_types::{BrokerId, IsolationLevel, TopicName, TopicPartition};
 use serde::Serialize;
 
+use crate::command_error::Failure;
 use crate::diagnostics;
-use crate::failure::Failure;
 
 /// The default time in seconds between the two samples from which topics' write and growth rates
 /// are computed.

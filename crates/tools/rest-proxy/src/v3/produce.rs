@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::data::{Data, DataEncoder, DataSummary};
+use super::key_value_serialization::{Data, DataEncoder, DataSummary};
 use crate::error::{RestError, Result};
 use crate::format::decode_base64;
 use crate::json::{Integer, Object, Timestamp};

@@ -1,12 +1,12 @@
 //! The JSON Schema compatibility of objects: properties, required names and dependencies.
 
 use super::Comparison;
-use super::conjunction::Conjunction;
+use super::flattened_constraints::Conjunction;
 use super::validators::Validators;
 use crate::compatibility::{Incompatibility, Rule};
 use crate::json::Json;
 use crate::json_schema::Draft;
-use crate::json_schema::documents::Node;
+use crate::json_schema::ref_resolution::Node;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Comparison {

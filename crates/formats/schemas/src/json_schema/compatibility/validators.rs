@@ -2,7 +2,7 @@
 
 use crate::json::Json;
 use crate::json_schema::bundle::bundle;
-use crate::json_schema::documents::Node;
+use crate::json_schema::ref_resolution::Node;
 use crate::json_schema::validate::{CompiledSchema, portable_pattern};
 use std::collections::BTreeMap;
 

@@ -3,7 +3,7 @@
 use super::wire::StateApi;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::SHARE_STATE_TOPIC;
-use crate::coordinators::coordination::{
+use crate::coordinators::coordinator_runtime::{
     DriverOptions, ShardReply, Shards, compression_of, run_timer,
 };
 use crate::data_plane::replicas::partitions::PartitionTable;

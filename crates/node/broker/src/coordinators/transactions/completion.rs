@@ -6,7 +6,7 @@
 use super::markers::Markers;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ProducerIds;
-use crate::coordinators::coordination::{Shard, Shards};
+use crate::coordinators::coordinator_runtime::{Shard, Shards};
 use keld_coordinator::{
     EndedTransaction, PendingMarkers, TransactionReply, TransactionShard, TransactionVersion,
 };

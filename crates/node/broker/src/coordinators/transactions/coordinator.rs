@@ -8,7 +8,7 @@ use super::markers::Markers;
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::{ProducerIds, TRANSACTIONS_TOPIC};
-use crate::coordinators::coordination::{DriverOptions, Groups, Shards, run_timer};
+use crate::coordinators::coordinator_runtime::{DriverOptions, Groups, Shards, run_timer};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use keld_coordinator::{
     AddPartitions, EndTransaction, Initialize, Now, Producer, ReplyToken, TransactionConfig,

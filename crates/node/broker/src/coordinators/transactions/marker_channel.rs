@@ -3,7 +3,7 @@
 //! That broker handles one request per connection at a time and responds once the markers are
 //! committed. So one request is in flight, and the next carries all markers queued meanwhile.
 
-use super::topics::{MarkerResults, partition_of};
+use super::partitions_by_topic::{MarkerResults, partition_of};
 use crate::common::broker_client::BrokerClient;
 use keld_types::BrokerId;
 use keld_wire::messages::WriteTxnMarkersRequest;

@@ -1,12 +1,12 @@
 //! Writes the commit and abort markers that end a transaction in its partitions.
 
 use super::marker_channel::MarkerChannel;
-use super::topics::{MarkerResults, by_topic};
+use super::partitions_by_topic::{MarkerResults, by_topic};
 use crate::common::broker_client::BrokerClient;
 use crate::common::error_codes::{error_code, missing_partition_code};
 use crate::common::node_context::NodeContext;
 use crate::controller_client::OFFSETS_TOPIC;
-use crate::coordinators::coordination::{Groups, ShardReply};
+use crate::coordinators::coordinator_runtime::{Groups, ShardReply};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, ready};

@@ -4,7 +4,7 @@
 //! partition. Otherwise no marker would ever end it there (`keld_replication`'s `transactions.rs`).
 
 use super::coordinator::Transactions;
-use super::topics::{by_topic, partition_of};
+use super::partitions_by_topic::{by_topic, partition_of};
 use crate::controller_client::TRANSACTIONS_TOPIC;
 use keld_coordinator::{AddPartitions, Producer, TransactionReply, TransactionVersion};
 use keld_replication::{

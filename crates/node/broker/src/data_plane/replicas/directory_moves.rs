@@ -14,7 +14,7 @@ mod copy;
 
 use self::copy::{Copied, Copying, MoveError};
 use crate::common::node_context::NodeContext;
-use crate::data_plane::replicas::assignments::Assignments;
+use crate::data_plane::replicas::directory_assignments::Assignments;
 use crate::data_plane::replicas::logs::{LogDir, LogDirectories};
 use crate::data_plane::replicas::partitions::PartitionTable;
 use crate::data_plane::replicas::throttles::Throttles;

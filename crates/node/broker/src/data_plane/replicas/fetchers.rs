@@ -4,7 +4,7 @@
 //! A partition belongs to one fetcher at a time, chosen by its leader and shard. The publisher
 //! reassigns it whenever the leader epoch increases.
 
-mod brokers;
+mod broker_state;
 mod fetcher;
 mod isr_changes;
 mod request;
@@ -15,7 +15,7 @@ mod unreachable;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ControllerClient;
 use crate::data_plane::replicas::throttles::Throttles;
-use brokers::NodeReplicationContext;
+use broker_state::NodeReplicationContext;
 use fetcher::Fetcher;
 use keld_metadata::ClusterImage;
 use keld_replication::{Applied, Lease, Partition, ReplicationContext};

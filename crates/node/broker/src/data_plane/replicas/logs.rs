@@ -12,7 +12,7 @@ pub use opening::LogsError;
 use keld_config::NodeConfig;
 use keld_env::Env;
 use keld_log::{DirectoryKind, LogDirectory, PartitionDirectory, PartitionLog, Shutdown};
-use keld_quorum::metadata_place;
+use keld_quorum::metadata_log_dir;
 use keld_types::{BrokerEpoch, ClusterId, DirectoryId, PartitionIndex, TopicId, TopicPartition};
 use opening::{OpenError, check_all, open_directory};
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,8 +81,8 @@ impl LogDirectories {
     /// validation changes nothing on disk, not even the clean-shutdown markers.
     pub(crate) fn open(config: &NodeConfig, env: &Env) -> Result<Self, LogsError> {
         let disk = env.disk.as_ref();
-        let begins_alone = metadata_place::begins_alone(disk, config);
-        let metadata_log_dir = metadata_place::locate(disk, config, begins_alone)?;
+        let begins_alone = metadata_log_dir::begins_alone(disk, config);
+        let metadata_log_dir = metadata_log_dir::locate(disk, config, begins_alone)?;
         let mut paths: Vec<PathBuf> = config.log_dirs.clone();
         if !paths.contains(&metadata_log_dir) {
             paths.push(metadata_log_dir.clone());

@@ -7,7 +7,7 @@
 //!   and other members. An ACL of a role is copied for each member that the role has at the source.
 //! - ACLs on a former mirror stay as they were at its failover.
 
-use super::scope::{Scope, matches, prefix_of, starting_with};
+use super::resource_name_sets::{Scope, matches, prefix_of, starting_with};
 use keld_config::LinkConfig;
 use keld_links::NameFilter;
 use keld_security::acl::{

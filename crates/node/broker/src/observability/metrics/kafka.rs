@@ -4,7 +4,7 @@
 //! Everything is read at scrape time. Counters (records and bytes per topic, ISR changes, unclean
 //! elections) are derived from the previous scrape, so they add no cost to requests.
 
-use crate::common::traffic::{Counts, Errors};
+use crate::common::topic_metrics::{Counts, Errors};
 use crate::network::request_metrics::{ApiLatency, BUCKETS, Latency};
 use keld_env::Monotonic;
 use keld_metadata::ClusterImage;

@@ -3,10 +3,10 @@
 pub(crate) mod api_versions;
 pub(crate) mod describe_cluster;
 pub(crate) mod describe_topic_partitions;
-mod encoded_topics;
 pub(crate) mod get_telemetry_subscriptions;
 pub(crate) mod metadata;
 mod metadata_entries;
+mod metadata_response_cache;
 pub(crate) mod push_telemetry;
 pub(crate) mod sasl;
 mod telemetry;
@@ -19,7 +19,7 @@ use keld_quorum::QuorumHandle;
 use keld_wire::ApiKey;
 use std::sync::Arc;
 
-pub(crate) use encoded_topics::EncodedTopics;
+pub(crate) use metadata_response_cache::EncodedTopics;
 pub(crate) use telemetry::Telemetry;
 
 /// State shared by the cluster handlers.

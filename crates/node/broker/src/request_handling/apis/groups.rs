@@ -26,7 +26,7 @@ pub(crate) mod sync_group;
 use crate::common::broker_client::BrokerClient;
 use crate::common::node_context::NodeContext;
 use crate::controller_client::TopicCreator;
-use crate::coordinators::coordination::Groups;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::share_state::{Persister, ShareStates};
 use crate::coordinators::transactions::Transactions;
 use crate::data_plane::replicas::partitions::PartitionTable;

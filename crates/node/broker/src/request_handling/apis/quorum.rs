@@ -3,7 +3,7 @@
 pub(crate) mod brokers;
 pub(crate) mod describe_quorum;
 pub(crate) mod envelope;
-pub(crate) mod peers;
+pub(crate) mod raft_rpcs;
 pub(crate) mod raft_voters;
 
 use crate::common::node_context::NodeContext;

@@ -11,7 +11,7 @@ pub(crate) mod write_txn_markers;
 
 use crate::common::node_context::NodeContext;
 use crate::controller_client::ProducerIds;
-use crate::coordinators::coordination::Groups;
+use crate::coordinators::coordinator_runtime::Groups;
 use crate::coordinators::transactions::{Markers, Transactions};
 use keld_types::ErrorCode;
 use std::sync::Arc;

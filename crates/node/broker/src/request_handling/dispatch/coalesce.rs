@@ -1,6 +1,6 @@
 //! Dispatches produce requests that arrived together, coalescing those with a single batch.
 
-use super::metered::Metered;
+use super::quota_enforcement::Metered;
 use super::{Dispatch, InvalidRequest, ParsedRequest};
 use crate::network::context::RequestContext;
 use crate::request_handling::apis::answer;

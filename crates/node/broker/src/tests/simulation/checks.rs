@@ -14,7 +14,7 @@
 use super::clients::{History, Key};
 use super::metadata_log::MetadataLogs;
 use super::nodes::Slot;
-use super::plan::Plan;
+use super::seeded_config::Plan;
 use crate::node::Node;
 use bytes::Bytes;
 use keld_log::{PartitionLog, ReadBounds};

@@ -8,7 +8,7 @@
 use super::checks::Oracle;
 use super::clients::{Key, RESPONSE_TIMEOUT};
 use super::nodes::{SECOND, Slot, host, planned_properties};
-use super::plan::{NODES, Plan};
+use super::seeded_config::{NODES, Plan};
 use crate::node::Node;
 use crate::tests::support::{batch, formatted_in};
 use keld_config::link_option;

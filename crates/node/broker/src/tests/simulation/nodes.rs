@@ -1,7 +1,7 @@
 //! The nodes of a simulated cluster: their configuration, disks and processes.
 
-use super::machine::Machine;
-use super::plan::{NODES, Plan};
+use super::disk_and_clock::Machine;
+use super::seeded_config::{NODES, Plan};
 use crate::node::Node;
 use crate::tests::support::formatted;
 use keld_config::Properties;

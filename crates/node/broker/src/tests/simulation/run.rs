@@ -5,7 +5,7 @@ use super::checks::Oracle;
 use super::clients::{Clients, Topic};
 use super::mirror::Mirror;
 use super::nodes::{SECOND, Slot, State, host, slots};
-use super::plan::{Fault, NODES, Plan};
+use super::seeded_config::{Fault, NODES, Plan};
 use super::transactional_producers::TransactionalProducers;
 use crate::tests::support::eligible_replicas_on;
 use keld_env::sim::{Crash, DiskOperation, Process, Simulation, SplitMix};
@@ -218,7 +218,7 @@ impl World {
             value: Some(value.into()),
             ..Default::default()
         };
-        let topic = |plan: &super::plan::TopicPlan| request::CreatableTopic {
+        let topic = |plan: &super::seeded_config::TopicPlan| request::CreatableTopic {
             name: plan.name.as_str().into(),
             num_partitions: -1,
             replication_factor: -1,

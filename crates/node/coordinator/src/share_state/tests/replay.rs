@@ -1,7 +1,7 @@
 //! Invariant I14 for share state: the live state equals a replay of the log, pruned or not. Also
 //! checks that fenced leaders cannot write.
 
-use super::world::{World, digest, partition};
+use super::harness::{World, digest, partition};
 use crate::ReplyToken;
 use crate::share_state::{ShareStateConfig, ShareStateOperation, ShareStateReply, StateBatch};
 use keld_types::{ErrorCode, Offset, TopicIdPartition};

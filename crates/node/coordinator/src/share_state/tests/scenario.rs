@@ -3,7 +3,7 @@
 //! A share partition is written `group/topic-partition`, with a number as the topic. Batches are
 //! written `first-last:state:count`.
 
-use super::world::{World, digest, partition};
+use super::harness::{World, digest, partition};
 use crate::record::CoordinatorRecord;
 use crate::share_state::record::{self, Change};
 use crate::share_state::{

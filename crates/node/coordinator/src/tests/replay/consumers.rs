@@ -1,6 +1,6 @@
 //! Simulated consumer protocol (KIP-848) clients.
 
-use super::super::world::World;
+use super::super::harness::World;
 use crate::Reply;
 use keld_types::ErrorCode;
 use keld_wire::Str;

@@ -1,6 +1,6 @@
 //! Simulated share group members and their share coordinator.
 
-use super::super::world::World;
+use super::super::harness::World;
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};
 use keld_wire::Str;
 use keld_wire::messages::{InitializeShareGroupStateRequest, ShareGroupHeartbeatRequest};

@@ -1,6 +1,6 @@
 //! Simulated threads of a streams application, two per process.
 
-use super::super::world::World;
+use super::super::harness::World;
 use crate::Reply;
 use keld_types::ErrorCode;
 use keld_wire::Str;

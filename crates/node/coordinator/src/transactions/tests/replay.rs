@@ -4,7 +4,7 @@
 //! exhaustion, failed appends, late commits, late markers and coordinator failovers. A violation
 //! prints the history.
 
-use super::world::{World, compact, digest};
+use super::harness::{World, compact, digest};
 use crate::transactions::transaction::{Transaction, TransactionStatus};
 use crate::transactions::{
     AddPartitions, EndTransaction, Initialize, Producer, TransactionConfig, TransactionReply,

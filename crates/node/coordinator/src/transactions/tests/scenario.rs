@@ -3,7 +3,7 @@
 //! A producer is written `id/epoch`. Requested markers are printed immediately, and the `markers`
 //! command writes them.
 
-use super::world::{World, compact, digest};
+use super::harness::{World, compact, digest};
 use crate::record::CoordinatorRecord;
 use crate::state_machine::CoordinatorMachine;
 use crate::transactions::transaction::{Transaction, TransactionStatus};
@@ -167,7 +167,7 @@ impl Runner {
         }
     }
 
-    fn reload(&mut self, log: &[super::world::Entry]) {
+    fn reload(&mut self, log: &[super::harness::Entry]) {
         let before = digest(&self.world.shard);
         self.world.reload(log);
         assert_eq!(before, digest(&self.world.shard), "the log says something else");

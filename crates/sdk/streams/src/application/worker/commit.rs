@@ -2,11 +2,11 @@
 
 use super::{PURGE_INTERVAL, Phase, SAVE_INTERVAL, Worker, WorkerError};
 use crate::application::ApplicationError;
-use crate::application::layout::{Layout, TaskId};
-use crate::application::process::ThreadMetrics;
-use crate::plan::Topic;
+use crate::application::instance_state::ThreadMetrics;
+use crate::application::topic_layout::{Layout, TaskId};
 use crate::state::OutputRecord;
 use crate::store::AfterSave;
+use crate::topology_graph::Topic;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use keld_client::{

@@ -1,7 +1,7 @@
 //! A task's input partitions: their record queues and offsets.
 
-use crate::plan::Topic;
 use crate::state::Source;
+use crate::topology_graph::Topic;
 use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicPartition};
 use std::collections::{BTreeMap, VecDeque};

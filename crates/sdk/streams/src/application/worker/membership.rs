@@ -2,9 +2,9 @@
 
 use super::{Worker, WorkerError};
 use crate::application::ApplicationError;
-use crate::application::layout::TaskId;
-use crate::application::process::Process;
+use crate::application::instance_state::Process;
 use crate::application::settings::GroupProtocol;
+use crate::application::topic_layout::TaskId;
 use keld_client::{
     Assignor, Client, ClientError, Consumer, ConsumerConfig, ConsumerRecord, GroupMetadata,
     OffsetReset, RebalanceEvent, StreamsMember, StreamsMemberConfig, StreamsTasks, TaskIds,

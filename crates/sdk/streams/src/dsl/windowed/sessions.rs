@@ -4,11 +4,11 @@ use super::super::Topology;
 use super::super::stream::Stream;
 use super::super::table::{Row, Table};
 use super::Results;
-use crate::data::Data;
 use crate::forwarding::{Change, OperatorResult, Record};
-use crate::plan::{NodeId, StorePlan, Types};
+use crate::serdes::Data;
 use crate::state::{State, StateError, StoreId};
 use crate::store::{Kind, Raw, StoreOptions, session_key, session_of};
+use crate::topology_graph::{NodeId, StorePlan, Types};
 use crate::window::{Sessions, Window, Windowed, millis};
 use std::sync::Arc;
 

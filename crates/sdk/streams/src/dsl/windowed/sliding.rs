@@ -6,8 +6,8 @@
 //! order match Kafka Streams.
 
 use super::WindowOperator;
-use crate::data::Data;
 use crate::forwarding::{OperatorResult, Record};
+use crate::serdes::Data;
 use crate::state::{State, StateError};
 use crate::store::{Entry, window_key};
 use crate::window::Window;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::discovery::{self, NewFile, ReadResult};
-use crate::positions::to_value;
+use crate::source_offsets::to_value;
 
 /// The idle time after which a multiline event is flushed, and also the unterminated last line of a
 /// rotated file.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::interface::SourceContext;
-use crate::positions::{PositionScope, Positions, to_value};
+use crate::source_offsets::{PositionScope, Positions, to_value};
 
 /// The key under which the source stores its [`WalPosition`] in the positions topic.
 const POSITION_KEY: &str = "place";

@@ -18,8 +18,8 @@ use keld_transport::timer;
 
 use super::catalog::{self, HAS_IDENTITY, Publication, PublishedTable};
 use super::checkpoint::Checkpoint;
+use super::ddl_event_trigger;
 use super::slot::{OwnerLabel, companion_name, parse_lsn};
-use super::trigger;
 use crate::postgres::{INSUFFICIENT_PRIVILEGE, PgConnection, sqlstate};
 
 /// How often to check whether older PostgreSQL transactions have ended, while the single
@@ -104,7 +104,7 @@ impl Publications {
             }
         }
         this.inserts = Some(inserts.clone());
-        if let Err(reason) = trigger::install(control, slot, &inserts).await? {
+        if let Err(reason) = ddl_event_trigger::install(control, slot, &inserts).await? {
             tracing::info!(
                 pipe = this.owner.pipe,
                 reason,

@@ -13,8 +13,8 @@ use ring::digest;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::{Checkpoint, SlotClaim};
-use crate::positions::to_value;
 use crate::postgres::{PgConfig, PgConnection};
+use crate::source_offsets::to_value;
 
 /// The maximum length of a PostgreSQL identifier in bytes. The server truncates longer ones.
 const NAME_BYTES_MAX: usize = 63;

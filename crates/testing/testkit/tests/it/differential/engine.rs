@@ -1,7 +1,7 @@
 //! Sends each request to both brokers and compares the responses.
 
 use super::differences::{self, Deliberate};
-use super::tree::flatten;
+use super::flatten_response::flatten;
 use bytes::Bytes;
 use keld_testkit::{Broker, CLUSTER_ID, Connection, NodeOptions, TestNode, free_port, to_hex};
 use keld_types::Uuid;

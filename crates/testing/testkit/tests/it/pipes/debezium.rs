@@ -1,7 +1,7 @@
 //! Runs Debezium on Keld with exactly-once delivery, and checks that a pipe emits the same events
 //! for the same tables.
 
-use super::postgres::{Database, PASSWORD};
+use super::postgres_fixture::{Database, PASSWORD};
 use super::{node, try_read};
 use crate::ecosystem::{add_connector, worker_settings};
 use keld_testkit::{Program, TestNode, eventually_within};

@@ -1,6 +1,6 @@
 //! Behaviour that clients of Confluent's REST Proxy rely on, and the handling of invalid requests.
 
-use super::proxy::Proxy;
+use super::fixture::Proxy;
 use crate::console::{ask, http};
 use keld_testkit::{TestNode, eventually};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};

@@ -2,7 +2,7 @@
 //!
 //! Each run uses a new seed and prints it. `KELD_SEED` repeats a run.
 
-use super::proxy::Proxy;
+use super::fixture::Proxy;
 use keld_types::base64;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

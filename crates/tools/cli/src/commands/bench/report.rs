@@ -4,7 +4,7 @@ use indicatif::HumanCount;
 use serde_json::{Value, json};
 
 use keld_terminal::output::{OutputFormat, ReportTable};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// The width of a cluster's column. A longer cluster name is printed on its own line.
 const COLUMN: usize = 24;

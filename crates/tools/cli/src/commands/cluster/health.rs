@@ -2,10 +2,10 @@
 
 use keld_client::Admin;
 use keld_ops::cluster::health::{self, HealthReport, Level};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::text::plural;
 use keld_terminal::output::{OutputFormat, beside};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// Maximum partitions listed per finding in text output. JSON output lists all.
 const NAMED_MAX: usize = 5;

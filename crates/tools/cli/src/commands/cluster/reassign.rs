@@ -8,11 +8,11 @@ use indicatif::{HumanBytes, HumanDuration};
 use keld_client::Admin;
 use keld_env::Env;
 use keld_ops::cluster::reassign::{DrainRequest, PlanReport, ReassignmentPlan};
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_ops::text::plural;
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::progress::TerminalMonitor;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 use keld_types::BrokerId;
 use serde_json::json;
 

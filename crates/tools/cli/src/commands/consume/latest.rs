@@ -9,7 +9,7 @@ use keld_client::ConsumerRecord;
 use keld_types::{Offset, TopicPartition};
 
 use super::Reading;
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::records::detached;
 
 /// The factor by which each offset range is longer than the previous one, as `keld consume --last`

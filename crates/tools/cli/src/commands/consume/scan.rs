@@ -5,7 +5,7 @@ use keld_client::{Client, SharedLog};
 use keld_types::IsolationLevel;
 
 use super::Reading;
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_ops::search::{ScannedFetch, scan_range};
 
 /// Maximum number of partitions scanned concurrently.

@@ -9,12 +9,12 @@ use keld_types::{GroupId, TopicName};
 
 use super::Consume;
 use keld_kafka_tools::scripts::{apply_share_settings, take_no_more_than};
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::format::Format;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::kcat_format::Format;
 use keld_ops::schemas::Schemas;
-use keld_ops::stop::Stop;
+use keld_ops::shutdown_signal::Stop;
 use keld_terminal::share_output::ShareOutput;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// Consumes from a share group and accepts each printed record.
 pub(super) async fn run(

@@ -8,11 +8,11 @@ use keld_env::Env;
 use keld_pipes::{Classes, LookupTables, Pipe};
 
 use super::super::{Connect, OutputArgs};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::files;
-use keld_ops::pipes::{Pipes, Trace, TraceStep, trace};
+use keld_ops::pipes::{Pipes, Trace, TraceStep, transform_preview};
 use keld_terminal::output::OutputFormat;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// Maximum bytes read from standard input.
 const SAMPLE_BYTES_MAX: u64 = 16 << 20;

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use keld_client::ProducerRecord;
 
 use super::Produce;
-use keld_ops::failure::Failure;
-use keld_ops::format::unescape;
+use keld_ops::command_error::Failure;
 use keld_ops::json_record;
+use keld_ops::kcat_format::unescape;
 
 /// The line parser, with statistics for warnings.
 #[derive(Debug)]

@@ -9,11 +9,11 @@ use keld_ops::archive::Contents;
 use keld_ops::arguments::topic_name;
 use keld_ops::backup::load::{self, LoadReport, LoadRequest};
 use keld_ops::backup::save::{self, SaveReport};
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_ops::text::{grouped_plural, plural};
 use keld_terminal::output::{OutputFormat, ReportTable};
 use keld_terminal::progress::{TerminalMonitor, rate};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 use serde_json::json;
 
 use crate::commands::{Connect, OutputArgs};

@@ -3,10 +3,10 @@
 use clap::Args;
 use indicatif::{HumanBytes, HumanCount};
 use keld_env::Env;
-use keld_ops::failure::Outcome;
+use keld_ops::command_error::Outcome;
 use keld_ops::topics::usage::{SAMPLE_SECONDS, UsageReport, UsageRequest, measure};
 use keld_terminal::output::{OutputFormat, ReportTable};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 use serde_json::{Value, json};
 
 use crate::commands::watch::Watch;

@@ -8,9 +8,9 @@ use keld_security::sasl::scram::{ITERATIONS_MIN, ScramHash};
 
 use super::added;
 use crate::options::Options;
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::exception;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 const USERS: &str = "users";
 const CLIENTS: &str = "clients";

@@ -3,7 +3,7 @@
 use keld_client::ConsumerRecord;
 use keld_config::Properties;
 
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 
 /// A deserializer for display.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,7 +6,7 @@ use keld_config::Properties;
 use keld_record::Header;
 use keld_types::TopicName;
 
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 
 /// The bytes before and after a separator.
 type Parts<'a> = (&'a [u8], &'a [u8]);

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::java_json;
 use crate::options::Options;
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 
 /// The decoder for record keys and values.
 #[derive(Clone, Copy, Debug)]

@@ -6,8 +6,8 @@ use keld_record::{RecordBatch, decrement_sequence};
 
 use super::log::BatchReader;
 use super::{DumpOptions, Findings, absolute, base_offset};
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 /// Entries of an offset index: relative offset (4 bytes), position (4 bytes).
 fn read_offsets(path: &Path) -> Result<Vec<(i64, u64)>, Failure> {

@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use super::log::{BatchReader, batch_line};
 use super::{DumpOptions, dump};
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 pub(super) fn dump_files(
     terminal: &mut Terminal,

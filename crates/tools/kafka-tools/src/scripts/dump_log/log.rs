@@ -11,8 +11,8 @@ use keld_record::{
 };
 
 use super::{DumpOptions, Findings, absolute, base_offset, control};
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 pub(super) fn dump(
     terminal: &mut Terminal,

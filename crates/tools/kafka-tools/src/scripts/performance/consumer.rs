@@ -9,9 +9,9 @@ use keld_types::GroupId;
 use crate::options::{OptionSpec, Options, flag, maybe, value};
 use crate::scripts::apply_settings;
 use keld_ops::arguments::{add_pairs, client_config, properties, topic_name, topic_pattern};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::time_spec;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
     "This tool is used to verify the consumer performance.";

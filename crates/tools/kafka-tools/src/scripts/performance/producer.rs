@@ -11,10 +11,10 @@ use keld_env::Env;
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::producer_config;
 use keld_ops::arguments::{add_pairs, client_config, properties, topic_name};
-use keld_ops::failure::{Failure, Outcome};
-use keld_ops::format::unescape;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_ops::kcat_format::unescape;
 use keld_ops::load_generator::{Load, LoadRecorder, LoadResult, RandomPayload, produce};
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
     "This tool is used to verify the producer performance.";

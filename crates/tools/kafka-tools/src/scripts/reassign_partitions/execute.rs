@@ -11,10 +11,10 @@ use super::file::{Plan, Replica};
 use super::verify::{DirectoryMove, directory_moves};
 use super::{Replicas, as_json, clear_throttles, describe_replica_dirs, failure_lines, replicas};
 use keld_ops::arguments::joined;
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::kafka_message;
 use keld_ops::throttle;
-use keld_terminal::streams::Terminal;
+use keld_terminal::stdio::Terminal;
 
 /// The default timeout for starting log directory moves.
 pub(super) const TIMEOUT_MS: u64 = 10_000;

@@ -6,7 +6,7 @@ use keld_types::{BrokerId, PartitionIndex, TopicName, TopicPartition};
 use serde_json::Value;
 
 use keld_ops::arguments::{joined, topic_name};
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 
 /// The `log_dirs` entry that allows any directory.
 pub(super) const ANY: &str = "any";

@@ -8,8 +8,8 @@ use keld_types::{BrokerId, TopicName, TopicPartition};
 use super::file::{Plan, Replica};
 use super::{clear_throttles, replicas};
 use keld_ops::arguments::joined;
-use keld_ops::failure::{Failure, Outcome};
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::{Failure, Outcome};
+use keld_terminal::stdio::Terminal;
 
 /// The state of a replica's move to a log directory.
 #[derive(Clone, PartialEq, Eq, Debug)]

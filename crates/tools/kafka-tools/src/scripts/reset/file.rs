@@ -7,7 +7,7 @@
 use keld_types::{GroupId, PartitionIndex, TopicName, TopicPartition};
 
 use super::Plan;
-use keld_ops::failure::Failure;
+use keld_ops::command_error::Failure;
 
 /// Parses the CSV `text` of `--from-file` and returns the offsets of `group`, or `None` if it has
 /// none. If only a `single` group is being reset, the group column is optional.

@@ -12,9 +12,9 @@ use super::print_event;
 use crate::options::{OptionSpec, Options, value};
 use crate::scripts::producer_config;
 use keld_ops::arguments::{client_config, properties, topic_name};
-use keld_ops::failure::Outcome;
-use keld_ops::stop::Stop;
-use keld_terminal::streams::Terminal;
+use keld_ops::command_error::Outcome;
+use keld_ops::shutdown_signal::Stop;
+use keld_terminal::stdio::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str = "This tool produces increasing integers to a topic and prints the result of each send \
          as JSON.";

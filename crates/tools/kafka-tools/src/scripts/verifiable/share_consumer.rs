@@ -16,10 +16,10 @@ use super::{partition_json, print_event, record_data};
 use crate::options::{OptionSpec, Options, flag, value};
 use crate::scripts::apply_share_settings;
 use keld_ops::arguments::{client_config, properties, topic_name};
-use keld_ops::failure::{Failure, Outcome};
+use keld_ops::command_error::{Failure, Outcome};
 use keld_ops::kafka_messages::kafka_message;
-use keld_ops::stop::Stop;
-use keld_terminal::streams::Terminal;
+use keld_ops::shutdown_signal::Stop;
+use keld_terminal::stdio::Terminal;
 
 pub(in crate::scripts) const PURPOSE: &str =
     "This tool consumes a topic in a share group and prints consumer events as JSON.";

@@ -3,7 +3,7 @@
 use keld_config::NodeConfig;
 use keld_env::Env;
 use keld_log::{LogDirectory, LogError, MetaProperties};
-use keld_quorum::metadata_place::{self, MisplacedMetadata};
+use keld_quorum::metadata_log_dir::{self, MisplacedMetadata};
 use keld_types::{BrokerId, ClusterId, DirectoryId, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -158,7 +158,7 @@ pub(super) fn open_directory(
     };
     // A used directory has a `.lock` file, unless it was copied without it.
     let is_new = env.disk.stat(&path.join(".lock")).map_err(failed("stat"))?.is_none()
-        && metadata_place::partition_in(env.disk.as_ref(), path).is_none();
+        && metadata_log_dir::partition_in(env.disk.as_ref(), path).is_none();
     let id = match meta.directory_id {
         Some(id) if !is_new || is_voter => id,
         stored => {

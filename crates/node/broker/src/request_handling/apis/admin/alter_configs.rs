@@ -1,6 +1,6 @@
 //! AlterConfigs: submitted to the controller.
 
-use super::{AdminApi, own_options};
+use super::{AdminApi, local_config_validation};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use crate::request_handling::authorization::links::may_manage_links;
@@ -16,11 +16,12 @@ pub(crate) fn handle(
     context: &RequestContext,
     mut request: AlterConfigsRequest,
 ) -> Reply {
-    let invalid =
-        own_options::check_replacement(&api.node_context, &request).map(|(index, error)| {
+    let invalid = local_config_validation::check_replacement(&api.node_context, &request).map(
+        |(index, error)| {
             let resource = request.resources.remove(index);
             (index, failed(resource.resource_type, resource.resource_name, &error))
-        });
+        },
+    );
     let resources: Vec<_> = request
         .resources
         .iter()

@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs: submitted to the controller.
 
-use super::{AdminApi, own_options};
+use super::{AdminApi, local_config_validation};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_controller::{ApiError, Command, Reply as ControllerReply};
@@ -15,11 +15,12 @@ pub(crate) fn handle(
     _context: &RequestContext,
     mut request: IncrementalAlterConfigsRequest,
 ) -> Reply {
-    let invalid =
-        own_options::check_incremental(&api.node_context, &request).map(|(index, error)| {
+    let invalid = local_config_validation::check_incremental(&api.node_context, &request).map(
+        |(index, error)| {
             let resource = request.resources.remove(index);
             (index, failed(resource.resource_type, resource.resource_name, &error))
-        });
+        },
+    );
     let resources: Vec<_> = request
         .resources
         .iter()

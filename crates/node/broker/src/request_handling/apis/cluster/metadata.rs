@@ -1,8 +1,8 @@
 //! Metadata: brokers, topics and partition leaders.
 
 use super::ClusterApi;
-use super::encoded_topics::CacheQuery;
 use super::metadata_entries::{NO_CONTROLLER, brokers, describe};
+use super::metadata_response_cache::CacheQuery;
 use crate::common::cluster_view::{CLUSTER_OPERATIONS, ClusterView, TOPIC_OPERATIONS};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;

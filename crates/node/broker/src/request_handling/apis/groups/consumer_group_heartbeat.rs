@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat: members of consumer groups join, report and leave (KIP-848).
 
 use super::GroupsApi;
-use crate::coordinators::coordination::{ShardReply, context_of};
+use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::Reply as GroupReply;

@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use super::share_states::{delete_group, run_detached};
-use crate::coordinators::coordination::ShardReply;
+use crate::coordinators::coordinator_runtime::ShardReply;
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::Reply as GroupReply;

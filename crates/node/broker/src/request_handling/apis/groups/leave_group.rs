@@ -1,7 +1,7 @@
 //! LeaveGroup.
 
 use super::GroupsApi;
-use crate::coordinators::coordination::ShardReply;
+use crate::coordinators::coordinator_runtime::ShardReply;
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::Reply as GroupReply;

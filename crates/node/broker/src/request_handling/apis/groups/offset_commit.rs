@@ -1,7 +1,7 @@
 //! OffsetCommit: resolves topics by name (up to version 9) or id, then calls the coordinator.
 
 use super::GroupsApi;
-use crate::coordinators::coordination::{ShardReply, context_of};
+use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::Reply as GroupReply;

@@ -1,7 +1,7 @@
 //! OffsetFetch: one group (to version 7) or several; topics by name or, from version 10, by id.
 
 use super::GroupsApi;
-use crate::coordinators::coordination::ShardReply;
+use crate::coordinators::coordinator_runtime::ShardReply;
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::Reply as GroupReply;

@@ -2,7 +2,7 @@
 
 use super::GroupsApi;
 use super::share_states::{begin, confirmed, decide, run_detached};
-use crate::coordinators::coordination::{ShardReply, context_of};
+use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::{Reply as GroupReply, ShareGroupResponse};

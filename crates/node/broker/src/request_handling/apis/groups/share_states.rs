@@ -3,7 +3,7 @@
 //! Each operation runs as its own task, so it completes even if the client disconnects.
 
 use super::GroupsApi;
-use crate::coordinators::coordination::ShardReply;
+use crate::coordinators::coordinator_runtime::ShardReply;
 use crate::coordinators::share_state::StateApi;
 use keld_coordinator::{Reply as GroupReply, ShareGroupResponse, Step};
 use keld_types::{ErrorCode, PartitionIndex, TopicId, TopicIdPartition};

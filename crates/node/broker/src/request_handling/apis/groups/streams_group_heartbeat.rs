@@ -2,7 +2,7 @@
 //! the internal topics that their topology needs.
 
 use super::GroupsApi;
-use crate::coordinators::coordination::{ShardReply, context_of};
+use crate::coordinators::coordinator_runtime::{ShardReply, context_of};
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
 use keld_coordinator::Reply as GroupReply;

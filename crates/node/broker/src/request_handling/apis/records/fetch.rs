@@ -4,9 +4,9 @@
 //! A delayed fetch registers one waiter with all its partitions. When woken, it rereads only the
 //! partitions that changed.
 
-mod round;
+mod partial_response;
 
-use self::round::{PartitionResult, ReadLimits, ReadResult, Round};
+use self::partial_response::{PartitionResult, ReadLimits, ReadResult, Round};
 use super::RecordsApi;
 use super::fetch_sessions::{FetchContext, FetchParams, Forgotten, SessionRequest};
 use super::leader_hint::{LeaderEndpoints, LeaderHint};

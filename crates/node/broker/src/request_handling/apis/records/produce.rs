@@ -1,17 +1,17 @@
 //! Produce: appends each partition's batch on this thread, in request order. The response is
 //! immediate unless a batch must first be flushed or replicated.
 
+mod append_batches;
 pub(crate) mod coalesce;
 mod deferred;
 pub(crate) mod ordering_queue;
-mod producer;
 mod schemas;
 
 use super::RecordsApi;
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;
+use append_batches::{Producer, ResponseBuilder};
 use keld_wire::messages::ProduceRequest;
-use producer::{Producer, ResponseBuilder};
 use std::sync::Arc;
 
 pub(crate) fn handle(

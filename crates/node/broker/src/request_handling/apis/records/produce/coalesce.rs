@@ -1,6 +1,6 @@
 //! Coalesces single-batch produce requests that arrived together into one append per partition.
 
-use super::producer::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
+use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
 use super::schemas;
 use crate::network::context::RequestContext;
 use crate::network::reply::Reply;

@@ -5,8 +5,8 @@
 //! coordinator. A batch with an unknown schema waits for the registry to catch up. Later requests
 //! on the connection must not overtake either (`ordering_queue.rs`).
 
+use super::append_batches::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
 use super::ordering_queue::DeferredRequest;
-use super::producer::{Prepared, ProduceError, Producer, ResponseBuilder, outcome};
 use super::schemas;
 use crate::coordinators::transactions::{
     TransactionalProducer, Verification, VerificationError, VerificationResult,

@@ -5,7 +5,7 @@
 //! schema that is still unknown is rejected. If the registry is unavailable, the producer gets a
 //! retriable error.
 
-use super::producer::{Prepared, ProduceError};
+use super::append_batches::{Prepared, ProduceError};
 use crate::data_plane::schemas::{ExpectedSchema, SchemaError, Validator};
 use crate::request_handling::apis::records::RecordsApi;
 use keld_config::SubjectNaming;

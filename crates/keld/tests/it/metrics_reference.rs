@@ -1,0 +1,145 @@
+//! Generates `docs/reference/metrics.md` from the `/metrics` endpoint of a node.
+//!
+//! The test fails if the page is stale, and rewrites it if `UPDATE_EXPECT=1` is set. A labelled
+//! metric is exposed only while it has a series, so the test uses each feature until its metrics
+//! appear. Values are never recorded, so the page does not depend on timing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, TcpListener};
+
+use expect_test::expect_file;
+
+use crate::Dev;
+use crate::operations_docs::run_script;
+
+const INTRODUCTION: &str = "\
+# Metrics reference
+
+<!-- Generated from a running node by `UPDATE_EXPECT=1 cargo test -p keld reference`. -->
+
+These are the metrics that a node serves at `/metrics`.
+A metric with labels is absent while it has no series, for example on a node without cluster links.
+[Metrics](../operations/metrics.md) explains which ones to watch, and the Kafka-compatible names at `/metrics/kafka`.
+
+| Metric | Type | Labels | Description |
+|---|---|---|---|
+";
+
+/// The number of scrapes after which a missing metric fails the test.
+const SCRAPES_MAX: usize = 600;
+
+#[derive(Default)]
+struct Metric {
+    kind: String,
+    help: String,
+    /// The label names of the metric. `None` until a scrape has shown one of its series.
+    labels: Option<BTreeSet<String>>,
+}
+
+/// The metrics of all scrapes so far, by OpenMetrics family name.
+#[derive(Default)]
+struct Catalog(BTreeMap<String, Metric>);
+
+impl Catalog {
+    fn add(&mut self, exposition: &str) {
+        let mut family = "";
+        for line in exposition.lines() {
+            if let Some(comment) = line.strip_prefix("# ") {
+                let fields: Vec<&str> = comment.splitn(3, ' ').collect();
+                let [keyword, name, value] = fields[..] else { continue };
+                family = name;
+                let metric = self.0.entry(name.to_owned()).or_default();
+                match keyword {
+                    "HELP" => value.clone_into(&mut metric.help),
+                    "TYPE" => value.clone_into(&mut metric.kind),
+                    _ => {}
+                }
+                continue;
+            }
+            // No label value in this test contains a comma.
+            let pairs = line.split_once('{').into_iter().flat_map(|(_, pairs)| pairs.split(','));
+            let names = pairs.filter_map(|pair| pair.split_once('=')).map(|(name, _)| name);
+            let metric = self.0.get_mut(family).expect("a TYPE line before the series");
+            let labels = metric.labels.get_or_insert_default();
+            labels.extend(names.filter(|name| *name != "le").map(str::to_owned));
+        }
+    }
+
+    /// Runs `script` and scrapes `node`, until each of the `families` has had a series.
+    fn collect(&mut self, node: &Dev, script: &str, families: &[&str]) {
+        let mut missing = families.to_vec();
+        for _ in 0..SCRAPES_MAX {
+            run_at(node, script);
+            self.add(&node.answer("/metrics").1);
+            missing.retain(|name| self.0.get(*name).is_none_or(|metric| metric.labels.is_none()));
+            if missing.is_empty() {
+                return;
+            }
+        }
+        panic!("no series of {missing:?}");
+    }
+
+    fn page(&self) -> String {
+        let rows = self.0.iter().map(|(name, Metric { kind, help, labels })| {
+            let suffix = if kind == "counter" { "_total" } else { "" };
+            let labels = labels.iter().flatten().map(|label| format!("`{label}`"));
+            let labels = labels.collect::<Vec<_>>().join(", ");
+            let help = help.trim_end_matches('.').replace('|', "\\|");
+            format!("| `{name}{suffix}` | {kind} | {labels} | {help}. |\n")
+        });
+        std::iter::once(INTRODUCTION.to_owned()).chain(rows).collect()
+    }
+}
+
+fn run_at(node: &Dev, script: &str) {
+    run_script(&format!("set -eu\nexport KELD_BOOTSTRAP_SERVERS={}\n{script}", node.address));
+}
+
+#[test]
+fn the_metrics_reference_is_current() {
+    let directory = tempfile::tempdir().expect("temporary directory");
+    // It never responds. The exporter's counters exist as soon as an endpoint is set.
+    let collector = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
+    let options = [
+        &format!("keld.otlp.endpoint=http://{}", collector.local_addr().expect("an address")),
+        &format!("keld.audit.file={}", directory.path().join("audit.log").display()),
+        "leader.replication.throttled.rate=1000000",
+    ];
+    let node = Dev::start_with(&directory.path().join("node"), &options);
+    let source = Dev::start(&directory.path().join("source"));
+    run_at(&source, "keld produce mirrored <<< record");
+    let setup = format!(
+        "keld topic create orders -c keld.producer.byte.rate=1000000
+         keld produce orders --transactional-id load <<< record
+         keld consume orders -g billing -o beginning -e
+         keld pipe create samples -c source=generate -c source.count=10
+         keld link create west --from {} --topics mirrored",
+        source.address
+    );
+    run_at(&node, &setup);
+
+    let mut catalog = Catalog::default();
+    // Quota metrics exist only while the quota is in use.
+    let families = [
+        "keld_audit_dropped",
+        "keld_audit_events",
+        "keld_directory_online",
+        "keld_groups",
+        "keld_mirror_bytes",
+        "keld_mirror_lag_records",
+        "keld_mirror_lag_seconds",
+        "keld_otlp_sent",
+        "keld_pipe_events",
+        "keld_pipe_failed",
+        "keld_quota_limit",
+        "keld_quota_used_ratio",
+        "keld_throttled_replication_bytes",
+        "keld_throttled_replication_limit_bytes_per_second",
+        "keld_transactions",
+    ];
+    catalog.collect(&node, "keld produce orders <<< record", &families);
+    run_at(&node, "keld link promote west mirrored --timeout 120");
+    catalog.collect(&node, "keld topic list", &["keld_mirror_failover_seconds"]);
+    expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md")]
+        .assert_eq(&catalog.page());
+}

@@ -1,0 +1,212 @@
+//! Offset sync: copies the positions of the source's groups to this cluster. Each node syncs the
+//! groups that it coordinates.
+//!
+//! A pass keeps no state. Whether an offset may be replaced follows from what is stored with it
+//! (`plan`), so restarts, coordinator changes and option changes make no difference.
+
+mod consumers;
+mod eligible_mirrors;
+mod listing;
+mod offsets;
+mod pass;
+mod plan;
+mod shares;
+
+use super::link::Link;
+use super::shared::Shared;
+use super::source::Source;
+use crate::controller_client::OFFSETS_TOPIC;
+use eligible_mirrors::Mirrors;
+use futures_util::future::join_all;
+use keld_coordinator::{GroupShard, OffsetOrigin};
+use keld_links::{GroupProblem, NameFilter};
+use keld_types::{BrokerId, GroupId, LeaderEpoch, PartitionIndex, TopicName};
+use listing::GroupKind;
+use pass::{Pass, Visit};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between a cluster link's group offset syncs while this cluster's group coordinators
+/// are not ready.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Groups synced at once, so that a slow group does not delay the others.
+const CONCURRENT_GROUPS: usize = 16;
+
+/// The groups whose offsets a cluster link could not copy from its source cluster, each with the
+/// reason and a suggested fix.
+pub(super) type Problems = BTreeMap<GroupId, GroupProblem>;
+
+/// The reason why a cluster link's offset sync could not cover every group that this node
+/// coordinates.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Incomplete {
+    /// The link has no mirrors yet, or a local coordinator is loading or moving.
+    NotReady,
+    /// The source's groups could not all be listed.
+    Source(String),
+}
+
+/// Periodically copies group offsets from a cluster link's source cluster, until the link stops.
+pub(super) async fn run(shared: Arc<Shared>, link: Arc<Link>, source: Source) {
+    let source = Source { admin: keld_client::Admin::new(source.client().separate()) };
+    let clock = Arc::clone(&shared.node_context.env.clock);
+    // Only to log each problem once.
+    let (mut logged_groups, mut logged_reason) = (BTreeSet::new(), String::new());
+    loop {
+        let began = clock.monotonic();
+        let result = tokio::select! {
+            biased;
+            () = link.stop.cancelled() => return,
+            result = sync_once(&shared, &link, &source) => result,
+        };
+        let mut interval = SYNC_INTERVAL;
+        match result {
+            Ok(problems) => {
+                for (group, reason) in &problems {
+                    if logged_groups.insert(group.clone()) {
+                        tracing::warn!(link = %link.name, %group, %reason, "group offsets are not in sync");
+                    }
+                }
+                logged_reason.clear();
+                link.groups_synced(began, problems);
+            }
+            Err(Incomplete::NotReady) => interval = RETRY_INTERVAL,
+            Err(Incomplete::Source(reason)) => {
+                link.group_listing_failed(&reason);
+                if reason != logged_reason {
+                    tracing::warn!(link = %link.name, reason, "cannot list all groups of the source");
+                    logged_reason = reason;
+                }
+            }
+        }
+        tokio::select! {
+            biased;
+            () = link.stop.cancelled() => return,
+            () = clock.sleep_until(began + interval) => {}
+        }
+    }
+}
+
+/// Copies the source cluster's offsets once for every group that this node coordinates. If not all
+/// groups can be listed, still syncs those that were found.
+pub(super) async fn sync_once(
+    shared: &Shared,
+    link: &Link,
+    source: &Source,
+) -> Result<Problems, Incomplete> {
+    if link.config.groups.is_empty() {
+        return Ok(Problems::new());
+    }
+    if shared.mirrors(&link.name).is_empty() {
+        return Err(Incomplete::NotReady);
+    }
+    let Some(coordinators) = coordinators(shared) else {
+        // No client has asked for a coordinator yet, and the first one must find its offsets.
+        shared.topics.create(TopicName::new(OFFSETS_TOPIC));
+        return Err(Incomplete::NotReady);
+    };
+    let (mirrors, metadata) =
+        Mirrors::load(shared, link, source).await.map_err(Incomplete::Source)?;
+    let listing = listing::list(source, &metadata, &mirrors).await;
+    let pass = Pass { shared, link, source, mirrors };
+
+    let chosen = NameFilter::new(&link.config.groups, &link.config.groups_exclude);
+    let mut problems = Problems::new();
+    let mut visits = Vec::new();
+    for (group, kind) in listing.groups.iter().filter(|(group, _)| chosen.has(group.as_str())) {
+        let index = shared.groups.partition_of(group.as_str());
+        match coordinators.get(&index).map(|(leader, _)| *leader) {
+            Some(leader) if leader == shared.node_context.config().node_id => {
+                visits.push(Visit { group: group.clone(), kind: *kind, ask_source: true });
+            }
+            Some(leader) if leader.get() >= 0 => {}
+            _offline => {
+                let reason = format!(
+                    "it has no coordinator in this cluster: start a broker of {OFFSETS_TOPIC}-{index}"
+                );
+                problems.insert(group.clone(), reason.into());
+            }
+        }
+    }
+    let local = pass.local_groups();
+    if listing.gap.is_none() {
+        let is_unlisted = |visit: &Visit| {
+            chosen.has(visit.group.as_str()) && !listing.groups.contains_key(&visit.group)
+        };
+        visits.extend(local.into_iter().filter(is_unlisted));
+    }
+
+    let was_ready = is_serving(shared, &coordinators);
+    // Workers instead of `buffer_unordered`, whose polling order would make simulations irreproducible.
+    let queue = Mutex::new(visits.into_iter());
+    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let worker = || async {
+        let mut problems = Vec::new();
+        while let Some(visit) = next() {
+            let (group, result) = pass.sync(visit).await;
+            problems.extend(result.err().map(|reason| (group, reason)));
+        }
+        problems
+    };
+    problems.extend(join_all((0..CONCURRENT_GROUPS).map(|_| worker())).await.into_iter().flatten());
+    match listing.gap {
+        _ if !was_ready || !is_serving(shared, &coordinators) => Err(Incomplete::NotReady),
+        Some(reason) => Err(Incomplete::Source(reason)),
+        None => Ok(problems),
+    }
+}
+
+type Coordinators = BTreeMap<PartitionIndex, (BrokerId, LeaderEpoch)>;
+
+/// The leaders of this cluster's `__consumer_offsets`.
+fn coordinators(shared: &Shared) -> Option<Coordinators> {
+    let image = shared.node_context.image();
+    let partitions = image.topic(&TopicName::new(OFFSETS_TOPIC))?.partitions.iter();
+    Some(partitions.map(|(index, known)| (*index, (known.leader, known.leader_epoch))).collect())
+}
+
+/// Whether the leaders of `__consumer_offsets` are the same as in `before`, and this node has
+/// loaded all the partitions that it leads.
+fn is_serving(shared: &Shared, before: &Coordinators) -> bool {
+    let node = shared.node_context.config().node_id;
+    let led = before.values().filter(|(leader, _)| *leader == node).count();
+    coordinators(shared).as_ref() == Some(before)
+        && shared.groups.read_all_shards(|_| ()).is_ok_and(|serving| serving.len() == led)
+}
+
+impl Pass<'_> {
+    async fn sync(&self, visit: Visit) -> (GroupId, Result<(), GroupProblem>) {
+        let result = match visit.kind {
+            GroupKind::Consumer => consumers::sync(self, &visit).await,
+            GroupKind::Share => shares::sync(self, &visit).await,
+        };
+        (visit.group, result)
+    }
+
+    /// The groups coordinated by this node that have a committed offset or share group state on one
+    /// of the link's mirror topics.
+    fn local_groups(&self) -> Vec<Visit> {
+        let of_shard = |shard: &GroupShard| {
+            let visits = shard.list_groups(&[], &[]).into_iter().filter_map(|listed| {
+                let group = GroupId::new(&*listed.group_id);
+                if let Ok(topics) = shard.shared_topics(group.as_str()) {
+                    let is_on_mirror = topics.iter().any(|(_, name, _)| self.mirrors.has(name));
+                    let visit = Visit { group, kind: GroupKind::Share, ask_source: false };
+                    return is_on_mirror.then_some(visit);
+                }
+                let mut stored = shard.stored_offsets(&group);
+                stored.retain(|at, _| self.mirrors.has(&at.topic));
+                // ListGroups hides a group once the link's user loses access to it. Asking for it by
+                // name turns that into an error.
+                let ask_source = stored.values().any(|it| it.origin == OffsetOrigin::Copied);
+                let visit = Visit { group, kind: GroupKind::Consumer, ask_source };
+                (!stored.is_empty()).then_some(visit)
+            });
+            visits.collect::<Vec<_>>()
+        };
+        // While a shard is loading, `is_serving` keeps the pass from counting.
+        self.shared.groups.read_all_shards(of_shard).into_iter().flatten().flatten().collect()
+    }
+}

@@ -1,0 +1,60 @@
+//! The read-only context in which a share group request is evaluated.
+
+use super::ShareGroup;
+use super::member::About;
+use crate::cluster::{Cluster, GroupSettings, topics_hash};
+use crate::config::CoordinatorConfig;
+use crate::consumer::GroupError;
+use crate::current_time::Now;
+use keld_types::{ErrorCode, GroupId, MemberId, TopicId, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A read-only view of a share group with its configuration, the cluster metadata and the time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GroupContext<'a> {
+    pub(crate) id: &'a GroupId,
+    pub(crate) group: &'a ShareGroup,
+    pub(crate) config: &'a CoordinatorConfig,
+    pub(crate) settings: GroupSettings,
+    pub(crate) cluster: &'a dyn Cluster,
+    /// For each topic, when the unanswered request to initialize its share partition state was
+    /// sent, in Unix milliseconds.
+    pub(crate) asked: &'a BTreeMap<TopicId, i64>,
+    pub(crate) now: Now,
+}
+
+impl GroupContext<'_> {
+    pub(super) fn unknown_member(&self, member: &MemberId) -> GroupError {
+        let message = format!("Member {member} is not a member of group {}.", self.id);
+        GroupError::new(ErrorCode::UNKNOWN_MEMBER_ID, message)
+    }
+
+    /// Rejects a new member if the group is full.
+    pub(super) fn check_size(&self, member: &MemberId) -> Result<(), GroupError> {
+        let size_max = self.config.share_group_size_max;
+        if self.group.members.len() < size_max || self.group.has_member(member) {
+            return Ok(());
+        }
+        let message =
+            format!("The share group has reached its maximum capacity of {size_max} members.");
+        Err(GroupError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
+    }
+
+    /// The topics that the share group subscribes to after `member`'s metadata changes to `info`,
+    /// or after `member` leaves if `info` is `None`.
+    pub(super) fn topics_read<'b>(
+        &'b self,
+        member: &MemberId,
+        info: Option<&'b About>,
+    ) -> BTreeSet<&'b TopicName> {
+        let others = self.group.members.iter().filter(|(id, _)| *id != member);
+        let others = others.filter_map(|(_, it)| it.info.as_ref());
+        others.chain(info).flat_map(|info| &info.topics).collect()
+    }
+
+    /// The combined hash of the assignment-relevant metadata of `topics`. Topics that do not exist
+    /// are skipped.
+    pub(super) fn metadata_hash(&self, topics: &BTreeSet<&TopicName>) -> i64 {
+        topics_hash(topics.iter().filter_map(|topic| self.cluster.topic_hash(topic.as_str())))
+    }
+}

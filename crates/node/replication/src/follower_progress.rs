@@ -1,0 +1,314 @@
+//! The leader's view of its followers.
+//!
+//! Invariants: there is at most one [`RemoteReplica`] per broker and none for the leader itself.
+//! Fetches with a stale broker epoch do not update it.
+
+use crate::cluster_interface::{BrokerStatus, ReplicationContext};
+use crate::delayed_fetch::Waiters;
+use crate::isr::IsrChange;
+use crate::session_notifier::SessionWatchers;
+use keld_types::{BrokerEpoch, BrokerId, InjectedBug, Offset};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::Waker;
+
+/// A timestamp earlier than any real one.
+const NEVER_MS: i64 = i64::MIN / 2;
+/// The broker epoch of a fetch that does not include one.
+const NO_EPOCH: BrokerEpoch = BrokerEpoch::new(-1);
+/// The maximum number of appends above the high watermark whose sizes the leader tracks
+/// individually. Further appends are merged.
+const UNCOMMITTED_MAX: usize = 1024;
+/// A very large byte count that stands in for the unknown size of the appends made while the
+/// partition had no followers.
+const UNCOUNTED: usize = usize::MAX >> 2;
+
+/// A follower's state, as learned from its fetches.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RemoteReplica {
+    /// The follower's broker ID.
+    pub id: BrokerId,
+    /// The follower's log end offset, or [`Offset::NONE`] before its first fetch.
+    pub log_end: Offset,
+    /// The follower's log start offset, or [`Offset::NONE`] before its first fetch.
+    pub log_start: Offset,
+    /// The leader's log end offset at the follower's last fetch.
+    last_fetch_leader_end: Offset,
+    last_fetch_ms: i64,
+    /// When the follower was last fully caught up, in monotonic milliseconds.
+    pub last_caught_up_ms: i64,
+    /// The broker epoch of the follower's last fetch.
+    pub broker_epoch: Option<BrokerEpoch>,
+}
+
+/// The follower's state carried in a replica fetch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FollowerFetch {
+    /// The follower's broker ID.
+    pub id: BrokerId,
+    /// The follower's broker epoch, or −1 if the request has none.
+    pub broker_epoch: BrokerEpoch,
+    /// The follower's log start offset.
+    pub log_start: Offset,
+    /// The request's arrival time in monotonic milliseconds. `None` when a delayed fetch is read
+    /// again, so that it is recorded only once.
+    pub arrived_ms: Option<i64>,
+}
+
+/// The followers of a partition. Empty with a replication factor of one or if this node is not the
+/// leader.
+#[derive(Debug, Default)]
+pub(crate) struct Followers {
+    replicas: Vec<RemoteReplica>,
+    /// The change of the ISR that is in flight.
+    pub(crate) pending: Option<Arc<IsrChange>>,
+    /// Follower fetches waiting at the log end offset.
+    pub(crate) waiters: Waiters,
+    /// The followers' fetch sessions that skip this idle partition and must be notified when it
+    /// changes.
+    pub(crate) idle_sessions: SessionWatchers,
+    /// The end offset and size of each append above the high watermark.
+    uncommitted: VecDeque<(Offset, usize)>,
+}
+
+impl RemoteReplica {
+    fn new(id: BrokerId) -> Self {
+        Self {
+            id,
+            log_end: Offset::NONE,
+            log_start: Offset::NONE,
+            last_fetch_leader_end: Offset::NONE,
+            last_fetch_ms: NEVER_MS,
+            last_caught_up_ms: NEVER_MS,
+            broker_epoch: None,
+        }
+    }
+
+    /// Whether the follower is at the leader's log end, or was within the last `lag_max_ms`.
+    pub(crate) fn is_caught_up(&self, leader_end: Offset, now_ms: i64, lag_max_ms: i64) -> bool {
+        self.log_end == leader_end || now_ms - self.last_caught_up_ms <= lag_max_ms
+    }
+
+    /// Whether the broker is eligible for the ISR: not fenced, not shutting down, and fetching with
+    /// its registered broker epoch (KIP-903).
+    pub(crate) fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
+        let (Some(fetched), Some(status)) = (self.broker_epoch, status) else { return false };
+        !status.is_fenced
+            && !status.is_shutting_down
+            && (fetched == NO_EPOCH || fetched == status.epoch)
+    }
+
+    /// The broker epoch to send in an ISR change.
+    pub(crate) fn epoch_for_isr_change(&self) -> BrokerEpoch {
+        self.broker_epoch.unwrap_or(NO_EPOCH)
+    }
+
+    /// Whether a fetch has an outdated broker epoch.
+    pub(crate) fn is_stale(fetch: &FollowerFetch, status: Option<BrokerStatus>) -> bool {
+        let known = status.filter(|status| !status.is_fenced).map(|status| status.epoch);
+        fetch.broker_epoch != NO_EPOCH && known.is_some_and(|known| known > fetch.broker_epoch)
+    }
+
+    /// Records a fetch. Returns whether the follower's log end offset changed.
+    pub(crate) fn note_fetch(
+        &mut self,
+        fetch: &FollowerFetch,
+        offset: Offset,
+        leader_end: Offset,
+        now_ms: i64,
+    ) -> bool {
+        let caught_up_ms = if offset >= leader_end {
+            now_ms
+        } else if offset >= self.last_fetch_leader_end {
+            self.last_fetch_ms
+        } else {
+            self.last_caught_up_ms
+        };
+        self.last_caught_up_ms = self.last_caught_up_ms.max(caught_up_ms);
+        self.last_fetch_leader_end = self.last_fetch_leader_end.max(leader_end);
+        self.last_fetch_ms = now_ms;
+        self.log_start = fetch.log_start;
+        self.broker_epoch = Some(fetch.broker_epoch);
+        std::mem::replace(&mut self.log_end, offset) != offset
+    }
+
+    /// Resets the leader's view of this follower for a new leader epoch that starts at offset
+    /// `epoch_start`.
+    fn reset(&mut self, now_ms: i64, epoch_start: Offset, is_new_leader: bool, in_sync: bool) {
+        let then_ms = if in_sync { now_ms } else { NEVER_MS };
+        self.last_caught_up_ms = then_ms;
+        if is_new_leader {
+            *self = Self { last_caught_up_ms: then_ms, ..Self::new(self.id) };
+        } else {
+            // An out-of-sync follower must fetch before it can rejoin the ISR.
+            self.last_fetch_leader_end = epoch_start;
+            self.last_fetch_ms = then_ms;
+        }
+    }
+}
+
+impl Followers {
+    /// Whether there are no other replicas.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.replicas.is_empty()
+    }
+
+    pub(crate) fn replicas(&self) -> &[RemoteReplica] {
+        &self.replicas
+    }
+
+    pub(crate) fn get(&self, id: BrokerId) -> Option<&RemoteReplica> {
+        self.replicas.iter().find(|replica| replica.id == id)
+    }
+
+    pub(crate) fn get_mut(&mut self, id: BrokerId) -> Option<&mut RemoteReplica> {
+        self.replicas.iter_mut().find(|replica| replica.id == id)
+    }
+
+    /// Updates the list of followers to the assignment `replicas`, keeping the state of the
+    /// followers that remain. If there were no followers before, the sizes of the uncommitted
+    /// appends were not tracked and count as unknown.
+    pub(crate) fn assign(&mut self, local: BrokerId, replicas: &[BrokerId], log_end: Offset) {
+        let others = || replicas.iter().filter(|id| **id != local);
+        let was_empty = self.is_empty();
+        self.replicas.retain(|held| others().any(|id| *id == held.id));
+        for id in others() {
+            if self.get(*id).is_none() {
+                self.replicas.push(RemoteReplica::new(*id));
+            }
+        }
+        self.replicas.sort_by_key(|replica| replica.id);
+        if self.replicas.is_empty() {
+            self.uncommitted = VecDeque::new();
+        } else if was_empty {
+            self.note_appended(log_end, UNCOUNTED);
+        }
+    }
+
+    /// Forgets all followers when this node loses leadership of the partition.
+    pub(crate) fn clear(&mut self) {
+        self.replicas.clear();
+        self.pending = None;
+        self.uncommitted.clear();
+    }
+
+    /// Resets every follower for a new leader epoch.
+    pub(crate) fn reset(
+        &mut self,
+        now_ms: i64,
+        epoch_start: Offset,
+        is_new_leader: bool,
+        isr: &[BrokerId],
+    ) {
+        for replica in &mut self.replicas {
+            let in_sync = isr.contains(&replica.id);
+            replica.reset(now_ms, epoch_start, is_new_leader, in_sync);
+        }
+    }
+
+    /// Forgets the followers' progress after the leader's own log was truncated to `log_end`.
+    pub(crate) fn begin_anew(&mut self, now_ms: i64, log_end: Offset, isr: &[BrokerId]) {
+        self.reset(now_ms, log_end, true, isr);
+        self.uncommitted.clear();
+    }
+
+    /// Whether a replica is in the maximal ISR: the ISR plus a pending expansion.
+    fn is_in_maximal(&self, isr: &[BrokerId], id: BrokerId) -> bool {
+        isr.contains(&id) || self.pending.as_ref().is_some_and(|change| change.expands_by(id))
+    }
+
+    /// Whether the high watermark ignores replica `id` although its removal from the ISR is still
+    /// pending. True only when a test injects this bug on purpose.
+    fn is_left_out(&self, id: BrokerId) -> bool {
+        let leaves = |change: &Arc<IsrChange>| change.isr.iter().all(|(stays, _)| *stays != id);
+        InjectedBug::ShrinkCountsEarly.is_injected() && self.pending.as_ref().is_some_and(leaves)
+    }
+
+    /// The size of the maximal ISR.
+    pub(crate) fn maximal_size(&self, isr: &[BrokerId]) -> usize {
+        let joins = |replica: &&RemoteReplica| {
+            !isr.contains(&replica.id) && self.is_in_maximal(isr, replica.id)
+        };
+        isr.len() + self.replicas.iter().filter(joins).count()
+    }
+
+    /// Caps a proposed high watermark at the log end offset of each replica that is in the ISR or
+    /// is being added to it. Eligible replicas that were recently caught up count too, or they
+    /// could never reach the high watermark and join the ISR.
+    pub(crate) fn bound(
+        &self,
+        target: Offset,
+        leader_end: Offset,
+        isr: &[BrokerId],
+        brokers: Option<&dyn ReplicationContext>,
+    ) -> Offset {
+        if InjectedBug::AnyFollowerCommits.is_injected() {
+            let ends = self.replicas.iter().map(|replica| replica.log_end);
+            return ends.max().map_or(target, |furthest| target.min(furthest));
+        }
+        let mut target = target;
+        let mut times = None;
+        for replica in &self.replicas {
+            if replica.log_end >= target {
+                continue;
+            }
+            let counts = self.is_in_maximal(isr, replica.id)
+                || brokers.is_some_and(|brokers| {
+                    let (now_ms, lag_max_ms) =
+                        *times.get_or_insert_with(|| (brokers.now_ms(), brokers.lag_max_ms()));
+                    replica.is_caught_up(leader_end, now_ms, lag_max_ms)
+                        && replica.is_eligible(brokers.broker(replica.id))
+                });
+            if counts && !self.is_left_out(replica.id) {
+                target = replica.log_end;
+            }
+        }
+        target
+    }
+
+    /// The ISR members that are no longer caught up.
+    pub(crate) fn out_of_sync(
+        &self,
+        leader_end: Offset,
+        isr: &[BrokerId],
+        now_ms: i64,
+        lag_max_ms: i64,
+    ) -> Vec<BrokerId> {
+        let behind = |replica: &&RemoteReplica| {
+            isr.contains(&replica.id) && !replica.is_caught_up(leader_end, now_ms, lag_max_ms)
+        };
+        self.replicas.iter().filter(behind).map(|replica| replica.id).collect()
+    }
+
+    /// Records an uncommitted append that ends at `end`.
+    pub(crate) fn note_appended(&mut self, end: Offset, bytes: usize) {
+        let is_full = self.uncommitted.len() >= UNCOMMITTED_MAX;
+        match self.uncommitted.back_mut().filter(|_| is_full) {
+            Some(last) => *last = (end, last.1.saturating_add(bytes)),
+            None => self.uncommitted.push_back((end, bytes)),
+        }
+    }
+
+    /// Notifies waiting follower fetches and idle fetch sessions of appended bytes.
+    pub(crate) fn wake(&mut self, bytes: usize, woken: &mut Vec<Waker>) {
+        if !self.waiters.is_empty() {
+            self.waiters.add(bytes, woken);
+        }
+        self.idle_sessions.notify(|waker| woken.push(waker));
+    }
+
+    /// Returns an upper bound on the bytes that become readable when the high watermark advances to
+    /// `high_watermark`. An append that is only partly below it counts in full, both now and at the
+    /// next advance.
+    pub(crate) fn take_readable(&mut self, high_watermark: Offset) -> usize {
+        let mut bytes = 0_usize;
+        while let Some((end, size)) = self.uncommitted.front() {
+            bytes = bytes.saturating_add(*size);
+            if *end > high_watermark {
+                break;
+            }
+            self.uncommitted.pop_front();
+        }
+        bytes.max(1)
+    }
+}

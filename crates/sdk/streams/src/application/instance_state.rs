@@ -1,0 +1,324 @@
+//! State shared by the threads of one application instance.
+
+use super::topic_layout::{Layout, TaskId};
+use super::{ApplicationError, Settings};
+use crate::state::{Counts, Globals, StoreId, TaskConfig};
+use crate::store::{AfterSave, DiskError, OpenError, Raw, Snapshot, StateDb, Store};
+use keld_env::Env;
+use keld_types::{Offset, TopicPartition};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+
+/// The maximum number of processes that can share a state directory.
+const PROCESSES_MAX: usize = 1_000;
+
+/// An interactive query on one task's store.
+#[derive(Debug)]
+pub(super) struct StateQuery {
+    pub(super) task: TaskId,
+    pub(super) store: StoreId,
+    pub(super) wanted: KeySelection,
+    /// The channel for the query's result rows. Carries `None` if the task is not assigned to this
+    /// thread or is still restoring.
+    pub(super) answer: oneshot::Sender<Option<Vec<QueryRow>>>,
+}
+
+/// The keys that a query selects.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum KeySelection {
+    Key(Vec<u8>),
+    /// The keys in a range whose bounds are both inclusive.
+    Range {
+        from: Vec<u8>,
+        to: Vec<u8>,
+        count_max: usize,
+    },
+}
+
+impl KeySelection {
+    /// Runs the query against the store's last committed state.
+    pub(super) fn find_in(&self, store: &mut Store) -> Result<Vec<QueryRow>, DiskError> {
+        let found = match self {
+            Self::Key(key) => {
+                let entry = store.committed(key)?;
+                entry.map(|entry| (Raw::from_slice(key), entry)).into_iter().collect()
+            }
+            Self::Range { from, to, count_max } => store.committed_range(from, to, *count_max)?,
+        };
+        Ok(found.into_iter().map(|(key, entry)| QueryRow { key, value: entry.value }).collect())
+    }
+}
+
+/// A serialized key and value returned by a query.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct QueryRow {
+    pub(super) key: Raw,
+    pub(super) value: Raw,
+}
+
+/// A worker thread's queue of pending queries, with its wakeup.
+#[derive(Debug, Default)]
+struct QueryInbox {
+    wakeup: Notify,
+    questions: Mutex<Vec<StateQuery>>,
+}
+
+/// An exclusive permit to restore a task's state stores. With two concurrent restores, the slower
+/// one could overwrite new values with old ones.
+pub(super) type RestorePermit = Arc<OwnedSemaphorePermit>;
+
+/// A background write of store changes. It completes even if this handle is dropped.
+#[derive(Debug)]
+pub(super) struct PendingSave {
+    freed: oneshot::Receiver<()>,
+    done: oneshot::Receiver<Result<(), DiskError>>,
+}
+
+impl PendingSave {
+    /// Waits until the store changes that are being written to disk no longer occupy memory. Call
+    /// at most once.
+    pub(super) async fn freed(&mut self) {
+        // A dropped sender also means that the memory is released.
+        (&mut self.freed).await.ok();
+    }
+
+    /// Waits until the changes are on disk.
+    pub(super) async fn done(self) -> Result<(), DiskError> {
+        self.done.await.unwrap_or_else(|_| Err(DiskError::panicked()))
+    }
+}
+
+/// The state shared by all threads of one application instance.
+#[derive(Debug)]
+pub(super) struct Process {
+    /// The unique ID of this process.
+    pub(super) id: String,
+    pub(super) env: Env,
+    pub(super) settings: Settings,
+    pub(super) layout: Layout,
+    pub(super) globals: Arc<Globals>,
+    /// Whether the global tables have caught up.
+    pub(super) are_globals_loaded: watch::Sender<bool>,
+    /// The on-disk state database, if a state directory is configured.
+    pub(super) state_db: Option<StateDb>,
+    /// The address of the HTTP query server.
+    pub(super) endpoint: OnceLock<String>,
+    /// The human-readable topology description.
+    pub(super) description: String,
+    is_stopping: AtomicBool,
+    counts: Mutex<Counts>,
+    /// The number of records that each operator of the topology has forwarded.
+    steps: Mutex<Vec<u64>>,
+    inboxes: Vec<QueryInbox>,
+    /// The thread that owns each task.
+    owners: Mutex<BTreeMap<TaskId, usize>>,
+    /// For each task, the semaphore that issues its single [`RestorePermit`], so that only one
+    /// restore of the task runs at a time.
+    claims: Mutex<BTreeMap<TaskId, Arc<Semaphore>>>,
+    /// The latest metrics of each thread.
+    reports: Mutex<BTreeMap<usize, ThreadMetrics>>,
+}
+
+/// A thread's consumer lag and state size.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ThreadMetrics {
+    pub(super) lags: Vec<(TopicPartition, i64)>,
+    pub(super) state_bytes: usize,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Process {
+    /// Opens the state database. Blocks the thread.
+    pub(super) fn new(
+        env: Env,
+        settings: Settings,
+        layout: Layout,
+        description: String,
+    ) -> Result<Self, ApplicationError> {
+        let state_db = open(&env, &settings)?;
+        let globals = Globals::new(layout.plan.globals.len());
+        Ok(Self {
+            id: env.random.uuid().to_string(),
+            are_globals_loaded: watch::Sender::new(layout.plan.globals.is_empty()),
+            globals,
+            state_db,
+            endpoint: OnceLock::new(),
+            description,
+            reports: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+            counts: Mutex::default(),
+            steps: Mutex::new(vec![0; layout.plan.nodes.len()]),
+            inboxes: (0..settings.threads.max(1)).map(|_| QueryInbox::default()).collect(),
+            owners: Mutex::default(),
+            claims: Mutex::default(),
+            env,
+            settings,
+            layout,
+        })
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    /// Signals all threads to commit and exit.
+    pub(super) fn stop(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        self.inboxes.iter().for_each(|inbox| inbox.wakeup.notify_one());
+    }
+
+    /// Adds a task's read, late and dead-lettered records since `before` to the process totals.
+    /// `now` holds the task's current counts.
+    pub(super) fn count(&self, before: Counts, now: Counts) {
+        let mut all = lock(&self.counts);
+        all.read += now.read - before.read;
+        all.late += now.late - before.late;
+        all.dead += now.dead - before.dead;
+    }
+
+    /// Adds `steps`, the number of records that each operator forwarded, to the process totals, and
+    /// resets `steps` to zero.
+    pub(super) fn count_steps(&self, steps: &mut [u64]) {
+        for (all, step) in lock(&self.steps).iter_mut().zip(steps) {
+            *all += std::mem::take(step);
+        }
+    }
+
+    pub(super) fn steps(&self) -> Vec<u64> {
+        lock(&self.steps).clone()
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        *lock(&self.counts)
+    }
+
+    pub(super) fn report(&self, thread: usize, report: ThreadMetrics) {
+        lock(&self.reports).insert(thread, report);
+    }
+
+    /// The consumer lag of each assigned partition.
+    pub(super) fn lags(&self) -> Vec<(TopicPartition, i64)> {
+        lock(&self.reports).values().flat_map(|report| report.lags.clone()).collect()
+    }
+
+    /// The memory use of all state stores, in bytes.
+    pub(super) fn state_bytes(&self) -> usize {
+        lock(&self.reports).values().map(|report| report.state_bytes).sum()
+    }
+
+    /// The name of the on-disk keyspace of a task's store.
+    pub(super) fn keyspace_name(&self, store: StoreId, task: TaskId) -> String {
+        format!("{}-{}", self.layout.plan.stores[store.0].name, task.partition)
+    }
+
+    /// Deletes the on-disk state of `tasks`, which must not be running.
+    pub(super) fn discard(&self, tasks: &[TaskId]) -> Result<(), ApplicationError> {
+        let Some(state_db) = &self.state_db else { return Ok(()) };
+        for task in tasks {
+            for store in &self.layout.subtopologies[task.place].part.stores {
+                let kind = self.layout.plan.stores[store.0].shape.kind;
+                let emptied = state_db.empty_keyspace(&self.keyspace_name(*store, *task), kind);
+                emptied.map_err(|error| ApplicationError::Directory(error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn config(&self) -> TaskConfig {
+        TaskConfig {
+            emits_on_commit: self.settings.updates == super::Updates::Last,
+            keeps_late: self.settings.keep_late,
+        }
+    }
+
+    /// The state memory budget of one thread, in bytes.
+    pub(super) fn bytes_per_thread(&self) -> usize {
+        // A quarter is reserved for the storage engine's caches and for writes in flight.
+        self.settings.memory_bytes / 4 * 3 / self.inboxes.len()
+    }
+
+    /// The memory budget of one restoring task, assuming that all stateful tasks run in this
+    /// process.
+    pub(super) fn bytes_per_task(&self) -> usize {
+        self.settings.memory_bytes / 4 * 3 / self.layout.stateful_tasks().max(1)
+    }
+
+    /// Waits until `thread` has a query to serve or must stop.
+    pub(super) async fn call(&self, thread: usize) {
+        self.inboxes[thread].wakeup.notified().await;
+    }
+
+    pub(super) fn take_queries(&self, thread: usize) -> Vec<StateQuery> {
+        std::mem::take(&mut *lock(&self.inboxes[thread].questions))
+    }
+
+    /// Queues a query for the thread that owns its task. Drops it if no thread does.
+    pub(super) fn ask(&self, question: StateQuery) {
+        let home = lock(&self.owners).get(&question.task).copied();
+        if let Some(inbox) = home.and_then(|thread| self.inboxes.get(thread)) {
+            lock(&inbox.questions).push(question);
+            inbox.wakeup.notify_one();
+        }
+    }
+
+    /// Records which tasks `thread` owns.
+    pub(super) fn set_tasks(&self, thread: usize, tasks: impl Iterator<Item = TaskId>) {
+        let mut owners = lock(&self.owners);
+        owners.retain(|_, home| *home != thread);
+        owners.extend(tasks.map(|task| (task, thread)));
+    }
+
+    /// Returns the exclusive permit to restore `task`, after waiting until no other restore of the
+    /// task, or disk write started by one, is running in this process.
+    pub(super) async fn claim(&self, task: TaskId) -> RestorePermit {
+        let one = || Arc::new(Semaphore::new(1));
+        let claims = Arc::clone(lock(&self.claims).entry(task).or_insert_with(one));
+        Arc::new(claims.acquire_owned().await.expect("the semaphore is never closed"))
+    }
+
+    /// Starts writing a state store's unsaved changes to disk, as a snapshot at changelog offset
+    /// `offset`. The task's restore permit `claim` is held until the write completes.
+    pub(super) fn save(
+        &self,
+        store: &mut Store,
+        (topic, offset): ([u8; 16], Offset),
+        afterwards: AfterSave,
+        claim: Option<RestorePermit>,
+    ) -> Option<PendingSave> {
+        let (keyspace, changes, counters) = store.unsaved(afterwards)?;
+        let (offset, wall_ms) = (offset.get(), self.env.clock.wall_ms());
+        let snapshot = Snapshot { topic, offset, wall_ms, counters };
+        let ((free, freed), (end, done)) = (oneshot::channel(), oneshot::channel());
+        let write = move || {
+            // The receivers may have been dropped.
+            let written = keyspace.write(changes, &snapshot, || free.send(()).unwrap_or_default());
+            drop((keyspace, claim));
+            end.send(written).ok();
+        };
+        drop(self.env.spawn.blocking("streams save", Box::new(write)));
+        Some(PendingSave { freed, done })
+    }
+}
+
+/// Opens the first numbered state directory that no other process has locked.
+fn open(env: &Env, settings: &Settings) -> Result<Option<StateDb>, ApplicationError> {
+    let Some(directory) = &settings.directory else { return Ok(None) };
+    let directory = directory.join(&settings.application);
+    for number in 0..PROCESSES_MAX {
+        let path = directory.join(number.to_string());
+        match StateDb::open(&*env.disk, &path, settings.memory_bytes as u64 / 8) {
+            Ok(state_db) => return Ok(Some(state_db)),
+            Err(OpenError::Taken) => {}
+            Err(OpenError::Disk(error)) => {
+                return Err(ApplicationError::Directory(format!("{}: {error}", path.display())));
+            }
+        }
+    }
+    let what = format!("{} is used by {PROCESSES_MAX} processes", directory.display());
+    Err(ApplicationError::Directory(what))
+}

@@ -1,0 +1,316 @@
+//! The topology graph: sources, operators, stores and sinks, divided into subtopologies.
+//!
+//! Operators that forward records to each other or read the same topic form a subtopology, which
+//! has one task per input partition. A repartition topic separates two subtopologies.
+
+use crate::forwarding::OperatorResult;
+use crate::serdes::{BadData, Data, encode};
+use crate::state::{GlobalId, SinkId, State, StoreId};
+use crate::store::{Changed, Kind, StoreOptions, session_of, window_of};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The index of an operator in `Plan::nodes`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct NodeId(pub(crate) usize);
+
+/// A topic that the topology reads or writes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Topic {
+    /// A user topic.
+    External(String),
+    /// An internal topic that moves records to the partitions of their new keys.
+    Repartition(String),
+}
+
+impl Topic {
+    /// The topic's name in the cluster, following the Kafka Streams convention.
+    pub(crate) fn name(&self, application: &str) -> String {
+        match self {
+            Self::External(name) => name.clone(),
+            Self::Repartition(name) => format!("{application}-{name}-repartition"),
+        }
+    }
+}
+
+impl fmt::Display for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::External(name) => write!(f, "topic {name}"),
+            Self::Repartition(name) => write!(f, "topic <application>-{name}-repartition"),
+        }
+    }
+}
+
+/// An operator in the topology graph.
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    /// The operator's kind and user-given name.
+    pub(crate) name: String,
+    pub(crate) inputs: Vec<NodeId>,
+}
+
+/// Deserializes the task's current record and forwards it.
+pub(crate) type Read = dyn Fn(&mut State) -> OperatorResult + Send + Sync;
+
+/// A source node, which reads a topic.
+pub(crate) struct Reader {
+    pub(crate) topic: Topic,
+    pub(crate) node: NodeId,
+    pub(crate) read: Arc<Read>,
+}
+
+/// The topic from which a store is restored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Log {
+    /// The state store is restored from its own changelog topic.
+    Changelog,
+    /// The state store is restored from the source topic of its table, so it needs no changelog
+    /// topic.
+    Source,
+}
+
+/// Type-erased deserializers for a store's keys and values.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Types {
+    /// Whether a key and value deserialize to the store's types. Transient failures are errors.
+    pub(crate) fit: fn(&[u8], &[u8]) -> Result<bool, BadData>,
+    pub(crate) key: fn(&[u8]) -> Result<Value, BadData>,
+    pub(crate) value: fn(&[u8]) -> Result<Value, BadData>,
+    /// Serializes a key given as JSON.
+    pub(crate) of_key: fn(&Value) -> Result<Vec<u8>, BadData>,
+}
+
+impl Types {
+    pub(crate) fn of<K: Data, V: Data>() -> Self {
+        Self {
+            fit: |key, value| match K::read(key).and_then(|_| V::read(value)) {
+                Err(bad) if bad.is_transient() => Err(bad),
+                read => Ok(read.is_ok()),
+            },
+            key: |bytes| K::read(bytes)?.to_json(),
+            value: |bytes| V::read(bytes)?.to_json(),
+            of_key: |json| encode(&K::of_json(json)?),
+        }
+    }
+
+    /// Returns the deserializers for a window store, whose keys are the record key followed by the
+    /// window start.
+    pub(crate) fn of_windows<K: Data, V: Data>() -> Self {
+        let key = |bytes: &[u8]| {
+            let (key, start) = window_of(bytes).ok_or_else(no_window)?;
+            Ok(json!({ "key": K::read(key)?.to_json()?, "start": start }))
+        };
+        Self { key, ..Self::of::<K, V>() }
+    }
+
+    /// Returns the deserializers for a session store, whose keys are the record key followed by the
+    /// session's bounds.
+    pub(crate) fn of_sessions<K: Data, V: Data>() -> Self {
+        let key = |bytes: &[u8]| {
+            let (key, start, end) = session_of(bytes).ok_or_else(no_window)?;
+            Ok(json!({ "key": K::read(key)?.to_json()?, "start": start, "end": end }))
+        };
+        Self { key, ..Self::of::<K, V>() }
+    }
+}
+
+fn no_window() -> BadData {
+    BadData::new("it has no window")
+}
+
+/// Emits a store change to the downstream operators.
+pub(crate) type EmitChange = dyn Fn(&mut State, Changed) -> OperatorResult + Send + Sync;
+
+/// The definition of a state store and the operator that owns it.
+#[derive(Clone)]
+pub(crate) struct StorePlan {
+    pub(crate) name: String,
+    pub(crate) shape: StoreOptions,
+    pub(crate) log: Log,
+    pub(crate) node: NodeId,
+    pub(crate) types: Types,
+    /// The callback that emits the store's changes to downstream operators at a commit. Used only
+    /// with `Updates::Last`.
+    pub(crate) emit: Option<Arc<EmitChange>>,
+}
+
+impl StorePlan {
+    pub(crate) fn new(name: &str, shape: StoreOptions, types: Types, node: NodeId) -> Self {
+        let (name, log) = (name.to_owned(), Log::Changelog);
+        Self { name, shape, log, node, types, emit: None }
+    }
+}
+
+/// A global table: a topic that every process reads in full.
+#[derive(Clone, Debug)]
+pub(crate) struct GlobalPlan {
+    pub(crate) topic: String,
+    pub(crate) types: Types,
+}
+
+/// The clock and interval that schedule a processor's punctuation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Every {
+    /// An interval of stream time, which advances only when records arrive.
+    StreamTime(Duration),
+    /// An interval of wall-clock time.
+    WallClock(Duration),
+}
+
+/// A processor's periodic callback (punctuation) and its schedule.
+pub(crate) struct Punctuation {
+    pub(crate) every: Every,
+    pub(crate) run: Arc<Punctuate>,
+}
+
+/// A punctuation callback. It receives the current time in Unix milliseconds.
+pub(crate) type Punctuate = dyn Fn(&mut State, i64) -> OperatorResult + Send + Sync;
+
+/// The complete topology graph, shared by all tasks.
+#[derive(Default)]
+pub(crate) struct Plan {
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) readers: Vec<Reader>,
+    pub(crate) sinks: Vec<(Topic, NodeId)>,
+    pub(crate) stores: Vec<StorePlan>,
+    pub(crate) globals: Vec<GlobalPlan>,
+    pub(crate) punctuations: Vec<Punctuation>,
+    /// Key TTLs in milliseconds, by store name.
+    pub(crate) lifetimes: BTreeMap<String, i64>,
+    /// Validation errors, reported in `TopologyError`.
+    pub(crate) problems: Vec<String>,
+}
+
+impl fmt::Debug for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Plan").field("nodes", &self.nodes).finish_non_exhaustive()
+    }
+}
+
+/// A subtopology: the operators, input topics and stores of one task.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Subtopology {
+    pub(crate) nodes: Vec<NodeId>,
+    pub(crate) topics: BTreeSet<Topic>,
+    pub(crate) stores: Vec<StoreId>,
+}
+
+impl Plan {
+    pub(crate) fn node(&mut self, name: String, inputs: Vec<NodeId>) -> NodeId {
+        self.nodes.push(Node { name, inputs });
+        NodeId(self.nodes.len() - 1)
+    }
+
+    pub(crate) fn sink(&mut self, topic: Topic, input: NodeId) -> SinkId {
+        let node = self.node(format!("to {topic}"), vec![input]);
+        self.sinks.push((topic, node));
+        SinkId(self.sinks.len() - 1)
+    }
+
+    pub(crate) fn store(&mut self, store: StorePlan) -> StoreId {
+        let name = &store.name;
+        let is_taken = self.stores.iter().any(|other| other.name == *name);
+        if is_taken {
+            self.problems.push(format!(
+                "two operators use the state store name `{name}`: give each a unique name"
+            ));
+        }
+        if let Log::Changelog = store.log {
+            self.check_name(&store.name);
+        }
+        self.stores.push(store);
+        StoreId(self.stores.len() - 1)
+    }
+
+    pub(crate) fn global(&mut self, global: GlobalPlan) -> GlobalId {
+        self.globals.push(global);
+        GlobalId(self.globals.len() - 1)
+    }
+
+    /// Checks that an operator name is valid as part of a topic name.
+    pub(crate) fn check_name(&mut self, name: &str) {
+        let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if name.is_empty() || !name.bytes().all(is_good) {
+            self.problems.push(format!(
+                "`{name}` is not a valid operator name: use letters, digits, `.`, `_` and `-`"
+            ));
+        }
+    }
+
+    /// Applies TTLs and runs the checks that need the complete topology.
+    pub(crate) fn finish(&mut self) {
+        if self.readers.is_empty() {
+            self.problems.push("it has no source: begin with `stream` or `table`".to_owned());
+        }
+        for (name, lifetime) in &self.lifetimes {
+            let store = self.stores.iter_mut().find(|store| store.name == *name);
+            let problem = match store.map(|store| &mut store.shape.kind) {
+                Some(Kind::Keys { kept }) => {
+                    *kept = Some(*lifetime);
+                    continue;
+                }
+                Some(_) => "its windows already expire after their grace period",
+                None => "the topology has no state store of this name",
+            };
+            self.problems.push(format!("cannot set an expiry for `{name}`: {problem}"));
+        }
+        let read = self.readers.iter().map(|reader| &reader.topic);
+        let read: BTreeSet<&Topic> = read.collect();
+        for global in &self.globals {
+            if read.contains(&Topic::External(global.topic.clone())) {
+                self.problems.push(format!(
+                    "topic {0} is read both as a global table and as a stream or table: choose one",
+                    global.topic
+                ));
+            }
+        }
+    }
+
+    /// The indexes of the source nodes that read `topic`.
+    pub(crate) fn readers_of(&self, topic: &Topic) -> Vec<usize> {
+        let readers = self.readers.iter().enumerate();
+        readers.filter(|(_, reader)| reader.topic == *topic).map(|(place, _)| place).collect()
+    }
+
+    /// Splits the graph into subtopologies, ordered by their first operator.
+    pub(crate) fn parts(&self) -> Vec<Subtopology> {
+        let mut leaders: Vec<usize> = (0..self.nodes.len()).collect();
+        let mut join = |one: usize, other: usize| {
+            let [one, other] = [one, other].map(|node| leader(&leaders, node));
+            leaders[one.max(other)] = one.min(other);
+        };
+        for (place, node) in self.nodes.iter().enumerate() {
+            node.inputs.iter().for_each(|input| join(place, input.0));
+        }
+        let mut read: BTreeMap<&Topic, usize> = BTreeMap::new();
+        for reader in &self.readers {
+            let first = *read.entry(&reader.topic).or_insert(reader.node.0);
+            join(first, reader.node.0);
+        }
+        let mut parts: BTreeMap<usize, Subtopology> = BTreeMap::new();
+        for place in 0..self.nodes.len() {
+            let part = parts.entry(leader(&leaders, place)).or_default();
+            part.nodes.push(NodeId(place));
+        }
+        for reader in &self.readers {
+            let part = parts.entry(leader(&leaders, reader.node.0)).or_default();
+            part.topics.insert(reader.topic.clone());
+        }
+        for (place, store) in self.stores.iter().enumerate() {
+            let part = parts.entry(leader(&leaders, store.node.0)).or_default();
+            part.stores.push(StoreId(place));
+        }
+        parts.into_values().collect()
+    }
+}
+
+fn leader(leaders: &[usize], mut node: usize) -> usize {
+    while leaders[node] != node {
+        node = leaders[node];
+    }
+    node
+}

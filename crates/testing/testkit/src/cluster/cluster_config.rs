@@ -1,0 +1,109 @@
+//! The configuration of a test cluster.
+
+use crate::node::{Broker, SmallDisk};
+use crate::node_identity::Roles;
+
+/// The configuration of one node.
+#[derive(Clone, Debug)]
+pub struct NodePlan {
+    /// The broker implementation.
+    pub broker: Broker,
+    /// The node's roles.
+    pub roles: Roles,
+    /// Lines of `server.properties` for this node only.
+    pub properties: Vec<(String, String)>,
+    /// Puts the node's data on a small volume.
+    pub small_disk: Option<SmallDisk>,
+}
+
+impl NodePlan {
+    /// A node without overrides.
+    pub fn new(broker: Broker, roles: Roles) -> Self {
+        Self { broker, roles, properties: Vec::new(), small_disk: None }
+    }
+}
+
+/// The configuration of a cluster. Node IDs start at 1.
+#[derive(Clone, Debug)]
+pub struct ClusterPlan {
+    pub(super) nodes: Vec<NodePlan>,
+    pub(super) properties: Vec<(String, String)>,
+    pub(super) is_dynamic: bool,
+    pub(super) is_on_switch: bool,
+}
+
+impl ClusterPlan {
+    /// A cluster with test settings: a three-second session timeout and replica lag limit,
+    /// replication factor 3 and `min.insync.replicas=2`.
+    pub fn new(nodes: Vec<NodePlan>) -> Self {
+        let properties = [
+            ("broker.session.timeout.ms", "3000"),
+            ("broker.heartbeat.interval.ms", "500"),
+            ("replica.lag.time.max.ms", "3000"),
+            ("replica.fetch.backoff.ms", "200"),
+            ("default.replication.factor", "3"),
+            ("offsets.topic.replication.factor", "3"),
+            ("offsets.topic.num.partitions", "3"),
+            ("min.insync.replicas", "2"),
+            ("auto.create.topics.enable", "false"),
+            ("auto.leader.rebalance.enable", "false"),
+        ];
+        let own = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+        let properties = properties.map(own).to_vec();
+        Self { nodes, properties, is_dynamic: false, is_on_switch: false }
+    }
+
+    /// `count` Keld nodes, each with both roles.
+    pub fn keld(count: usize) -> Self {
+        Self::new(vec![NodePlan::new(Broker::Keld, Roles::Both); count])
+    }
+
+    /// One Keld controller (node 1) and `brokers` Keld brokers.
+    pub fn keld_with_dedicated_controller(brokers: usize) -> Self {
+        let mut nodes = vec![NodePlan::new(Broker::Keld, Roles::Controller)];
+        nodes.extend(vec![NodePlan::new(Broker::Keld, Roles::Broker); brokers]);
+        Self::new(nodes)
+    }
+
+    /// Sets a property on every node. A later value overrides an earlier one.
+    #[must_use]
+    pub fn with(mut self, name: &str, value: &str) -> Self {
+        self.properties.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Sets a property on node `id` only.
+    #[must_use]
+    pub fn with_node_option(mut self, id: i32, name: &str, value: &str) -> Self {
+        let index = usize::try_from(id - 1).unwrap_or(usize::MAX);
+        if let Some(node) = self.nodes.get_mut(index) {
+            node.properties.push((name.to_owned(), value.to_owned()));
+        }
+        self
+    }
+
+    /// Puts the data of a node on a small volume.
+    #[must_use]
+    pub fn with_small_disk(mut self, id: i32, disk: SmallDisk) -> Self {
+        let index = usize::try_from(id - 1).unwrap_or(usize::MAX);
+        if let Some(node) = self.nodes.get_mut(index) {
+            node.small_disk = Some(disk);
+        }
+        self
+    }
+
+    /// Uses a dynamic quorum, with node 1 as the only initial voter.
+    #[must_use]
+    pub fn dynamic(mut self) -> Self {
+        self.is_dynamic = true;
+        self
+    }
+
+    /// Runs each node in its own network namespace, without proxies. The test must use
+    /// [`in_own_network`](crate::in_own_network).
+    #[must_use]
+    pub fn on_switch(mut self) -> Self {
+        self.is_on_switch = true;
+        self
+    }
+}

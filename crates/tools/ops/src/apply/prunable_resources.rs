@@ -1,0 +1,109 @@
+//! The `owned` file: the resources that `--prune` may delete entirely when no file declares them.
+//!
+//! ```text
+//! topic:orders.*
+//! user:billing
+//! subject:*
+//! ```
+
+use std::path::Path;
+
+use crate::command_error::Failure;
+use crate::files;
+
+/// A type of resource that can be pruned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Kind {
+    Topic,
+    User,
+    Client,
+    Subject,
+    Pipe,
+}
+
+impl Kind {
+    const ALL: [Self; 5] = [Self::Topic, Self::User, Self::Client, Self::Subject, Self::Pipe];
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Topic => "topic",
+            Self::User => "user",
+            Self::Client => "client",
+            Self::Subject => "subject",
+            Self::Pipe => "pipe",
+        }
+    }
+}
+
+/// The resource names and name prefixes in the `owned` file, which `keld apply --prune` may delete
+/// when no file declares them.
+#[derive(Clone, Debug)]
+pub(super) struct Owned(Vec<(Kind, String)>);
+
+impl Default for Owned {
+    /// Without an `owned` file, `--prune` may delete any undeclared topic, for backward
+    /// compatibility.
+    fn default() -> Self {
+        Self(vec![(Kind::Topic, "*".to_owned())])
+    }
+}
+
+impl Owned {
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let shown = path.display().to_string();
+        let text = files::text(&shown)?.replace("\r\n", "\n").replace('\r', "\n");
+        let lines = text.lines().map(str::trim).enumerate();
+        let lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+        let owned = lines.map(|(at, line)| {
+            let (kind, name) = line.split_once(':').unwrap_or((line, ""));
+            let known = Kind::ALL.into_iter().find(|known| known.name() == kind);
+            known.filter(|_| !name.is_empty()).map(|kind| (kind, name.to_owned())).ok_or_else(
+                || {
+                    Failure::failed(format!(
+                        "{shown}: line {}: expected KIND:NAME, found `{line}`",
+                        at + 1
+                    ))
+                    .with_hint("kinds are topic, user, client, subject and pipe; NAME may end in *")
+                },
+            )
+        });
+        owned.collect::<Result<_, _>>().map(Self)
+    }
+
+    pub(super) fn has(&self, kind: Kind, name: &str) -> bool {
+        self.0.iter().any(|(owned, pattern)| {
+            *owned == kind
+                && match pattern.strip_suffix('*') {
+                    Some(begins) => name.starts_with(begins),
+                    None => name == pattern,
+                }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_and_beginnings_are_owned() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let path = dir.path().join("owned");
+        let read = |text: &str| {
+            std::fs::write(&path, text).expect("written");
+            Owned::read(&path)
+        };
+        let owned = read("# mine\ntopic:orders.*\n\nuser:anna\n").expect("valid");
+        assert!(owned.has(Kind::Topic, "orders.new") && !owned.has(Kind::Topic, "clicks"));
+        assert!(owned.has(Kind::User, "anna") && !owned.has(Kind::User, "annabel"));
+        assert!(!owned.has(Kind::Subject, "orders.new"));
+        assert!(Owned::default().has(Kind::Topic, "x") && !Owned::default().has(Kind::User, "x"));
+        let owned = read("\u{feff}# mine\rtopic:a\r\ntopic:b\r").expect("valid");
+        assert!(owned.has(Kind::Topic, "a") && owned.has(Kind::Topic, "b"));
+        assert!(!read("").expect("valid").has(Kind::Topic, "a"), "an empty file owns nothing");
+        for wrong in ["orders", "topics:a", "topic:"] {
+            let failure = read(wrong).expect_err(wrong);
+            assert!(failure.message().contains("line 1"), "{}", failure.message());
+        }
+    }
+}

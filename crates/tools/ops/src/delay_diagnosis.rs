@@ -1,0 +1,285 @@
+//! Diagnoses what a topic, group or client is waiting for, since when, and how to fix
+//! it.
+//!
+//! `samples` collects live samples from the nodes, `diagnose` draws conclusions without any I/O, and
+//! `history` provides the 24-hour history. Groups are diagnosed by `keld group explain`.
+
+mod cause;
+mod diagnose;
+mod hot_keys;
+mod metric_history;
+mod samples;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::Duration;
+
+use futures_util::future::{join, join4};
+use futures_util::stream::{self, StreamExt as _};
+use keld_client::Admin;
+use keld_diagnostics::Subject;
+use keld_types::{ErrorCode, GroupId, TopicName};
+use serde::Serialize;
+
+pub use self::cause::Cause;
+use self::metric_history::Histories;
+pub use self::metric_history::MetricHistory;
+use self::samples::{Samples, topic_partition};
+use crate::command_error::Failure;
+use crate::groups::{self, LagOptions};
+use crate::slow_requests::{self, SlowRequestReport};
+use crate::text::plural;
+
+/// Maximum number of groups described concurrently.
+const CONCURRENT_GROUPS_MAX: usize = 16;
+
+/// Maximum number of slow requests reported.
+const SLOW_MAX: usize = 5;
+
+/// Seconds added to the sampling time to get the request timeout.
+const TIMEOUT_MARGIN_S: u32 = 3;
+
+/// The default time in seconds for which `keld why` samples the brokers' activity.
+pub const SAMPLE_SECONDS: u32 = 2;
+
+/// The longest time in seconds for which `keld why` may sample the brokers' activity.
+pub const SAMPLE_SECONDS_MAX: u32 = 10;
+
+/// The type of the resource to diagnose.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ResourceKind {
+    /// The name to diagnose is that of a topic.
+    Topic,
+    /// The name to diagnose is a group ID.
+    Group,
+    /// A client ID or a user.
+    Client,
+}
+
+impl FromStr for ResourceKind {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text {
+            "topic" => Ok(Self::Topic),
+            "group" => Ok(Self::Group),
+            "client" => Ok(Self::Client),
+            _ => Err("expected topic, group or client"),
+        }
+    }
+}
+
+/// A request for a diagnosis.
+#[derive(Clone, Debug)]
+pub struct WhyRequest {
+    /// A topic, group, client ID or user. `None` is the whole cluster.
+    pub name: Option<String>,
+    /// The type of the resource to diagnose. Needed only if its name is ambiguous.
+    pub kind: Option<ResourceKind>,
+    /// How many seconds to sample the brokers' activity, at most [`SAMPLE_SECONDS_MAX`]. With 0,
+    /// only their recorded metric history is used.
+    pub sample_seconds: u32,
+}
+
+impl WhyRequest {
+    /// The request timeout to use. It is short, so that a stalled node does not stall the diagnosis.
+    pub fn timeout(&self) -> Duration {
+        Duration::from_secs(self.sample_seconds.saturating_add(TIMEOUT_MARGIN_S).into())
+    }
+}
+
+/// The result of a diagnosis.
+#[derive(Clone, Debug, Serialize)]
+pub struct Diagnosis {
+    /// The type of the diagnosed resource: `cluster`, `topic`, `group` or `client`.
+    pub kind: &'static str,
+    /// The resource's name. The cluster has none.
+    pub name: Option<String>,
+    /// The causes of delay, most severe first.
+    pub causes: Vec<Cause>,
+    /// The status to show when no cause is found.
+    pub summary: String,
+    /// The metrics of the last 24 hours.
+    #[serde(rename = "day")]
+    pub history: Vec<MetricHistory>,
+    /// The slowest requests of the last hour.
+    pub slow: Vec<SlowRequestReport>,
+}
+
+/// Samples the cluster and diagnoses the resource.
+pub async fn explain(admin: &Admin, request: &WhyRequest) -> Result<Diagnosis, Failure> {
+    if request.sample_seconds > SAMPLE_SECONDS_MAX {
+        return Err(Failure::usage(format!("the sampling time is at most {SAMPLE_SECONDS_MAX} s")));
+    }
+    admin.client().refresh_topics([], false).await?;
+    diagnose_subject(admin, subject(admin, request).await?, request.sample_seconds).await
+}
+
+/// Resolves the name to a topic, a group or a client.
+async fn subject(admin: &Admin, why: &WhyRequest) -> Result<Subject, Failure> {
+    let Some(name) = why.name.clone() else { return Ok(Subject::Cluster) };
+    if let Some(kind) = why.kind {
+        return Ok(match kind {
+            ResourceKind::Topic => Subject::Topic(name),
+            ResourceKind::Group => Subject::Group(name),
+            ResourceKind::Client => Subject::Client(name),
+        });
+    }
+    let is_topic = async {
+        let Ok(topic) = name.parse::<TopicName>() else { return Ok(false) };
+        let found = admin.describe_topics(std::slice::from_ref(&topic)).await?;
+        Ok::<_, Failure>(found.get(&topic).is_some_and(Result::is_ok))
+    };
+    let (is_topic, groups) = join(is_topic, admin.list_groups(&[], &[])).await;
+    let (is_topic, groups) = match (is_topic?, groups) {
+        // An unresponsive broker may be the very cause being diagnosed.
+        (true, Err(_)) => (true, Vec::new()),
+        (is_topic, groups) => (is_topic, groups?),
+    };
+    let is_group = groups.iter().any(|group| group.group.as_str() == name);
+    match (is_topic, is_group) {
+        (true, true) => Err(Failure::failed(format!("both a topic and a group are named {name}"))
+            .with_hint("add --is topic or --is group")),
+        (true, false) => Ok(Subject::Topic(name)),
+        (false, true) => Ok(Subject::Group(name)),
+        (false, false) => Ok(Subject::Client(name)),
+    }
+}
+
+async fn diagnose_subject(admin: &Admin, about: Subject, watch: u32) -> Result<Diagnosis, Failure> {
+    let samples = async {
+        match &about {
+            // Diagnosing a group must not require permission to describe brokers.
+            Subject::Group(_) => Ok(Samples::default()),
+            about => Samples::take(admin, about, watch).await,
+        }
+    };
+    let cluster = async {
+        match &about {
+            Subject::Topic(_) => Histories::take(admin, &Subject::Cluster).await,
+            _ => Histories::default(),
+        }
+    };
+    // Without permission to see slow requests, report the rest.
+    let slow = async { slow_requests::slowest(admin).await.unwrap_or_default() };
+    let (history, cluster, samples, mut slow) =
+        join4(Histories::take(admin, &about), cluster, samples, slow).await;
+    let samples = samples?;
+    slow.retain(|request| request.is_about(&about));
+    slow.truncate(SLOW_MAX);
+    let (causes, summary) = match &about {
+        Subject::Cluster => (diagnose::cluster(&samples, &history), diagnose::traffic(&history)),
+        Subject::Topic(name) => of_topic(admin, name, (&samples, watch > 0), &cluster).await?,
+        Subject::Group(name) => of_group(admin, name, watch, &history).await?,
+        Subject::Client(name) => of_client(admin, name, watch, &samples, &history).await?,
+    };
+    let (kind, name) = match about {
+        Subject::Cluster => ("cluster", None),
+        Subject::Topic(name) => ("topic", Some(name)),
+        Subject::Group(name) => ("group", Some(name)),
+        Subject::Client(name) => ("client", Some(name)),
+    };
+    Ok(Diagnosis { kind, name, causes, summary, history: history.report(), slow })
+}
+
+async fn of_topic(
+    admin: &Admin,
+    name: &str,
+    (samples, is_watched): (&Samples, bool),
+    cluster: &Histories,
+) -> Result<(Vec<Cause>, String), Failure> {
+    let topic = TopicName::new(name);
+    let described = admin.describe_topics(std::slice::from_ref(&topic)).await?.remove(&topic);
+    let described = match described {
+        Some(Ok(described)) => described,
+        Some(Err(error)) if error.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            return Err(error.into());
+        }
+        _ => return Err(Failure::unknown_topic(name)),
+    };
+    let held = samples.held(&topic);
+    let open = match held.is_empty() || !is_watched {
+        true => BTreeMap::new(),
+        false => groups::open_transactions(admin, &held).await?,
+    };
+    let key = match samples.hot() {
+        Some(hot) => hot_keys::most(admin, &topic_partition(&topic, hot)).await?,
+        None => None,
+    };
+    let evidence = diagnose::TopicEvidence {
+        topic: &described,
+        samples,
+        open: &open,
+        key: key.as_ref(),
+        wall_ms: admin.client().env().clock.wall_ms(),
+        cluster,
+    };
+    Ok((diagnose::topic(&evidence), diagnose::writing(samples)))
+}
+
+async fn of_group(
+    admin: &Admin,
+    name: &str,
+    watch: u32,
+    history: &Histories,
+) -> Result<(Vec<Cause>, String), Failure> {
+    let groups::Diagnosis { lag, findings, .. } =
+        groups::explain(admin, &GroupId::new(name), &LagOptions::over(watch)).await?;
+    let since_ms = history.since("lag", |lag| lag > 0);
+    let causes = findings.into_iter().map(|finding| Cause {
+        kind: finding.kind,
+        what: finding.what,
+        next: format!("`{}`", finding.next.split("    #").next().unwrap_or_default()),
+        since_ms,
+    });
+    let summary = match lag {
+        0 => "it has no lag".to_owned(),
+        _ => format!("it is making progress, with a lag of {}", plural(lag, "record")),
+    };
+    Ok((causes.collect(), summary))
+}
+
+/// Diagnoses a client through its quotas, the slowest topic that it writes to, and its groups.
+async fn of_client(
+    admin: &Admin,
+    name: &str,
+    watch: u32,
+    samples: &Samples,
+    history: &Histories,
+) -> Result<(Vec<Cause>, String), Failure> {
+    let groups = groups_of(admin, name).await?;
+    if samples.clients.is_empty() && groups.is_empty() && history.is_empty() {
+        return Err(Failure::failed(format!(
+            "there is no topic or group {name}, and no client or user of that name sent a request in {watch} s"
+        ))
+        .with_hint("`keld topic list` and `keld group list` list the names; --watch 10 samples for longer"));
+    }
+    let mut causes = diagnose::quotas(samples, history);
+    if let Some(topic) = samples.slowest_topic() {
+        let slowest = Subject::Topic(topic.clone());
+        let looked = Samples::take(admin, &slowest, watch.min(2)).await?;
+        let cluster = Histories::take(admin, &Subject::Cluster).await;
+        let (found, _) = of_topic(admin, &topic, (&looked, true), &cluster).await?;
+        causes.extend(found.into_iter().filter(|cause| cause.kind != "quota"));
+    }
+    for group in groups {
+        let (found, _) = of_group(admin, &group, watch, &Histories::default()).await?;
+        causes.extend(found);
+    }
+    Ok((causes, diagnose::writing(samples)))
+}
+
+/// Groups that a client is a member of.
+async fn groups_of(admin: &Admin, client: &str) -> Result<Vec<String>, Failure> {
+    let groups = admin.list_groups(&[], &[]).await?;
+    let groups = groups.into_iter().filter(|group| !matches!(&*group.state, "Empty" | "Dead"));
+    let asked = stream::iter(groups).map(|group| async move {
+        let found = groups::described(admin, &group.group).await.ok()?.ok()?;
+        let is_in = found.members.iter().any(|member| member.client_id == client);
+        is_in.then(|| group.group.as_str().to_owned())
+    });
+    Ok(asked.buffered(CONCURRENT_GROUPS_MAX).filter_map(async |found| found).collect().await)
+}

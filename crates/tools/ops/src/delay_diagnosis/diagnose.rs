@@ -1,0 +1,289 @@
+//! Derives the causes of delay from the nodes' samples.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use keld_client::TopicDescription;
+use keld_diagnostics::{ClientProfile, QuotaProfile};
+use keld_types::TopicPartition;
+
+use super::cause::Cause;
+use super::hot_keys::HotKey;
+use super::metric_history::Histories;
+use super::samples::{Samples, topic_partition};
+use crate::groups::OpenTransaction;
+use crate::text::{plural, shell_quote};
+
+/// Producer delay is reported only if a producer was waiting for a commit in at least this
+/// percentage of a partition's samples.
+const AWAITED_PERCENT_MIN: i64 = 5;
+
+/// A disk or follower is named as the cause of producer delay only if it was behind in at least
+/// this percentage of the samples in which a producer waited.
+const REASON_PERCENT_MIN: i64 = 50;
+
+/// The minimum idle time of an open transaction that is reported as blocking consumers.
+const SILENT_MS_MIN: i64 = 3_000;
+
+/// The usage percentage at which a quota counts as exhausted.
+const QUOTA_PERCENT_MIN: f64 = 100.0;
+
+/// The input of a topic's diagnosis.
+pub(super) struct TopicEvidence<'a> {
+    pub(super) topic: &'a TopicDescription,
+    pub(super) samples: &'a Samples,
+    pub(super) open: &'a BTreeMap<TopicPartition, OpenTransaction>,
+    pub(super) key: Option<&'a HotKey>,
+    pub(super) wall_ms: i64,
+    pub(super) cluster: &'a Histories,
+}
+
+/// Returns all causes of delay for a topic, most severe first.
+pub(super) fn topic(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    causes.extend(leaderless(evidence.topic));
+    causes.extend(waits(evidence));
+    causes.extend(quotas(evidence.samples, &Histories::default()));
+    causes.extend(hot(evidence));
+    causes.extend(transactions(evidence));
+    causes.extend(out_of_sync(evidence));
+    causes
+}
+
+fn leaderless(topic: &TopicDescription) -> Option<Cause> {
+    let count = topic.partitions.iter().filter(|partition| partition.leader.is_none()).count();
+    (count > 0).then(|| Cause {
+        kind: "leader",
+        what: format!(
+            "no leader for {count} of {}: reads and writes fail there",
+            plural(topic.partitions.len(), "partition")
+        ),
+        next: "`keld cluster health` shows which broker has their records".to_owned(),
+        since_ms: None,
+    })
+}
+
+/// Reports the disks and followers that producers wait for.
+fn waits(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
+    let samples = evidence.samples;
+    let looks = samples.profiles().map(|it| i64::from(it.samples)).max().unwrap_or_default();
+    let busiest = samples.profiles().map(|it| i64::from(it.awaited)).max().unwrap_or_default();
+    let awaited: i64 = samples.profiles().map(|it| i64::from(it.awaited)).sum();
+    if busiest * 100 < looks * AWAITED_PERCENT_MIN || awaited == 0 {
+        return Vec::new();
+    }
+    let (mut disks, mut replicas) = (BTreeMap::<i32, i64>::new(), BTreeMap::<i32, i64>::new());
+    for (leader, partition) in &samples.partitions {
+        *disks.entry(*leader).or_default() += i64::from(partition.disk);
+        for (id, looks) in &partition.replicas {
+            *replicas.entry(*id).or_default() += i64::from(*looks);
+        }
+    }
+    let part = |looks: i64| looks * 100 / awaited;
+    let mut causes = Vec::new();
+    for (id, looks) in replicas.into_iter().filter(|(_, looks)| part(*looks) >= REASON_PERCENT_MIN)
+    {
+        causes.push((
+            looks,
+            Cause {
+                kind: "follower",
+                what: format!(
+                    "producers wait for broker {id}: its replica was behind in {} % of the waits",
+                    part(looks).min(100)
+                ),
+                next: format!(
+                    "run `keld cluster health`, and check the disk, network and load of broker {id}"
+                ),
+                since_ms: None,
+            },
+        ));
+    }
+    for (id, looks) in disks.into_iter().filter(|(_, looks)| part(*looks) >= REASON_PERCENT_MIN) {
+        let round_us = samples.disks.get(&id).copied().unwrap_or_default();
+        let slow = evidence.cluster.last("sync_us");
+        causes.push((looks, Cause {
+            kind: "disk",
+            what: format!(
+                "producers wait for the disk of broker {id}, where an fsync takes {}.{} ms: {} % of the waits",
+                round_us / 1_000, round_us % 1_000 / 100, part(looks).min(100)
+            ),
+            next: "produce larger batches (`linger.ms`, `batch.size`) or use a faster disk; `keld.durability=replicated` waits for replication instead of fsync".to_owned(),
+            since_ms: evidence.cluster.since("sync_us", |us| us > 0 && us * 2 >= slow),
+        }));
+    }
+    causes.sort_by_key(|(looks, _)| -looks);
+    causes.into_iter().map(|(_, cause)| cause).collect()
+}
+
+/// Reports throttled clients and exhausted topic quotas.
+pub(super) fn quotas(samples: &Samples, history: &Histories) -> Vec<Cause> {
+    let since_ms = history.since("quota_percent", |percent| percent >= 100);
+    let mut throttled: BTreeMap<(&str, &str, &str, u64), u64> = BTreeMap::new();
+    for ClientProfile { client, user, throttled_ms, quota, limit, .. } in &samples.clients {
+        *throttled.entry((client, user, quota, *limit)).or_default() += throttled_ms;
+    }
+    let mut causes = Vec::new();
+    for ((client, user, quota, limit), ms) in throttled.into_iter().filter(|(_, ms)| *ms > 0) {
+        causes.push(Cause {
+            kind: "quota",
+            what: format!(
+                "client {client} ({user}) has reached its quota {quota}={limit}: it was throttled for {ms} ms in {} ms",
+                samples.watched_ms
+            ),
+            next: "`keld kafka-configs --describe --entity-type clients --entity-type users` shows quotas".to_owned(),
+            since_ms,
+        });
+    }
+    let of_topics = samples.quotas.iter().filter_map(|quota| Some((quota, quota.topic.as_ref()?)));
+    for (QuotaProfile { quota, limit, percent, .. }, topic) in of_topics {
+        if *percent >= QUOTA_PERCENT_MIN {
+            causes.push(Cause {
+                kind: "quota",
+                what: format!(
+                    "topic {topic} has reached its {quota} of {limit} bytes per second per broker"
+                ),
+                next: format!("`keld config get topic:{topic}` shows the limit"),
+                since_ms: None,
+            });
+        }
+    }
+    causes
+}
+
+fn hot(evidence: &TopicEvidence<'_>) -> Option<Cause> {
+    let (samples, partitions) = (evidence.samples, evidence.topic.partitions.len());
+    let hot = samples.hot()?;
+    let percent = hot.written * 100 / samples.written().max(1);
+    let name = topic_partition(&evidence.topic.name, hot);
+    let (kind, by_key) = match evidence.key {
+        Some(HotKey { key, percent }) => ("key", format!("; {percent} % have the key “{key}”")),
+        None => ("partition", String::new()),
+    };
+    Some(Cause {
+        kind,
+        what: format!("{name}, one of {partitions}, gets {percent} % of all records{by_key}"),
+        next: match evidence.key {
+            Some(_) => {
+                "records with the same key always go to one partition: use a more specific key"
+                    .to_owned()
+            }
+            None => format!(
+                "`keld consume {} -p {} --last 100 -f '%k\\n'` shows their keys",
+                name.topic, hot.partition
+            ),
+        },
+        since_ms: None,
+    })
+}
+
+fn transactions(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
+    let silent =
+        |open: &&OpenTransaction| open.hangs || evidence.wall_ms - open.last_ms >= SILENT_MS_MIN;
+    let mut seen = BTreeSet::new();
+    let open = evidence.open.iter().filter(|(_, open)| silent(open) && seen.insert(open.producer));
+    open.map(|(partition, open)| {
+        let (whose, next) = match &open.id {
+            Some(id) => (
+                format!("the producer {id}"),
+                format!("`keld transaction describe {0}`; `keld transaction abort {0}` ends it", shell_quote(id.as_str())),
+            ),
+            None => (
+                format!("producer id {}", open.producer),
+                format!(
+                    "`keld transaction abort -t {} -p {} --start-offset {}`",
+                    partition.topic, partition.partition, open.start
+                ),
+            ),
+        };
+        Cause {
+            kind: "transaction",
+            what: format!("{partition}: read_committed consumers wait for a transaction of {whose}, open from offset {}", open.start),
+            next,
+            since_ms: Some(open.last_ms),
+        }
+    })
+    .collect()
+}
+
+fn out_of_sync(evidence: &TopicEvidence<'_>) -> Vec<Cause> {
+    let mut behind: BTreeMap<i32, (usize, Option<i64>)> = BTreeMap::new();
+    for (id, ms) in evidence.samples.profiles().flat_map(|partition| &partition.out_of_sync) {
+        let (count, longest) = behind.entry(*id).or_default();
+        *count += 1;
+        *longest = (*longest).max(*ms);
+    }
+    behind
+        .into_iter()
+        .map(|(id, (partitions, ms))| Cause {
+            kind: "out-of-sync",
+            what: format!(
+                "broker {id} is out of sync with {}: writes do not wait for it, but fault tolerance is reduced",
+                plural(partitions, "partition")
+            ),
+            next: "`keld cluster health` shows the cause".to_owned(),
+            since_ms: ms.map(|ms| evidence.wall_ms - ms),
+        })
+        .collect()
+}
+
+/// Returns the cluster-wide causes of delay that the metrics show.
+pub(super) fn cluster(samples: &Samples, history: &Histories) -> Vec<Cause> {
+    let mut causes = Vec::new();
+    let out_of_sync = history.of("out_of_sync").and_then(|day| day.values.last().copied());
+    if let Some(partitions) = out_of_sync.filter(|partitions| *partitions > 0) {
+        causes.push(Cause {
+            kind: "out-of-sync",
+            what: format!(
+                "{} under-replicated",
+                match partitions {
+                    1 => "1 partition is".to_owned(),
+                    partitions => format!("{partitions} partitions are"),
+                }
+            ),
+            next: "`keld cluster health` shows the cause".to_owned(),
+            since_ms: history.since("out_of_sync", |partitions| partitions > 0),
+        });
+    }
+    for quota in samples.quotas.iter().filter(|quota| quota.percent >= QUOTA_PERCENT_MIN) {
+        let QuotaProfile { quota: name, user, client, topic, limit, .. } = quota;
+        let whose = match topic {
+            Some(topic) => format!("topic {topic}"),
+            None => format!("client {client} {user}").trim().to_owned(),
+        };
+        causes.push(Cause {
+            kind: "quota",
+            what: format!("{whose} has reached its quota {name}={limit}"),
+            next: format!(
+                "`keld why {}`",
+                shell_quote(topic.as_deref().unwrap_or(if client.is_empty() {
+                    user
+                } else {
+                    client
+                }))
+            ),
+            since_ms: None,
+        });
+    }
+    causes
+}
+
+/// Summarizes the write traffic.
+pub(super) fn traffic(history: &Histories) -> String {
+    format!("{} written in the last minute", plural(history.last("written"), "record"))
+}
+
+/// Summarizes produce throughput and latency, for when no cause is found.
+pub(super) fn writing(samples: &Samples) -> String {
+    let writes = samples.clients.iter().filter(|client| client.api == "Produce");
+    let (requests, took) = writes.fold((0_u64, 0_u64), |(requests, took), client| {
+        (requests + client.requests, took + client.took_ms)
+    });
+    match (requests, samples.watched_ms) {
+        (_, 0) => "no samples were taken".to_owned(),
+        (0, ms) => format!("no writes in {ms} ms"),
+        (requests, ms) => format!(
+            "{} written in {ms} ms, with a mean produce latency of {} ms",
+            plural(samples.written(), "record"),
+            took / requests
+        ),
+    }
+}

@@ -1,0 +1,103 @@
+//! Collects live samples from the nodes.
+
+use std::collections::BTreeMap;
+
+use keld_client::Admin;
+use keld_diagnostics::{
+    ClientProfile, DiagnosticsQuery, DiagnosticsResponse, PartitionProfile, Profile, QuotaProfile,
+    Subject,
+};
+use keld_types::{BrokerId, ErrorCode, PartitionIndex, TopicName, TopicPartition};
+
+use crate::command_error::Failure;
+use crate::diagnostics;
+
+/// A hot partition has at least this percentage of the writes, and `HOT_TIMES` times the mean of
+/// the others.
+const MOST_PERCENT: i64 = 50;
+const HOT_TIMES: i64 = 4;
+/// The minimum number of records needed to detect a hot partition.
+const RECORDS_MIN: i64 = 50;
+
+/// The merged samples of all nodes.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(super) struct Samples {
+    pub(super) watched_ms: u64,
+    /// Each partition's samples, with the ID of the leader that took them.
+    pub(super) partitions: Vec<(i32, PartitionProfile)>,
+    pub(super) clients: Vec<ClientProfile>,
+    pub(super) quotas: Vec<QuotaProfile>,
+    /// The duration of an fsync round on each broker's slowest disk, in microseconds.
+    pub(super) disks: BTreeMap<i32, u64>,
+}
+
+impl Samples {
+    pub(super) async fn take(
+        admin: &Admin,
+        about: &Subject,
+        seconds: u32,
+    ) -> Result<Self, Failure> {
+        let query = DiagnosticsQuery::Watch { subject: about.clone(), ms: seconds * 1_000 };
+        let mut samples = Self::default();
+        for (broker, response) in diagnostics::query_brokers(admin, &query).await {
+            match response {
+                Ok(Some(DiagnosticsResponse::Watch(profile))) => samples.add(broker, profile),
+                Err(error) if error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) => {
+                    return Err(diagnostics::unauthorized());
+                }
+                // `keld cluster health` reports unreachable nodes.
+                _ => {}
+            }
+        }
+        Ok(samples)
+    }
+
+    pub(super) fn add(&mut self, broker: BrokerId, profile: Profile) {
+        let Profile { watched_ms, partitions, clients, disks, quotas } = profile;
+        self.watched_ms = self.watched_ms.max(watched_ms);
+        self.partitions.extend(partitions.into_iter().map(|partition| (broker.get(), partition)));
+        self.clients.extend(clients);
+        self.quotas.extend(quotas);
+        if let Some(slowest) = disks.iter().map(|disk| disk.round_us).max() {
+            self.disks.insert(broker.get(), slowest);
+        }
+    }
+
+    /// The partitions' samples, without their leaders.
+    pub(super) fn profiles(&self) -> impl Iterator<Item = &PartitionProfile> {
+        self.partitions.iter().map(|(_, partition)| partition)
+    }
+
+    /// Partitions in which an open transaction holds back `read_committed` consumers.
+    pub(super) fn held(&self, topic: &TopicName) -> Vec<TopicPartition> {
+        let held = self.profiles().filter(|it| it.stable < it.committed);
+        held.map(|it| topic_partition(topic, it)).collect()
+    }
+
+    /// The number of records written during sampling.
+    pub(super) fn written(&self) -> i64 {
+        self.profiles().map(|partition| partition.written).sum()
+    }
+
+    /// The hot partition, if one of several receives most of the records.
+    pub(super) fn hot(&self) -> Option<&PartitionProfile> {
+        let all = self.written();
+        let others = i64::try_from(self.partitions.len()).ok()? - 1;
+        let hot = self.profiles().max_by_key(|partition| partition.written)?;
+        let is_hot = others > 0
+            && all >= RECORDS_MIN
+            && hot.written * 100 >= all * MOST_PERCENT
+            && hot.written >= (all - hot.written) * HOT_TIMES / others;
+        is_hot.then_some(hot)
+    }
+
+    /// The topic whose producers waited longest.
+    pub(super) fn slowest_topic(&self) -> Option<String> {
+        let writes = self.clients.iter().filter(|client| client.api == "Produce");
+        writes.max_by_key(|client| client.took_ms)?.topic.clone()
+    }
+}
+
+pub(super) fn topic_partition(topic: &TopicName, profile: &PartitionProfile) -> TopicPartition {
+    TopicPartition::new(topic.clone(), PartitionIndex::new(profile.partition))
+}

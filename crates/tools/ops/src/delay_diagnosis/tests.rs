@@ -1,0 +1,130 @@
+//! Tests that each cause is derived from the nodes' samples.
+
+use keld_client::PartitionDescription;
+use keld_diagnostics::{DiagnosticsQuery, DiagnosticsResponse};
+use keld_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
+
+use serde_json::{Value, json};
+
+use super::diagnose::TopicEvidence;
+use super::hot_keys::HotKey;
+use super::*;
+use crate::groups::OpenTransaction;
+
+fn described(partitions: i32) -> keld_client::TopicDescription {
+    let partition = |index| PartitionDescription {
+        index: PartitionIndex::new(index),
+        leader: Some(BrokerId::new(1)),
+        leader_epoch: LeaderEpoch::new(0),
+        replicas: Vec::new(),
+        isr: Vec::new(),
+        eligible_leader_replicas: None,
+        last_known_eligible: None,
+        offline: Vec::new(),
+    };
+    keld_client::TopicDescription {
+        name: TopicName::new("t"),
+        id: TopicId::ZERO,
+        is_internal: false,
+        partitions: (0..partitions).map(partition).collect(),
+    }
+}
+
+fn samples(lines: &[Value]) -> Samples {
+    let mut response = vec![r#"{"watched_ms":2000}"#.to_owned()];
+    response.extend(lines.iter().map(Value::to_string));
+    let query = DiagnosticsQuery::Watch { subject: Subject::Cluster, ms: 2_000 };
+    let Some(DiagnosticsResponse::Watch(profile)) = DiagnosticsResponse::parse(&query, &response)
+    else {
+        panic!("not a profile: {response:?}")
+    };
+    let mut samples = Samples::default();
+    samples.add(BrokerId::new(1), profile);
+    samples
+}
+
+fn partition(index: i32, more: &Value) -> Value {
+    let mut line = json!({
+        "partition": index, "written": 0, "end": 9, "committed": 9, "stable": 9, "looks": 50,
+        "awaited": 0, "disk": 0, "replicas": {}, "out_of_sync": {},
+    });
+    let more = more.as_object().expect("an object").clone();
+    line.as_object_mut().expect("an object").extend(more);
+    line
+}
+
+fn causes_of(lines: &[Value], key: Option<&HotKey>) -> Vec<(&'static str, String)> {
+    let (topic, samples, cluster) = (described(2), samples(lines), Histories::default());
+    let open = [(
+        keld_types::TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1)),
+        OpenTransaction {
+            start: 5,
+            producer: ProducerId::new(7),
+            id: None,
+            last_ms: 1_000,
+            hangs: false,
+        },
+    )];
+    let open = if samples.held(&topic.name).is_empty() { BTreeMap::new() } else { open.into() };
+    let evidence = TopicEvidence {
+        topic: &topic,
+        samples: &samples,
+        open: &open,
+        key,
+        wall_ms: 90_000,
+        cluster: &cluster,
+    };
+    diagnose::topic(&evidence).into_iter().map(|cause| (cause.kind, cause.what)).collect()
+}
+
+#[test]
+fn each_cause_is_derived_from_the_samples() {
+    let waits = |disk, replicas: Value| {
+        partition(0, &json!({ "awaited": 40, "disk": disk, "replicas": replicas, "written": 9 }))
+    };
+    let (disk, other) = (json!({ "disk": "/data", "round_us": 4_210 }), partition(1, &json!({})));
+    let hot = HotKey { key: "eu".to_owned(), percent: 90 };
+    for (lines, key, kind, text) in [
+        (
+            vec![waits(38, json!({})), other.clone(), disk.clone()],
+            None,
+            "disk",
+            "sync takes 4.2 ms",
+        ),
+        (vec![waits(1, json!({ "3": 40 })), other.clone()], None, "follower", "wait for broker 3"),
+        (
+            vec![partition(0, &json!({ "written": 900 })), partition(1, &json!({ "written": 9 }))],
+            None,
+            "partition",
+            "t-0, one of 2, gets 99 %",
+        ),
+        (
+            vec![partition(0, &json!({ "written": 900 })), partition(1, &json!({ "written": 9 }))],
+            Some(&hot),
+            "key",
+            "90 % have the key “eu”",
+        ),
+        (vec![partition(1, &json!({ "stable": 5 }))], None, "transaction", "producer id 7"),
+        (
+            vec![partition(0, &json!({ "out_of_sync": { "2": 45_000 } }))],
+            None,
+            "out-of-sync",
+            "broker 2 is out of sync with 1 partition",
+        ),
+        (
+            vec![json!({
+                "client": "c", "user": "ANONYMOUS", "api": "Produce", "paused_ms": 800,
+                "quota": "producer_byte_rate", "limit": 1_000, "host": "10.0.0.1",
+                "topic": "t", "requests": 1, "bytes": 9, "took_ms": 1, "longest_ms": 1,
+            })],
+            None,
+            "quota",
+            "producer_byte_rate=1000: it was throttled for 800 ms",
+        ),
+    ] {
+        let causes = causes_of(&lines, key);
+        let [(found, what)] = &causes[..] else { panic!("{kind}: {causes:?}") };
+        assert!(*found == kind && what.contains(text), "{kind}: {what}");
+    }
+    assert_eq!(causes_of(&[waits(1, json!({})), other, disk], None), [], "a wait without a reason");
+}

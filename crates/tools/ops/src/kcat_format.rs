@@ -1,0 +1,208 @@
+//! kcat-style format strings for printing records.
+
+use std::str::Chars;
+
+use keld_client::ConsumerRecord;
+
+use crate::command_error::Failure;
+
+/// A literal or a placeholder of a format string.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum FormatToken {
+    Text(Vec<u8>),
+    Topic,
+    Partition,
+    Offset,
+    Key,
+    KeyLength,
+    Value,
+    ValueLength,
+    ValueLengthBinary,
+    Timestamp,
+    Headers,
+}
+
+/// A parsed format: `%t` topic, `%p` partition, `%o` offset, `%k` key, `%K` its length, `%s` value,
+/// `%S` its length, `%R` its length in 4 bytes, `%T` timestamp, `%h` headers, `%%` a percent sign;
+/// `\n \r \t \0 \\` and `\xNN` as in C.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Format(Vec<FormatToken>);
+
+/// Resolves backslash escapes in an argument. Shells pass `\t` through unchanged.
+pub fn unescape(text: &str) -> Result<Vec<u8>, Failure> {
+    let mut literal = Vec::with_capacity(text.len());
+    let mut letters = text.chars();
+    while let Some(letter) = letters.next() {
+        match letter {
+            '\\' => escape(&mut letters, &mut literal)?,
+            plain => literal.extend_from_slice(plain.encode_utf8(&mut [0; 4]).as_bytes()),
+        }
+    }
+    Ok(literal)
+}
+
+/// Parses the escape sequence after a backslash.
+fn escape(letters: &mut Chars<'_>, literal: &mut Vec<u8>) -> Result<(), Failure> {
+    let byte = match letters.next() {
+        Some('n') => b'\n',
+        Some('r') => b'\r',
+        Some('t') => b'\t',
+        Some('0') => 0,
+        Some('x') => {
+            let digits: String = letters.by_ref().take(2).collect();
+            u8::from_str_radix(&digits, 16).map_err(|_| {
+                Failure::failed(format!("\\x{digits} is not a byte"))
+                    .with_hint("write two hexadecimal digits, such as \\x00")
+            })?
+        }
+        Some(other) => {
+            literal.extend_from_slice(other.encode_utf8(&mut [0; 4]).as_bytes());
+            return Ok(());
+        }
+        None => b'\\',
+    };
+    literal.push(byte);
+    Ok(())
+}
+
+/// The valid placeholders, for error messages.
+const LETTERS: &str = "%t %p %o %k %K %s %S %R %T %h %%";
+
+impl Format {
+    /// Parses a format string in the syntax of `keld consume -f`.
+    pub fn parse(text: &str) -> Result<Self, Failure> {
+        let mut pieces = Vec::new();
+        let mut literal = Vec::new();
+        let mut letters = text.chars();
+        let mut buffer = [0; 4];
+        while let Some(letter) = letters.next() {
+            match letter {
+                '%' => {
+                    let piece = match letters.next() {
+                        Some('%') => {
+                            literal.push(b'%');
+                            continue;
+                        }
+                        Some('t') => FormatToken::Topic,
+                        Some('p') => FormatToken::Partition,
+                        Some('o') => FormatToken::Offset,
+                        Some('k') => FormatToken::Key,
+                        Some('K') => FormatToken::KeyLength,
+                        Some('s') => FormatToken::Value,
+                        Some('S') => FormatToken::ValueLength,
+                        Some('R') => FormatToken::ValueLengthBinary,
+                        Some('T') => FormatToken::Timestamp,
+                        Some('h') => FormatToken::Headers,
+                        other => {
+                            let shown = other.map_or(String::new(), String::from);
+                            return Err(Failure::failed(format!("%{shown} is not a format"))
+                                .with_hint(format!("use {LETTERS}")));
+                        }
+                    };
+                    if !literal.is_empty() {
+                        pieces.push(FormatToken::Text(std::mem::take(&mut literal)));
+                    }
+                    pieces.push(piece);
+                }
+                '\\' => escape(&mut letters, &mut literal)?,
+                plain => literal.extend_from_slice(plain.encode_utf8(&mut buffer).as_bytes()),
+            }
+        }
+        if !literal.is_empty() {
+            pieces.push(FormatToken::Text(literal));
+        }
+        Ok(Self(pieces))
+    }
+
+    /// Formats a record.
+    pub fn print(&self, record: &ConsumerRecord) -> Vec<u8> {
+        let mut out = Vec::new();
+        let length = |field: &Option<bytes::Bytes>| {
+            field.as_ref().map_or_else(|| "-1".to_owned(), |bytes| bytes.len().to_string())
+        };
+        for piece in &self.0 {
+            match piece {
+                FormatToken::Text(text) => out.extend_from_slice(text),
+                FormatToken::Topic => {
+                    out.extend_from_slice(record.partition.topic.as_str().as_bytes())
+                }
+                FormatToken::Partition => {
+                    out.extend_from_slice(record.partition.partition.to_string().as_bytes());
+                }
+                FormatToken::Offset => out.extend_from_slice(record.offset.to_string().as_bytes()),
+                FormatToken::Key => {
+                    out.extend_from_slice(record.key.as_deref().unwrap_or_default())
+                }
+                FormatToken::KeyLength => out.extend_from_slice(length(&record.key).as_bytes()),
+                FormatToken::Value => {
+                    out.extend_from_slice(record.value.as_deref().unwrap_or_default())
+                }
+                FormatToken::ValueLength => out.extend_from_slice(length(&record.value).as_bytes()),
+                FormatToken::ValueLengthBinary => {
+                    let length = record.value.as_ref().map_or(Ok(-1), |v| i32::try_from(v.len()));
+                    out.extend_from_slice(&length.unwrap_or(i32::MAX).to_be_bytes());
+                }
+                FormatToken::Timestamp => {
+                    out.extend_from_slice(record.timestamp.to_string().as_bytes())
+                }
+                FormatToken::Headers => {
+                    for (at, header) in record.headers.iter().enumerate() {
+                        if at > 0 {
+                            out.push(b',');
+                        }
+                        out.extend_from_slice(&header.key);
+                        out.push(b'=');
+                        match &header.value {
+                            Some(value) => out.extend_from_slice(value),
+                            None => out.extend_from_slice(b"NULL"),
+                        }
+                    }
+                }
+            }
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use keld_record::{Header, TimestampType};
+    use keld_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+
+    use super::*;
+
+    fn print(format: &str) -> Vec<u8> {
+        let record = ConsumerRecord {
+            partition: TopicPartition::new(TopicName::new("t"), PartitionIndex::new(1)),
+            offset: Offset::new(2),
+            leader_epoch: LeaderEpoch::new(0),
+            timestamp: 3,
+            timestamp_type: TimestampType::CreateTime,
+            key: None,
+            value: Some(Bytes::from("val")),
+            headers: vec![
+                Header { key: Bytes::from("a"), value: Some(Bytes::from("b")) },
+                Header { key: Bytes::from("c"), value: None },
+            ],
+        };
+        Format::parse(format).expect("valid").print(&record)
+    }
+
+    #[test]
+    fn letters_stand_for_parts_of_the_record() {
+        assert_eq!(
+            print("%t/%p@%o %T k=%k(%K) v=%s(%S) %h 100%%\\n"),
+            b"t/1@2 3 k=(-1) v=val(3) a=b,c=NULL 100%\n"
+        );
+        assert_eq!(print("\\x00%R\\\\\\t\\0"), b"\0\0\0\0\x03\\\t\0");
+    }
+
+    #[test]
+    fn unknown_letters_are_refused_with_the_known_ones() {
+        let failure = Format::parse("%z").expect_err("refused");
+        assert_eq!(failure.message(), "%z is not a format");
+        assert!(Format::parse("\\xzz").is_err());
+        assert!(Format::parse("%").is_err());
+    }
+}

@@ -1,0 +1,66 @@
+//! Pauses, resumes and deletes links.
+
+use std::collections::BTreeMap;
+
+use keld_client::{Admin, ConfigOperation, ConfigResource};
+use keld_config::link_option;
+
+use super::query::{self, all_brokers};
+use crate::command_error::{Failure, Outcome};
+use crate::kafka_messages::kafka_message;
+use crate::report::Done;
+use crate::text::shell_quote;
+
+pub(super) type Changes = BTreeMap<ConfigResource, Vec<(String, ConfigOperation)>>;
+
+pub(super) async fn alter(admin: &Admin, changes: &Changes) -> Outcome {
+    for (resource, result) in admin.alter_configs(changes, false).await? {
+        result.map_err(|error| {
+            Failure::failed(format!("{}: {}", resource.name, kafka_message(&error)))
+        })?;
+    }
+    Ok(())
+}
+
+/// Pauses or resumes a link.
+pub async fn set_paused(
+    admin: &Admin,
+    link: &str,
+    is_paused: bool,
+    dry_run: bool,
+) -> Result<Done, Failure> {
+    query::link(admin, link).await?;
+    if !dry_run {
+        let value = ConfigOperation::Set(is_paused.to_string());
+        let change = vec![(link_option(link, "paused"), value)];
+        alter(admin, &BTreeMap::from([(all_brokers(), change)])).await?;
+    }
+    Ok(done(dry_run, if is_paused { "paused" } else { "resumed" }, link))
+}
+
+/// Deletes a link. Fails if it still has mirrors.
+pub async fn delete(admin: &Admin, link: &str, dry_run: bool) -> Result<Done, Failure> {
+    let options = query::link(admin, link).await?;
+    let mirrors = query::mirrors(admin).await?;
+    let own = mirrors.iter().filter(|(_, of)| *of == link);
+    let own: Vec<&str> = own.map(|(name, _)| name.as_str()).collect();
+    if !own.is_empty() {
+        let quoted = shell_quote(link);
+        return Err(Failure::failed(format!("{link} has mirrors: {}", own.join(", "))).with_hint(
+            format!("`keld link promote {quoted}` or `failover {quoted}` makes them writable"),
+        ));
+    }
+    if !dry_run {
+        let remove = |option: &String| (link_option(link, option), ConfigOperation::Delete);
+        let changes = BTreeMap::from([(all_brokers(), options.keys().map(remove).collect())]);
+        alter(admin, &changes).await?;
+    }
+    Ok(done(dry_run, "deleted", link))
+}
+
+fn done(dry_run: bool, verb: &str, link: &str) -> Done {
+    match dry_run {
+        true => Done::new(format!("would have {verb} {link}; nothing was changed")),
+        false => Done::new(format!("{verb} {link}")),
+    }
+}

@@ -1,0 +1,190 @@
+//! Finds the groups that consume a topic and their lag.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use keld_client::{Admin, GroupListing};
+use keld_types::{BrokerId, TopicName, TopicPartition};
+use keld_wire::messages::OffsetFetchRequest;
+use keld_wire::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopics,
+};
+use serde::Serialize;
+
+use crate::command_error::Failure;
+use crate::groups::described;
+use crate::start_positions::bounds;
+
+/// Maximum number of groups queried concurrently.
+const CONCURRENT_GROUPS_MAX: usize = 16;
+
+/// Maximum groups per `OffsetFetch` request. `BATCHED_VERSION` is the request version used for such
+/// batches.
+const GROUPS_MAX: usize = 1_000;
+const BATCHED_VERSION: i16 = 9;
+
+/// A group's consumption of one topic.
+#[derive(Clone, Debug, Serialize)]
+pub struct TopicReader {
+    group: String,
+    #[serde(rename = "type")]
+    group_type: String,
+    state: String,
+    members: usize,
+    partitions: usize,
+    lag: Option<i64>,
+}
+
+/// Lists the groups that consume a topic or have committed offsets for it.
+pub async fn list(admin: &Admin, topic: &TopicName) -> Result<Vec<TopicReader>, Failure> {
+    if let Some(Err(error)) =
+        admin.describe_topics(std::slice::from_ref(topic)).await?.remove(topic)
+    {
+        return Err(Failure::of_topic(topic, &error));
+    }
+    let describe = |Reader { group, members, partitions, lag }| TopicReader {
+        group: group.group.as_str().to_owned(),
+        group_type: group.group_type.to_lowercase(),
+        state: group.state,
+        members,
+        partitions,
+        lag,
+    };
+    Ok(find(admin, topic).await?.into_iter().map(describe).collect())
+}
+
+/// Returns the note that is shown when no group consumes `topic`.
+pub fn none_found(topic: &TopicName) -> String {
+    format!("no group consumes topic {topic} or has committed offsets for it")
+}
+
+/// A group that consumes a topic or has offsets for it.
+#[derive(Debug)]
+pub(super) struct Reader {
+    pub(super) group: GroupListing,
+    /// The number of members assigned partitions of the topic.
+    pub(super) members: usize,
+    partitions: usize,
+    /// The group's lag on the topic, in offsets. `None` if the brokers do not report it.
+    lag: Option<i64>,
+}
+
+/// The start and end offsets of each partition.
+type Bounds = BTreeMap<i32, (i64, i64)>;
+
+/// A group's committed offsets for a topic, by partition.
+type Committed = BTreeMap<i32, i64>;
+
+/// Finds the groups of any type that consume a topic or have offsets for it.
+pub(super) async fn find(admin: &Admin, topic: &TopicName) -> Result<Vec<Reader>, Failure> {
+    let groups = admin.list_groups(&[], &[]).await?;
+    let bounds = bounds(admin, topic).await?;
+    let committed = committed(admin, topic, &bounds, &groups).await?;
+    let (bounds, committed) = (&bounds, &committed);
+    let asked = stream::iter(groups).map(|group| async move {
+        match group.group_type.to_lowercase().as_str() {
+            "share" => of_share_group(admin, topic, group).await,
+            // All other group types commit ordinary offsets.
+            _ => {
+                let own = committed.get(group.group.as_str());
+                of_group(admin, topic, group, own.cloned().unwrap_or_default(), bounds).await
+            }
+        }
+    });
+    let found: Vec<Option<Reader>> = asked.buffered(CONCURRENT_GROUPS_MAX).try_collect().await?;
+    Ok(found.into_iter().flatten().collect())
+}
+
+/// Fetches the groups' committed offsets for the topic. Each broker responds for the groups that it
+/// coordinates.
+async fn committed(
+    admin: &Admin,
+    topic: &TopicName,
+    bounds: &Bounds,
+    groups: &[GroupListing],
+) -> Result<BTreeMap<String, Committed>, Failure> {
+    let (client, mut found) = (admin.client(), BTreeMap::new());
+    let timeout = client.config().request_timeout;
+    let brokers: Vec<BrokerId> = client.metadata().brokers.keys().copied().collect();
+    for groups in groups.chunks(GROUPS_MAX) {
+        let wanted = groups.iter().map(|group| OffsetFetchRequestGroup {
+            group_id: group.group.as_str().into(),
+            topics: Some(vec![OffsetFetchRequestTopics {
+                name: topic.as_str().into(),
+                partition_indexes: bounds.keys().copied().collect(),
+                ..OffsetFetchRequestTopics::default()
+            }]),
+            ..OffsetFetchRequestGroup::default()
+        });
+        let request =
+            OffsetFetchRequest { groups: wanted.collect(), ..OffsetFetchRequest::default() };
+        for broker in &brokers {
+            let answer =
+                client.call_broker(*broker, request.clone(), BATCHED_VERSION, timeout).await?;
+            for group in answer.groups {
+                let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+                let known = partitions.filter(|partition| partition.committed_offset >= 0);
+                let own: Committed =
+                    known.map(|found| (found.partition_index, found.committed_offset)).collect();
+                if !own.is_empty() {
+                    found.insert(group.group_id.to_string(), own);
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+async fn of_group(
+    admin: &Admin,
+    topic: &TopicName,
+    group: GroupListing,
+    committed: Committed,
+    bounds: &Bounds,
+) -> Result<Option<Reader>, Failure> {
+    // An empty group has only offsets, so skip the describe call.
+    let members = match group.state.as_str() {
+        "Empty" | "Dead" => Vec::new(),
+        _ => described(admin, &group.group).await?.map(|found| found.members).unwrap_or_default(),
+    };
+    let of_topic = |partition: &&TopicPartition| partition.topic == *topic;
+    let reading = members.iter().filter(|member| member.assignment.iter().any(|it| of_topic(&it)));
+    let assigned = members.iter().flat_map(|member| &member.assignment).filter(of_topic);
+    let mut indexes: BTreeSet<i32> = assigned.map(|partition| partition.partition.get()).collect();
+    indexes.extend(committed.keys());
+    if indexes.is_empty() {
+        return Ok(None);
+    }
+    let lags = indexes.iter().filter_map(|index| {
+        let (start, end) = bounds.get(index)?;
+        Some((end - committed.get(index).unwrap_or(start)).max(0))
+    });
+    Ok(Some(Reader {
+        members: reading.count(),
+        partitions: indexes.len(),
+        lag: Some(lags.fold(0, i64::saturating_add)),
+        group,
+    }))
+}
+
+async fn of_share_group(
+    admin: &Admin,
+    topic: &TopicName,
+    group: GroupListing,
+) -> Result<Option<Reader>, Failure> {
+    let described = admin.describe_share_groups(std::slice::from_ref(&group.group)).await?;
+    let members = described.into_values().filter_map(Result::ok).flat_map(|found| found.members);
+    let members = members
+        .filter(|member| member.assignment.iter().any(|partition| partition.topic == *topic));
+    let members = members.count();
+    let offsets = admin.list_share_group_offsets(&group.group, None).await?;
+    let offsets: Vec<_> =
+        offsets.into_iter().filter(|(partition, _)| partition.topic == *topic).collect();
+    if offsets.is_empty() && members == 0 {
+        return Ok(None);
+    }
+    let lags: Option<Vec<i64>> =
+        offsets.iter().map(|(_, offset)| offset.as_ref().ok()?.as_ref()?.lag).collect();
+    let lag = lags.map(|lags| lags.into_iter().fold(0, i64::saturating_add));
+    Ok(Some(Reader { members, partitions: offsets.len(), lag, group }))
+}

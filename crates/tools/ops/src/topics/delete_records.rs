@@ -1,0 +1,95 @@
+//! Deletes a topic's oldest records, up to an offset or a time.
+
+use std::collections::BTreeMap;
+
+use keld_client::{Admin, OffsetSpec};
+use keld_types::{IsolationLevel, Offset, TopicName, TopicPartition};
+use serde::Serialize;
+
+use crate::command_error::{Failure, Outcome};
+use crate::groups::target;
+use crate::kafka_messages::kafka_message;
+use crate::start_positions;
+use crate::text::plural;
+
+/// A request to delete a topic's oldest records.
+#[derive(Clone, Debug)]
+pub struct TrimRequest {
+    /// The topic whose oldest records are deleted.
+    pub topic: TopicName,
+    /// The partitions to trim. Empty means all.
+    pub partitions: Vec<i32>,
+    /// The first record to keep, in the syntax of `keld group reset --to`.
+    pub to: String,
+}
+
+/// The effect of a trim on one partition.
+#[derive(Clone, Debug, Serialize)]
+pub struct PartitionTrim {
+    topic: String,
+    partition: i32,
+    /// The log start offset before the trim.
+    first: i64,
+    /// The partition's log start offset after the trim.
+    first_then: i64,
+    deleted: i64,
+}
+
+/// The resolved offsets of a trim that has not been executed yet.
+#[derive(Debug)]
+pub struct TrimPlan {
+    offsets: BTreeMap<TopicPartition, Offset>,
+    partitions: Vec<PartitionTrim>,
+}
+
+impl TrimPlan {
+    /// The note shown with a plan that is not executed.
+    pub const PREVIEW_NOTE: &str = "nothing was deleted; add --execute to delete these records";
+
+    /// Resolves the request to an offset in each partition.
+    pub async fn new(admin: &Admin, request: &TrimRequest) -> Result<Self, Failure> {
+        let TrimRequest { topic, partitions: selected, to } = request;
+        let mut partitions =
+            start_positions::partitions(admin, std::slice::from_ref(topic), None).await?;
+        let count = partitions.len();
+        partitions.retain(|it| selected.is_empty() || selected.contains(&it.partition.get()));
+        if partitions.len() < selected.len() {
+            return Err(Failure::failed(format!(
+                "topic {topic} has {}",
+                plural(count, "partition")
+            ))
+            .with_hint("`keld topic describe` lists the partitions"));
+        }
+        let starts = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Earliest));
+        let starts = admin.list_offsets(&starts.collect(), IsolationLevel::ReadUncommitted).await?;
+        let mut plan = Self { offsets: BTreeMap::new(), partitions: Vec::new() };
+        for (partition, to) in target(admin, &partitions, to).await? {
+            let first = starts.get(&partition).and_then(|found| found.as_ref().ok());
+            let first = first.map_or(to, |found| found.offset.get());
+            plan.partitions.push(PartitionTrim {
+                topic: topic.to_string(),
+                partition: partition.partition.get(),
+                first,
+                first_then: first.max(to),
+                deleted: (to - first).max(0),
+            });
+            plan.offsets.insert(partition, Offset::new(to));
+        }
+        Ok(plan)
+    }
+
+    /// The effect on each partition.
+    pub fn partitions(&self) -> &[PartitionTrim] {
+        &self.partitions
+    }
+
+    /// Deletes each partition's records below its planned new log start offset.
+    pub async fn execute(&self, admin: &Admin) -> Outcome {
+        for (partition, result) in admin.delete_records(&self.offsets).await? {
+            result.map_err(|error| {
+                Failure::failed(format!("{partition}: {}", kafka_message(&error)))
+            })?;
+        }
+        Ok(())
+    }
+}
