@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tracing_subscriber::prelude::*;
 
-const SOURCE: &str = include_str!("recipes.rs");
+const SOURCE: &str = include_str!("doc_examples.rs");
 /// The concatenated manual pages about pipes. Their order matters, because later pages use the pipe
 /// that the first one creates.
 const PAGE: &str = concat!(
