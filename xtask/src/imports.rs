@@ -21,7 +21,7 @@ const STRICT: [&str; 4] = ["broker", "config", "quorum", "transport"];
 /// Accepted import cycles: the crate, the modules and the reason.
 const KNOWN: [(&str, &[&str], &str); 1] = [(
     "replication",
-    &["commit", "other_brokers", "partition", "remote", "state"],
+    &["cluster_interface", "follower_progress", "fsync_batching", "partition", "state"],
     "the committer and the sender of ISR changes hold the partition and call back into it",
 )];
 
@@ -32,9 +32,9 @@ const BROKER: [(&str, &[&str]); 12] = [
     (
         "common",
         &[
-            "traffic",
+            "topic_metrics",
             "node_context",
-            "failure",
+            "fatal_error",
             "log_rate_limit",
             "broker_client",
             "error_codes",
@@ -45,7 +45,7 @@ const BROKER: [(&str, &[&str]); 12] = [
     ("network", &["listeners", "quotas", "context", "request_metrics", "reply"]),
     ("controller_client", &[]),
     ("data_plane", &["schemas", "replicas"]),
-    ("coordinators", &["coordination", "share_state", "shares", "transactions"]),
+    ("coordinators", &["coordinator_runtime", "share_state", "shares", "transactions"]),
     ("links", &[]),
     ("membership", &[]),
     ("observability", &["diagnostics", "metrics"]),
@@ -360,17 +360,21 @@ mod tests {
     #[test]
     fn parts_of_the_broker_use_what_comes_before_them() {
         let problems = |from: &str, text: &str| {
-            let others = ["common", "common::failure", "common::traffic", "links", "node"];
+            let others =
+                ["common", "common::fatal_error", "common::topic_metrics", "links", "node"];
             let mut texts = others.map(|module| (module, "")).to_vec();
             texts.push((from, text));
             check_broker(&files(&texts)).len()
         };
-        assert_eq!(problems("links::source", "use crate::common::failure::Failure;"), 0);
-        assert_eq!(problems("common::failure", "use super::traffic::Traffic;"), 0);
+        assert_eq!(problems("links::source", "use crate::common::fatal_error::Failure;"), 0);
+        assert_eq!(problems("common::fatal_error", "use super::topic_metrics::Traffic;"), 0);
         assert_eq!(problems("node::observe", "use crate::node::Node; impl Node {}"), 0);
-        assert_eq!(problems("common::failure", "use crate::links::Links;"), 1);
-        assert_eq!(problems("common::traffic", "use crate::common::failure::Failure;"), 1);
-        assert_eq!(problems("common::traffic", "use crate::common::Reexported;"), 1);
+        assert_eq!(problems("common::fatal_error", "use crate::links::Links;"), 1);
+        assert_eq!(
+            problems("common::topic_metrics", "use crate::common::fatal_error::Failure;"),
+            1
+        );
+        assert_eq!(problems("common::topic_metrics", "use crate::common::Reexported;"), 1);
         assert_eq!(problems("node::publisher", "use crate::node::Node;"), 1);
         assert_eq!(problems("links", "impl Node {}"), 1);
         assert_eq!((problems("unlisted", ""), problems("common::unlisted", "")), (1, 1));
